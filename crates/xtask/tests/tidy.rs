@@ -313,11 +313,11 @@ fn the_pool_stays_without_the_standard_library() {
 #[test]
 fn folders_and_files_have_names_that_say_something() {
     let found = tidy(&[File {
-        path: "docs/guide.md",
+        path: "notes/guide.md",
         text: String::new(),
     }]);
     let found = found.expect_err("a folder of another name");
-    assert!(found.contains("docs: not a folder of ours"), "{found}");
+    assert!(found.contains("notes: not a folder of ours"), "{found}");
     for path in [
         "crates/pool/src/util.rs",
         "crates/pool/src/utils.rs",
@@ -329,6 +329,7 @@ fn folders_and_files_have_names_that_say_something() {
         assert_found(path, "", "says nothing");
     }
     assert_fine("crates/pool/src/utility_of_names.rs", "");
+    assert_fine("docs/guide.md", "");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{Findings, Tree};
 
-const TOP_FOLDERS: &[&str] = &["crates", "deploy", "scripts", "tests"];
+const TOP_FOLDERS: &[&str] = &["crates", "deploy", "docs", "scripts", "tests"];
 
 /// Names that say where something was put instead of what it is.
 const EMPTY_NAMES: &[&str] = &["util", "utils", "helper", "helpers", "common", "misc"];
