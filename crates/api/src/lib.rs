@@ -11,7 +11,9 @@
 //!   ([`time::Timestamp`]); durations are whole numbers whose names end in `_ms` or `_s`.
 //! - A request with an unknown field is refused, and every refusal is a [`problem::Problem`] that
 //!   names the field. [`decode::decode`] turns bytes into a request or into that problem.
-//! - An answer may gain fields in later versions: readers skip what they do not know.
+//! - An answer may gain fields in later versions: readers skip what they do not know. The types
+//!   shared with requests are strict, so `fermata-client` does that for them. Read
+//!   `docs/client-compatibility.md` before adding to the API.
 //! - Whatever can grow is bounded while it is read ([`bounds`]), so that a short body cannot
 //!   become a large value.
 //!

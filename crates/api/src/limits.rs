@@ -33,6 +33,16 @@ pub enum Limit {
     Retry(RetryLimit),
 }
 
+impl Limit {
+    /// The JSON fields of the named limit type, besides `type` and `enabled`; `None` if unknown.
+    #[must_use]
+    pub fn fields_of(type_name: &str) -> Option<&'static [&'static str]> {
+        serde_json::from_value(type_name.into())
+            .ok()
+            .map(LimitType::fields)
+    }
+}
+
 /// The `job` limit (S2): most jobs of a pool at once, and most starts per window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct JobLimit {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::headers as names;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::ErrorCode;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -19,6 +19,7 @@ use tracing::{debug, warn};
 
 use crate::error::{Cause, ClientError};
 use crate::nodes::{Nodes, Origin, URL_BYTES_MAX};
+use crate::response::{decode, decode_problem, exact_code};
 
 /// Most bytes of an answer that the client reads.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -149,7 +150,7 @@ struct Deadlines {
 pub(crate) struct Answer {
     url: String,
     status: StatusCode,
-    body: Bytes,
+    pub(crate) body: Bytes,
 }
 
 /// One attempt that did not settle the call.
@@ -254,7 +255,7 @@ impl Answer {
     /// The answer's value, or its refusal.
     pub(crate) fn value<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         self.accepted()?;
-        serde_json::from_slice(&self.body).map_err(|error| self.unexpected(&error))
+        decode(&self.body).map_err(|error| self.unexpected(&error))
     }
 
     /// Only whether it was done.
@@ -262,7 +263,7 @@ impl Answer {
         if self.status.is_success() {
             return Ok(());
         }
-        match serde_json::from_slice::<Problem>(&self.body) {
+        match decode_problem(self.status, &self.body) {
             Ok(problem) => Err(ClientError::Refused(Box::new(problem))),
             Err(error) => Err(self.unexpected(&error)),
         }
@@ -386,6 +387,8 @@ impl Client {
     }
 
     /// Sends the call once, to the node that is believed to lead.
+    ///
+    /// An unknown error code gets no fallback here: a refused poll or renewal stops running jobs.
     pub(crate) async fn send_once(
         &self,
         call: &Call,
@@ -395,7 +398,12 @@ impl Client {
         let began = Instant::now();
         let ends = Deadlines::new(call, answer_timeout);
         let attempt = self.attempt(call, ends).await;
-        attempt.map_err(|setback| unsettled(setback.cause, setback.is_unknown, began.elapsed()))
+        let answer = attempt
+            .map_err(|setback| unsettled(setback.cause, setback.is_unknown, began.elapsed()))?;
+        if !answer.status.is_success() {
+            exact_code(&answer.body).map_err(|error| answer.unexpected(&error))?;
+        }
+        Ok(answer)
     }
 
     async fn attempt(&self, call: &Call, ends: Deadlines) -> Result<Answer, Setback> {
@@ -563,8 +571,8 @@ fn setback(answer: &Answer) -> Option<Setback> {
     if !answer.status.is_server_error() {
         return None;
     }
-    let problem = serde_json::from_slice::<Problem>(&answer.body).ok();
-    let code = problem.as_ref().map(|problem| problem.code);
+    let problem = decode_problem(answer.status, &answer.body).ok();
+    let code = problem.as_ref().and(exact_code(&answer.body).ok());
     let is_unknown = match code {
         Some(
             ErrorCode::NotLeader

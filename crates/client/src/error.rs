@@ -19,7 +19,8 @@ pub enum ClientError {
         /// What is wrong with it.
         reason: &'static str,
     },
-    /// The request cannot be written as HTTP or JSON.
+    /// The request cannot be written as HTTP or JSON, or it would erase stored data that this
+    /// client does not understand.
     #[error("the request cannot be sent: {0}")]
     InvalidRequest(String),
     /// The cluster refused it.

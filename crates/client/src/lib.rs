@@ -46,6 +46,11 @@
 //! Numbers such as S40 name the rules of fermata: `crates/pool/SEMANTICS.md` in its repository. The words
 //! before them say what matters here.
 //!
+//! # Newer servers
+//!
+//! The client ignores unknown response fields. It replaces or omits unknown enum values and logs a
+//! warning. `docs/client-compatibility.md` in the repository lists the fallbacks.
+//!
 //! # Caveats
 //!
 //! - No TLS and no keys yet: plain `http://` only.
@@ -67,6 +72,8 @@ mod description;
 mod error;
 mod nodes;
 pub mod permit;
+mod replace;
+mod response;
 mod size;
 mod told;
 pub mod worker;

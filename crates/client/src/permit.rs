@@ -215,6 +215,13 @@ fn ended(job: &JobView) -> String {
     let reason = job.reason.map(serde_json::to_value);
     match (reason, job.code) {
         (Some(Ok(serde_json::Value::String(reason))), _) => format!("was aborted: {reason}"),
+        // The description names a reason that this version does not know.
+        _ if job.state == JobState::Aborted => {
+            format!(
+                "was aborted: {}",
+                job.description.as_deref().unwrap_or("unknown reason")
+            )
+        }
         (_, Some(code)) => format!("has ended already, with code {code}"),
         _ => "has ended already".to_owned(),
     }

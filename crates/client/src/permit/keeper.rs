@@ -457,9 +457,10 @@ impl Held {
 fn is_own_end(refused: &Problem) -> bool {
     let job = refused.job.as_ref().filter(|job| job.state.is_final());
     job.is_some_and(|job| {
-        matches!(
-            job.reason,
-            None | Some(AbortReason::Cancelled | AbortReason::TimeLimit)
-        )
+        job.state == JobState::Complete
+            || matches!(
+                job.reason,
+                Some(AbortReason::Cancelled | AbortReason::TimeLimit)
+            )
     })
 }
