@@ -269,8 +269,8 @@ fn defaults_of_settings_are_those_of_the_rules() {
 }
 
 #[test]
-fn the_readme_tells_every_setting_with_its_default() {
-    let readme = include_str!("../../../README.md");
+fn the_docs_list_every_setting_with_its_default() {
+    let docs = include_str!("../../../docs/settings.md");
     let defaults = serde_json::to_value(Settings::default()).expect("JSON");
     for (name, value) in defaults.as_object().expect("an object") {
         let value = match value {
@@ -278,6 +278,6 @@ fn the_readme_tells_every_setting_with_its_default() {
             number => format!("{number} "),
         };
         let row = format!("| `{name}` | {value}|");
-        assert!(readme.contains(&row), "no row begins with {row:?}");
+        assert!(docs.contains(&row), "no row begins with {row:?}");
     }
 }
