@@ -9,7 +9,9 @@
 //! Each node lives in a network namespace; its cable ends at a bridge in a further one. Whatever is
 //! beside a node in its namespace reaches it without the cable.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -26,6 +28,7 @@ pub struct Network {
     name: String,
     subnet: [u8; 3],
     nodes: u8,
+    _subnet_lock: UnixDatagram,
 }
 
 impl Network {
@@ -37,12 +40,12 @@ impl Network {
     pub fn new(nodes: u8) -> Self {
         static NETWORKS: AtomicU8 = AtomicU8::new(0);
         let count = NETWORKS.fetch_add(1, Ordering::Relaxed);
-        let [_, _, high, low] = std::process::id().to_be_bytes();
+        let (subnet, lock) = reserve_subnet();
         let network = Self {
             // The kernel takes 15 bytes of it as the name of a cable's end.
             name: format!("fm{}-{count}", std::process::id()),
-            // 198.18.0.0/15 is for tests of networks; no machine is reached through it.
-            subnet: [198, 18 + (high & 1), low.wrapping_add(count)],
+            subnet,
+            _subnet_lock: lock,
             nodes,
         };
         let bridge = network.bridge();
@@ -171,6 +174,21 @@ impl Drop for Network {
         }
         let _ = run(&["netns", "delete", &self.bridge()]);
     }
+}
+
+/// Reserves a /24 in 198.18.0.0/15, the range for network tests. The lock is an abstract socket
+/// name, which works across processes and is released when its owner dies.
+fn reserve_subnet() -> ([u8; 3], UnixDatagram) {
+    let free = (0..512).find_map(|offset| {
+        let [_, _, high, low] = (std::process::id() + offset).to_be_bytes();
+        let second = 18 + (high & 1);
+        let name = SocketAddr::from_abstract_name(format!("fermata-test-198.{second}.{low}"));
+        let lock = UnixDatagram::bind_addr(&name.ok()?).ok()?;
+        // A killed test leaves its interface behind.
+        let is_assigned = UdpSocket::bind((Ipv4Addr::new(198, second, low, OWN_HOST), 0)).is_ok();
+        (!is_assigned).then_some(([198, second, low], lock))
+    });
+    free.expect("no free subnet in 198.18.0.0/15")
 }
 
 fn ip(arguments: &[&str]) {

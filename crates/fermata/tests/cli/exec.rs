@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use fermata_api::limits::{QueueLimit, RetryLimit};
@@ -11,8 +11,8 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::{
-    Cluster, Running, Said, fermata, fermata_after, is_gone, kill, line_of, lives, run, say,
-    wait_for,
+    Cluster, Running, Said, fermata, fermata_after, is_gone, isolated, kill, line_of, lives, run,
+    say, wait_for,
 };
 
 /// The arguments of one at once under the key `k`.
@@ -321,7 +321,7 @@ fn signals_reach_the_command_and_a_second_one_kills() {
         "echo $$ > {}; while [ ! -e {0}.go ]; do sleep 0.05; done",
         pids.display()
     );
-    let mut command = Command::new("sh");
+    let mut command = isolated("sh");
     command.env("FERMATA_URL", &cluster.node.url);
     command.args([
         "-c",
@@ -379,7 +379,7 @@ fn the_keyboard_ends_what_has_left_its_group() {
     for command in ["sleep 600", "timeout 600 sleep 600"] {
         let fermata = env!("CARGO_BIN_EXE_fermata");
         let command = format!("{fermata} {} -- {command}", ONE.join(" "));
-        let mut terminal = Command::new("script");
+        let mut terminal = isolated("script");
         terminal.env("FERMATA_URL", &cluster.node.url);
         terminal.args(["--quiet", "--command", &command, "/dev/null"]);
         terminal.stdin(Stdio::piped()).stdout(Stdio::null());
@@ -638,18 +638,11 @@ fn at_terminal(cluster: &Cluster, log: &Path, words: &str) -> Child {
         "exec {} exec --key k --max 1 -- {words}",
         env!("CARGO_BIN_EXE_fermata")
     );
-    let command = cluster.client();
     // `script` gives its command a terminal, and types there what it reads. It goes through a shell,
     // which the keyboard reaches as well: one that stayed would be interrupted itself, and its end
     // be taken for the command's.
-    let mut script = Command::new("script");
-    script.env("SHELL", "/bin/sh");
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => script.env(name, value),
-            None => script.env_remove(name),
-        };
-    }
+    let mut script = isolated("script");
+    script.env("FERMATA_URL", &cluster.node.url);
     script.args(["-qefc", &exec]).arg(log);
     script.stdin(Stdio::piped()).stdout(Stdio::null());
     script.spawn().expect("the package bsdutils or util-linux")

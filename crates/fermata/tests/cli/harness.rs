@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::fs::File;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -18,25 +19,36 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The binary, without the settings of whoever runs the tests.
 pub(crate) fn fermata() -> Command {
-    without_settings(Command::new(env!("CARGO_BIN_EXE_fermata")))
+    isolated(env!("CARGO_BIN_EXE_fermata"))
 }
 
 /// The same in the place of a shell that has done something before.
 pub(crate) fn fermata_after(script: &str) -> Command {
     let script = format!("set -e; {script}; exec \"$0\" \"$@\"");
-    let mut command = Command::new("sh");
+    let mut command = isolated("sh");
     command.args(["-c", &script, env!("CARGO_BIN_EXE_fermata")]);
-    without_settings(command)
+    command
 }
 
-fn without_settings(mut command: Command) -> Command {
-    let ours = |name: &str| name.starts_with("FERMATA_") || name == "RUST_LOG";
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(ours) {
-            command.env_remove(name);
-        }
+/// A command with a minimal environment and default signal handling, also under plain `cargo test`.
+#[expect(unsafe_code, reason = "std cannot reset a child's signals")]
+pub(crate) fn isolated(binary: &str) -> Command {
+    const INHERITED: [&str; 4] = ["PATH", "HOME", "TMPDIR", "LD_LIBRARY_PATH"];
+    let inherited = std::env::vars_os().filter(|(name, _)| INHERITED.iter().any(|it| name == it));
+    let mut command = Command::new(binary);
+    command.env_clear().envs(inherited).stdin(Stdio::null());
+    command.env("TZ", "UTC").env("SHELL", "/bin/sh");
+    let last_signal = libc::SIGRTMAX();
+    // SAFETY: the closure only makes async-signal-safe calls, with a pointer to its own stack.
+    unsafe {
+        command.pre_exec(move || {
+            for signal in 1..=last_signal {
+                libc::signal(signal, libc::SIG_DFL);
+            }
+            libc::sigprocmask(libc::SIG_SETMASK, &std::mem::zeroed(), std::ptr::null_mut());
+            Ok(())
+        });
     }
-    command.stdin(Stdio::null());
     command
 }
 
@@ -157,21 +169,28 @@ impl Running {
 
     /// The number of the oldest process that it started as `fermata … WORD …`.
     pub(crate) fn helper(&self, word: &str) -> String {
-        self.helper_by("--oldest", word)
+        wait_for(word, || self.children(word).min()).1.to_string()
     }
 
     /// The same of the newest one.
     pub(crate) fn newest_helper(&self, word: &str) -> String {
-        self.helper_by("--newest", word)
+        wait_for(word, || self.children(word).max()).1.to_string()
     }
 
-    fn helper_by(&self, age: &str, word: &str) -> String {
+    /// The start time and id of each child whose command line contains `word`.
+    fn children(&self, word: &str) -> impl Iterator<Item = (u64, u32)> {
+        // Fields of /proc/PID/stat, counted from the one after the command name.
+        const PARENT: usize = 1;
+        const START_TIME: usize = 19;
         let parent = self.child.id().to_string();
-        let mut list = Command::new("pgrep");
-        list.args([age, "--parent", &parent, "--full", word]);
-        wait_for(word, || {
-            let said = say(&mut list);
-            (said.code == Some(0)).then(|| said.out.trim().to_owned())
+        let entries = std::fs::read_dir("/proc").expect("/proc is mounted");
+        entries.flatten().filter_map(move |entry| {
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            let read = |name| std::fs::read_to_string(entry.path().join(name)).ok();
+            let stat = read("stat")?;
+            let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
+            let matches = fields[PARENT] == parent && read("cmdline")?.contains(word);
+            matches.then_some((fields[START_TIME].parse().ok()?, pid))
         })
     }
 
@@ -354,7 +373,8 @@ fn fresh() -> u64 {
 
 /// Sends a signal, as in `-KILL`, to any process.
 pub(crate) fn kill(signal: &str, pid: &str) {
-    say(Command::new("kill").args([signal, pid.trim()])).ends(0, "");
+    // The shell builtin works without procps.
+    say(isolated("sh").args(["-c", &format!("kill {signal} {pid}")])).ends(0, "");
 }
 
 /// Whether a process is there and not a zombie.

@@ -1,11 +1,11 @@
 //! The commands over HTTP: what they show, and the exit codes that scripts go by.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use rustix::process::Signal;
 
-use crate::harness::{Cluster, run, say};
+use crate::harness::{Cluster, isolated, run, say};
 
 const QUEUED: &str = r#"[{"type": "job", "amount": 1}, {"type": "queue", "amount": 9}]"#;
 
@@ -147,7 +147,7 @@ fn where_a_list_goes_on_can_be_copied_to_a_shell() {
         let list = ["override", "list", "--limit", &shown.to_string()];
         let said = cluster.run(&list).ends(0, keys[shown - 1]);
         let hint = said.out.rsplit("goes on: ").next().expect("a hint");
-        let mut shell = Command::new("sh");
+        let mut shell = isolated("sh");
         shell.arg("-c").arg(format!("\"$0\" override list {hint}"));
         shell.arg(cluster.client().get_program());
         let rest = say(shell.env("FERMATA_URL", &cluster.node.url)).ends(0, next);

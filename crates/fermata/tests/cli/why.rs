@@ -89,8 +89,14 @@ fn a_dry_run_says_what_would_happen_and_does_nothing() {
 #[test]
 fn a_key_is_closed_by_one_command() {
     let cluster = Cluster::start();
+    // The machine may have no tzdata.
+    let zones = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../calendar/tests/data/root/usr/share/zoneinfo"
+    );
     let mut close = cluster.client();
     close
+        .env("TZDIR", zones)
         .env("TZ", "Asia/Kolkata")
         .args(["override", "set", "cap:salesforce", "--amount", "0"])
         .args(["--until", "14:00", "--note", "incident 7"]);
