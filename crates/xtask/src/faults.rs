@@ -1,7 +1,6 @@
-//! Known faults, each of which a test must catch: the proof that the nets hold.
+//! Plants known bugs and checks that a test catches each one.
 //!
-//! A fault is a patch in `tests/faults`, with lines before it that say what it is and which test
-//! catches it:
+//! A fault is a single-file patch in `tests/faults` with this header:
 //!
 //! ```text
 //! Fault: a window lasts one instant too long
@@ -9,12 +8,11 @@
 //! Test: fermata-pool --test cases every_case_gives_what_it_expects
 //! ```
 //!
-//! Each is applied to a copy of the tree in `target/faults`, which must still compile, and the test
-//! that it names must fail there. A patch that no longer applies is a failure, too, and `tidy` finds
-//! it: whoever changes the code brings its faults along.
+//! Each patch is applied to a copy of the tree in `target/faults`. The copy must compile, and the
+//! named test must fail. `tidy` reports patches that no longer apply.
 //!
-//! What others made is built once: the copy shares the tree's build folder. What it links itself goes
-//! to a folder of its own, so that nothing with a fault in it lies where it would be taken for ours.
+//! The copy reuses the dependencies in the main build directory. Its binaries go to a separate
+//! target directory, so that nobody runs a faulty one by mistake.
 
 use std::fs;
 use std::io;
@@ -22,26 +20,23 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Instant;
 
-use crate::cargo;
+use crate::{cargo, tidy};
 
 /// Where the patches are.
-const FOLDER: &str = "tests/faults";
-/// Where the copy is, below the target folder.
+const DIRECTORY: &str = "tests/faults";
+/// The copy of the source tree.
 const COPY: &str = "target/faults/tree";
-/// Where what the copy links is put.
+/// The copy's final binaries.
 const COPY_TARGET: &str = "target/faults/target";
-/// Where everything is built, here and in the copy.
-const BUILD_FOLDER: &str = "target";
-
-/// Optimized, the member runs seeds faster; here it is built more often than it runs.
-const QUICKLY_BUILT: &str = "profile.dev.package.fermata-replica.opt-level=0";
+/// Intermediate artifacts, shared with the main tree.
+const BUILD_DIRECTORY: &str = "target";
 
 /// One known fault.
 struct Fault {
-    /// The name of its file, without the ending.
+    /// The patch's file stem.
     name: String,
     patch: PathBuf,
-    what: String,
+    description: String,
     rule: String,
     package: String,
     /// `--lib`, or `--test NAME`.
@@ -49,34 +44,34 @@ struct Fault {
     test: String,
 }
 
-/// Runs the faults whose names contain one of `wanted`; all, where none is given.
-pub(crate) fn run(root: &Path, wanted: &[&str]) -> bool {
+/// Runs the faults whose names contain one of `filters`, or all if there is no filter.
+pub(crate) fn run(root: &Path, filters: &[&str]) -> bool {
     let faults = match read(root) {
         Ok(faults) => faults,
-        Err(why) => {
-            eprintln!("{FOLDER}: {why}");
+        Err(reason) => {
+            eprintln!("{DIRECTORY}: {reason}");
             return false;
         }
     };
-    let is_wanted =
-        |fault: &&Fault| wanted.is_empty() || wanted.iter().any(|part| fault.name.contains(part));
-    let chosen: Vec<&Fault> = faults.iter().filter(is_wanted).collect();
+    let is_selected =
+        |fault: &&Fault| filters.is_empty() || filters.iter().any(|part| fault.name.contains(part));
+    let chosen: Vec<&Fault> = faults.iter().filter(is_selected).collect();
     if chosen.is_empty() {
-        eprintln!("no fault in {FOLDER} has a name like {}", wanted.join(", "));
+        eprintln!("no fault in {DIRECTORY} matches {}", filters.join(", "));
         return false;
     }
     let mut missed = 0;
     for fault in &chosen {
-        let begun = Instant::now();
-        let caught = prove(root, fault);
-        let seconds = begun.elapsed().as_secs();
+        let started = Instant::now();
+        let caught = check_fault(root, fault);
+        let seconds = started.elapsed().as_secs();
         match caught {
             Ok(()) => println!("caught: {} ({seconds} s)", fault.name),
-            Err(why) => {
+            Err(reason) => {
                 missed += 1;
                 println!(
-                    "MISSED: {}, {} ({}): {why}",
-                    fault.name, fault.what, fault.rule
+                    "MISSED: {}, {} ({}): {reason}",
+                    fault.name, fault.description, fault.rule
                 );
             }
         }
@@ -85,48 +80,56 @@ pub(crate) fn run(root: &Path, wanted: &[&str]) -> bool {
     missed == 0
 }
 
-/// Tells of every fault, and which test is to catch it.
+/// Prints each fault and the test that must catch it.
 pub(crate) fn list(root: &Path) -> bool {
     match read(root) {
         Ok(faults) => {
             for fault in faults {
                 let Fault {
-                    name, what, rule, ..
+                    name,
+                    description,
+                    rule,
+                    ..
                 } = &fault;
-                println!("{name}: {what} ({rule}); {} {}", fault.package, fault.test);
+                println!(
+                    "{name}: {description} ({rule}); {} {}",
+                    fault.package, fault.test
+                );
             }
             true
         }
-        Err(why) => {
-            eprintln!("{FOLDER}: {why}");
+        Err(reason) => {
+            eprintln!("{DIRECTORY}: {reason}");
             false
         }
     }
 }
 
-/// What is wrong with the patches of a tree, as `(path, what)`: one that says too little, or does
-/// not apply. A tree without any is fine.
-pub(crate) fn flaws(root: &Path) -> Vec<(String, String)> {
-    if !root.join(FOLDER).exists() {
+/// Returns `(path, message)` for each patch that lacks a header or does not apply.
+pub(crate) fn errors(root: &Path) -> Vec<(String, String)> {
+    if !root.join(DIRECTORY).exists() {
         return Vec::new();
     }
     let faults = match read(root) {
         Ok(faults) => faults,
-        Err(why) => return vec![(FOLDER.to_owned(), why.to_string())],
+        Err(reason) => return vec![(DIRECTORY.to_owned(), reason.to_string())],
     };
     let does_not_apply = |fault: Fault| {
-        let why = apply(root, &fault, &["--check"]).err()?;
-        let path = format!("{FOLDER}/{}.patch", fault.name);
-        Some((path, format!("it does not apply: {why}")))
+        let reason = patched(root, &fault).err()?;
+        let path = format!("{DIRECTORY}/{}.patch", fault.name);
+        Some((path, format!("patch does not apply: {reason}")))
     };
     faults.into_iter().filter_map(does_not_apply).collect()
 }
 
 fn read(root: &Path) -> io::Result<Vec<Fault>> {
     let mut faults = Vec::new();
-    for file in fs::read_dir(root.join(FOLDER))? {
+    for file in fs::read_dir(root.join(DIRECTORY))? {
         let patch = fs::canonicalize(file?.path())?;
-        if patch.extension().is_some_and(|ending| ending == "patch") {
+        if patch
+            .extension()
+            .is_some_and(|extension| extension == "patch")
+        {
             faults.push(parse(patch)?);
         }
     }
@@ -143,17 +146,18 @@ fn parse(patch: PathBuf) -> io::Result<Fault> {
         let found = head.filter_map(|line| line.strip_prefix(key)?.strip_prefix(": "));
         let found = found.map(str::to_owned).next();
         found.ok_or_else(|| {
-            io::Error::other(format!("{FOLDER}/{name}.patch has no line `{key}: …`"))
+            io::Error::other(format!("{DIRECTORY}/{name}.patch has no line `{key}: …`"))
         })
     };
-    let (what, rule, test) = (line("Fault")?, line("Rule")?, line("Test")?);
+    let (description, rule, test) = (line("Fault")?, line("Rule")?, line("Test")?);
     let mut words: Vec<String> = test.split_whitespace().map(str::to_owned).collect();
     if words.len() < 3 {
-        let why = format!("{FOLDER}/{name}.patch: `Test:` names a package, a target and a test");
-        return Err(io::Error::other(why));
+        let reason =
+            format!("{DIRECTORY}/{name}.patch: `Test:` must name a package, a target and a test");
+        return Err(io::Error::other(reason));
     }
     Ok(Fault {
-        what,
+        description,
         rule,
         package: words.remove(0),
         test: words.pop().unwrap_or_default(),
@@ -163,21 +167,25 @@ fn parse(patch: PathBuf) -> io::Result<Fault> {
     })
 }
 
-/// Fails unless the fault's test fails where the fault is.
-fn prove(root: &Path, fault: &Fault) -> io::Result<()> {
+/// Succeeds if the fault's test fails on the patched tree.
+fn check_fault(root: &Path, fault: &Fault) -> io::Result<()> {
     let copy = copy(root)?;
-    apply(&copy, fault, &[])?;
-    let proved = is_caught(root, &copy, fault);
-    // Left as it was, so that the next fault builds only what it changes.
-    apply(&copy, fault, &["--reverse"])?;
-    proved
+    let (path, text) = patched(&copy, fault)?;
+    // The next call of `copy` restores the file.
+    fs::write(path, text)?;
+    is_caught(root, &copy, fault)
 }
 
 fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
-    let mut arguments = vec!["test", "--locked", "--config", QUICKLY_BUILT];
+    let mut arguments = vec!["test", "--locked"];
+    // Cargo hashes paths relative to the workspace. Without a distinct profile, faulty artifacts
+    // would overwrite those of the main tree in the shared build directory.
+    let profiles: Vec<String> = tidy::packages()
+        .map(|package| format!("--config=profile.dev.package.{package}.codegen-units=255"))
+        .collect();
+    arguments.extend(profiles.iter().map(String::as_str));
     match fault.target.first().map(String::as_str) {
-        // Another choice of packages would be another choice of features, and everything that was
-        // built for `verify` would be built again. The name of the target finds its package.
+        // Selecting a package changes features and rebuilds dependencies. The target name is enough.
         Some("--test") => arguments.push("--workspace"),
         _ => arguments.extend(["--package", &fault.package]),
     }
@@ -186,56 +194,44 @@ fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
         let mut command = cargo(copy, &arguments);
         command
             .env("CARGO_TARGET_DIR", root.join(COPY_TARGET))
-            // A fault is a few lines of a crate that was just built: only what they change is
-            // compiled, also where whoever calls has said otherwise for a clean build.
+            // A fault changes a few lines, so incremental builds pay off even in CI.
             .env("CARGO_INCREMENTAL", "1")
-            .env("CARGO_BUILD_BUILD_DIR", root.join(BUILD_FOLDER));
+            .env("CARGO_BUILD_BUILD_DIR", root.join(BUILD_DIRECTORY));
         command
     };
     let built = cargo_test().arg("--no-run").output()?;
     if !built.status.success() {
-        return Err(failed("with it nothing compiles", &built));
+        return Err(failed("the patched tree does not compile", &built));
     }
     let ran = cargo_test().args(["--", "--exact", &fault.test]).output()?;
-    let said = String::from_utf8_lossy(&ran.stdout);
-    if !said.contains("running 1 test") {
-        let why = format!("there is no test {}", fault.test);
-        return Err(failed(&why, &ran));
+    let text = String::from_utf8_lossy(&ran.stdout);
+    if !text.contains("running 1 test") {
+        let reason = format!("there is no test {}", fault.test);
+        return Err(failed(&reason, &ran));
     }
     if ran.status.success() {
-        let why = format!("{} passes all the same", fault.test);
-        return Err(io::Error::other(why));
+        let reason = format!("{} still passes", fault.test);
+        return Err(io::Error::other(reason));
     }
     Ok(())
 }
 
-fn failed(what: &str, output: &Output) -> io::Error {
-    let said = String::from_utf8_lossy(&output.stderr);
-    io::Error::other(format!("{what}:\n{said}"))
+fn failed(description: &str, output: &Output) -> io::Error {
+    let text = String::from_utf8_lossy(&output.stderr);
+    io::Error::other(format!("{description}:\n{text}"))
 }
 
-fn apply(tree: &Path, fault: &Fault, options: &[&str]) -> io::Result<()> {
-    let tree = fs::canonicalize(tree)?;
-    // Git takes the tree for a folder, not for a part of a repository around it.
-    let around = tree.parent().unwrap_or(&tree);
-    let output = Command::new("git")
-        .current_dir(&tree)
-        .env("GIT_CEILING_DIRECTORIES", around)
-        .arg("apply")
-        .args(options)
-        .arg(&fault.patch)
-        .output()?;
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(io::Error::other(
-            String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        ))
-    }
+/// Returns the file that the fault changes and its patched contents.
+fn patched(tree: &Path, fault: &Fault) -> io::Result<(PathBuf, String)> {
+    let text = fs::read_to_string(&fault.patch)?;
+    let patch = diffy::Patch::from_str(&text).map_err(io::Error::other)?;
+    let name = patch.original().and_then(|name| name.strip_prefix("a/"));
+    let path = tree.join(name.ok_or_else(|| io::Error::other("missing `--- a/PATH` line"))?);
+    let patched = diffy::apply(&fs::read_to_string(&path)?, &patch).map_err(io::Error::other)?;
+    Ok((path, patched))
 }
 
-/// Brings the copy up to date. Files that are as they were are left alone, so that they are not
-/// built again.
+/// Updates the copy. Unchanged files keep their timestamps, so cargo does not rebuild them.
 fn copy(root: &Path) -> io::Result<PathBuf> {
     let listed = Command::new("git")
         .current_dir(root)
@@ -248,34 +244,34 @@ fn copy(root: &Path) -> io::Result<PathBuf> {
         ])
         .output()?;
     if !listed.status.success() {
-        return Err(failed("the files cannot be listed", &listed));
+        return Err(failed("git ls-files failed", &listed));
     }
     let copy = root.join(COPY);
     let names = String::from_utf8_lossy(&listed.stdout).into_owned();
     let names: Vec<&str> = names.split('\0').filter(|name| !name.is_empty()).collect();
     for name in &names {
         let (from, to) = (root.join(name), copy.join(name));
-        // One that was deleted is still listed until that is committed.
+        // Git lists a deleted file until the deletion is staged.
         let Ok(bytes) = fs::read(&from) else {
             continue;
         };
         if fs::read(&to).ok().as_ref() != Some(&bytes) {
-            if let Some(folder) = to.parent() {
-                fs::create_dir_all(folder)?;
+            if let Some(directory) = to.parent() {
+                fs::create_dir_all(directory)?;
             }
             fs::write(&to, bytes)?;
         }
     }
-    remove_others(&copy, &copy, &names)?;
+    remove_stale(&copy, &copy, &names)?;
     Ok(copy)
 }
 
 /// Removes files of the copy that the tree no longer has.
-fn remove_others(copy: &Path, folder: &Path, names: &[&str]) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn remove_stale(copy: &Path, directory: &Path, names: &[&str]) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
-            remove_others(copy, &path, names)?;
+            remove_stale(copy, &path, names)?;
         } else {
             let name = path.strip_prefix(copy).unwrap_or(&path).to_string_lossy();
             if !names.contains(&&*name) {

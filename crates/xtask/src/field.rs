@@ -1,8 +1,6 @@
-//! The faults that others had, and the tests that show that they are none here.
+//! Checks `tests/FIELD.md`, which maps failures seen in other systems to regression tests.
 //!
-//! `tests/FIELD.md` is the table: a line for each test of a row. A row without a test, a test that is
-//! not there, and one that does not name the row in its doc comment are faults: who renames a test or
-//! takes one out brings the table along.
+//! Every row needs a test that exists and cites the row in its doc comment.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,54 +8,53 @@ use std::path::Path;
 
 /// The table.
 const TABLE: &str = "tests/FIELD.md";
-/// Where there are end-to-end tests, there is a table.
+/// A tree with this file must have the table.
 const END_TO_END: &str = "tests/Cargo.toml";
-/// The numbers that were given, each to one kind of fault.
+/// The assigned row numbers.
 const ROWS: [u8; 29] = [
     1, 2, 4, 5, 6, 7, 9, 10, 12, 14, 15, 17, 18, 19, 21, 22, 23, 24, 25, 27, 28, 29, 31, 32, 33,
     35, 36, 38, 39,
 ];
 
-/// What is wrong with the table of a tree, as `(path, line, what)`. A tree without end-to-end tests
-/// needs none.
-pub(crate) fn flaws(root: &Path) -> Vec<(String, Option<usize>, String)> {
+/// Returns `(path, line, message)` for each error in the table.
+pub(crate) fn errors(root: &Path) -> Vec<(String, Option<usize>, String)> {
     let table = match fs::read_to_string(root.join(TABLE)) {
         Ok(table) => table,
         Err(_) if !root.join(END_TO_END).exists() => return Vec::new(),
         Err(error) => return vec![(TABLE.to_owned(), None, error.to_string())],
     };
-    let mut flaws = Vec::new();
+    let mut errors = Vec::new();
     let mut tested = BTreeSet::new();
     for (at, line) in table.lines().enumerate() {
         let Some(row) = line.strip_prefix("| F") else {
             continue;
         };
         let at = Some(at + 1);
-        match test_of(row) {
+        match parse_row(row) {
             Some((row, path, test)) => {
                 tested.insert(row.to_owned());
-                if let Err(what) = names(root, row, path, test) {
-                    flaws.push((TABLE.to_owned(), at, what));
+                if let Err(message) = check_test(root, row, path, test) {
+                    errors.push((TABLE.to_owned(), at, message));
                 }
             }
             None => {
-                let what = "a line is | row | what happened elsewhere | `file` | `test` |";
-                flaws.push((TABLE.to_owned(), at, what.to_owned()));
+                let message = "expected | row | what happened elsewhere | `file` | `test` |";
+                errors.push((TABLE.to_owned(), at, message.to_owned()));
             }
         }
     }
     let known: BTreeSet<String> = ROWS.iter().map(|row| format!("{row:02}")).collect();
     for row in known.difference(&tested) {
-        flaws.push((TABLE.to_owned(), None, format!("F{row} has no test")));
+        errors.push((TABLE.to_owned(), None, format!("F{row} has no test")));
     }
     for row in tested.difference(&known) {
-        flaws.push((TABLE.to_owned(), None, format!("there is no row F{row}")));
+        errors.push((TABLE.to_owned(), None, format!("there is no row F{row}")));
     }
-    flaws
+    errors
 }
 
-/// The number, the file and the test of a line, from behind its `F` on.
-fn test_of(line: &str) -> Option<(&str, &str, &str)> {
+/// Parses the row number, file and test from the text after the leading `F`.
+fn parse_row(line: &str) -> Option<(&str, &str, &str)> {
     let cells: Vec<&str> = line.split('|').map(str::trim).collect();
     let [row, _, path, test, ""] = cells.as_slice() else {
         return None;
@@ -70,15 +67,15 @@ fn unquoted(cell: &str) -> Option<&str> {
 }
 
 /// Fails unless the file has the test, and its doc comment names the row.
-fn names(root: &Path, row: &str, path: &str, test: &str) -> Result<(), String> {
+fn check_test(root: &Path, row: &str, path: &str, test: &str) -> Result<(), String> {
     let text = fs::read_to_string(root.join(path)).map_err(|error| format!("{path}: {error}"))?;
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    let is_head = |line: &&str| {
+    let is_signature = |line: &&str| {
         let line = line.strip_prefix("async ").unwrap_or(line);
         let name = line.strip_prefix("fn ").and_then(|it| it.split('(').next());
         name == Some(test)
     };
-    let at = lines.iter().position(is_head);
+    let at = lines.iter().position(is_signature);
     let at = at.ok_or_else(|| format!("{path} has no test {test}"))?;
     let above = lines[..at].iter().rev();
     let above = above.take_while(|line| line.starts_with("///") || line.starts_with("#["));
@@ -88,7 +85,7 @@ fn names(root: &Path, row: &str, path: &str, test: &str) -> Result<(), String> {
         is_named |= line.starts_with("///") && has_word(line, &format!("F{row}"));
     }
     match (is_test, is_named) {
-        (false, _) => Err(format!("{test} in {path} is no test")),
+        (false, _) => Err(format!("{test} in {path} is not a test")),
         (_, false) => Err(format!("{test} in {path} does not name F{row}")),
         _ => Ok(()),
     }

@@ -1,4 +1,4 @@
-//! Mends what mends itself.
+//! Applies clippy's automatic fixes and rustfmt.
 
 use std::path::Path;
 

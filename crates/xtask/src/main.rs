@@ -1,15 +1,4 @@
-//! `cargo xtask`: how this repository checks and mends itself.
-//!
-//! - `verify` reads and never writes: formatting, lints, tidiness, every test, every case. It is
-//!   what runs before a change is merged, and it is the same everywhere.
-//! - `fix` writes what can be mended without thinking: formatting and the lints that mend
-//!   themselves.
-//! - `tidy` is the part of `verify` that knows the house: who may import whom, what may be
-//!   named where, how long a file may be, that every known fault still applies. Given a folder it
-//!   checks that one.
-//! - `faults` brings each known fault into a copy of the tree, and fails unless a test catches it.
-
-#![forbid(unsafe_code)]
+//! `cargo xtask`: the repository's checks. `docs/testing.md` is the manual.
 
 mod faults;
 mod field;
@@ -21,38 +10,60 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-const USAGE: &str =
-    "usage: cargo xtask verify | fix | tidy [FOLDER] | faults [--list | PART OF A NAME…]";
+const USAGE: &str = "\
+usage: cargo xtask COMMAND
+
+  verify                  Run the default tier, which needs only Rust
+  verify --full           Run every group
+  verify --only GROUP...  Run the named groups
+  verify --list           List the groups
+  fix                     Apply rustfmt and clippy's automatic fixes
+  tidy [DIRECTORY]        Check imports, layout, sizes and test rules
+  faults [NAME...]        Check that tests catch the planted faults (all, or by substring)
+  faults --list           List the planted faults";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let fine = match arguments[..] {
-        ["verify"] => verify::run(&root()),
+    let passed = match arguments[..] {
+        ["--help" | "-h"] | [_, "--help" | "-h"] => {
+            println!("{USAGE}");
+            true
+        }
+        ["verify", "--list"] => {
+            verify::Group::ALL.iter().for_each(|group| group.print());
+            true
+        }
+        ["verify", ref options @ ..] => match verify::Group::select(options) {
+            Ok(groups) => verify::run(&root(), &groups),
+            Err(error) => {
+                eprintln!("error: {error}");
+                return ExitCode::from(2);
+            }
+        },
         ["fix"] => fix::run(&root()),
         ["tidy"] => tidy::run(&root()),
-        ["tidy", folder] => tidy::run(Path::new(folder)),
+        ["tidy", directory] => tidy::run(Path::new(directory)),
         ["faults", "--list"] => faults::list(&root()),
-        ["faults", ref wanted @ ..] => faults::run(&root(), wanted),
+        ["faults", ref filters @ ..] => faults::run(&root(), filters),
         _ => {
             eprintln!("{USAGE}");
             return ExitCode::from(2);
         }
     };
-    if fine {
+    if passed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
 }
 
-/// The folder of the workspace: two above this package.
+/// The workspace root.
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The cargo that runs us, to be run at the root of the workspace. Nothing that it prints is
-/// coloured, because some of it is read.
+/// A cargo command in `root`. Color is off because some of the output is parsed.
 fn cargo(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command

@@ -1,44 +1,43 @@
-//! The rules of the house that no compiler knows.
+//! Repository rules that the compiler cannot check.
 //!
-//! Each rule is a file beside this one and looks at the same [`Tree`]. What it finds is a fault,
-//! which fails, or a note, which is only told: sizes have a limit at which one should think and
-//! one at which one must.
+//! Each rule is a submodule that inspects the same [`Tree`]. Errors fail the check; notes do not.
 
 mod citations;
 mod imports;
 mod layout;
-mod manners;
 mod size;
 mod source;
+mod test_rules;
 mod tree;
 
 use std::path::Path;
 
+pub(crate) use imports::packages;
 use tree::Tree;
 
 use crate::{faults, field};
 
-/// What the rules found, each as `path:line: what`.
+/// Diagnostics, each as `path:line: message`.
 #[derive(Default)]
 struct Findings {
-    faults: Vec<String>,
+    errors: Vec<String>,
     notes: Vec<String>,
 }
 
 impl Findings {
-    fn fault(&mut self, path: &str, line: Option<usize>, what: &str) {
-        self.faults.push(finding(path, line, what));
+    fn error(&mut self, path: &str, line: Option<usize>, message: &str) {
+        self.errors.push(finding(path, line, message));
     }
 
-    fn note(&mut self, path: &str, line: Option<usize>, what: &str) {
-        self.notes.push(finding(path, line, what));
+    fn note(&mut self, path: &str, line: Option<usize>, message: &str) {
+        self.notes.push(finding(path, line, message));
     }
 }
 
-fn finding(path: &str, line: Option<usize>, what: &str) -> String {
+fn finding(path: &str, line: Option<usize>, message: &str) -> String {
     match line {
-        Some(line) => format!("{path}:{line}: {what}"),
-        None => format!("{path}: {what}"),
+        Some(line) => format!("{path}:{line}: {message}"),
+        None => format!("{path}: {message}"),
     }
 }
 
@@ -49,22 +48,22 @@ pub(crate) fn run(root: &Path) -> bool {
             citations::check(&tree, &mut findings);
             imports::check(&tree, &mut findings);
             layout::check(&tree, &mut findings);
-            manners::check(&tree, &mut findings);
+            test_rules::check(&tree, &mut findings);
             size::check(&tree, &mut findings);
-            for (path, flaw) in faults::flaws(root) {
-                findings.fault(&path, None, &flaw);
+            for (path, error) in faults::errors(root) {
+                findings.error(&path, None, &error);
             }
-            for (path, line, flaw) in field::flaws(root) {
-                findings.fault(&path, line, &flaw);
+            for (path, line, error) in field::errors(root) {
+                findings.error(&path, line, &error);
             }
         }
-        Err(error) => findings.fault(&root.display().to_string(), None, &error.to_string()),
+        Err(error) => findings.error(&root.display().to_string(), None, &error.to_string()),
     }
     for note in &findings.notes {
         println!("note: {note}");
     }
-    for fault in &findings.faults {
-        println!("fault: {fault}");
+    for error in &findings.errors {
+        println!("error: {error}");
     }
-    findings.faults.is_empty()
+    findings.errors.is_empty()
 }

@@ -1,9 +1,6 @@
-//! `tidy` on small trees: a sound one is fine, and each way to break a rule is found.
+//! Runs `tidy` on small trees: a valid one passes, and each rule violation is reported.
 
-#![expect(
-    clippy::expect_used,
-    reason = "what a test expects and does not find is its failure"
-)]
+#![expect(clippy::expect_used, reason = "tests fail by panicking")]
 
 use std::fs;
 use std::path::Path;
@@ -11,16 +8,16 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// A file that is put into the sound tree, and where.
+/// A file to add to the valid tree.
 struct File {
     path: &'static str,
     text: String,
 }
 
-/// What is found when files are added to the sound tree; `Ok` where nothing but notes is.
+/// Runs `tidy` on the valid tree plus `files`. Returns its output, as `Ok` if it passed.
 fn tidy(files: &[File]) -> Result<String, String> {
-    let tree = TempDir::new().expect("a temporary folder");
-    for (path, text) in SOUND {
+    let tree = TempDir::new().expect("a temporary directory");
+    for (path, text) in VALID {
         write(tree.path(), path, text);
     }
     for file in files {
@@ -41,11 +38,11 @@ fn tidy(files: &[File]) -> Result<String, String> {
 
 fn write(tree: &Path, path: &str, text: &str) {
     let path = tree.join(path);
-    fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+    fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
     fs::write(path, text).expect("a written file");
 }
 
-/// Asserts that one file makes exactly one fault, and that it says this.
+/// Asserts that the file causes exactly one error, which contains `expected`.
 fn assert_found(path: &'static str, text: impl Into<String>, expected: &str) {
     let text = text.into();
     let found = tidy(&[File {
@@ -53,18 +50,18 @@ fn assert_found(path: &'static str, text: impl Into<String>, expected: &str) {
         text: text.clone(),
     }]);
     let found = found.expect_err(&format!("{path} with {text}\nshould give {expected}"));
-    let faults: Vec<&str> = found
+    let errors: Vec<&str> = found
         .lines()
-        .filter(|line| line.starts_with("fault: "))
+        .filter(|line| line.starts_with("error: "))
         .collect();
-    assert_eq!(faults.len(), 1, "{path} with {text}\n{found}");
+    assert_eq!(errors.len(), 1, "{path} with {text}\n{found}");
     assert!(
-        faults[0].contains(path) && faults[0].contains(expected),
-        "{faults:?}"
+        errors[0].contains(path) && errors[0].contains(expected),
+        "{errors:?}"
     );
 }
 
-fn assert_fine(path: &'static str, text: impl Into<String>) {
+fn assert_passes(path: &'static str, text: impl Into<String>) {
     let text = text.into();
     let found = tidy(&[File {
         path,
@@ -73,7 +70,7 @@ fn assert_fine(path: &'static str, text: impl Into<String>) {
     assert!(found.is_ok(), "{path} with {text}\n{found:?}");
 }
 
-const SOUND: &[(&str, &str)] = &[
+const VALID: &[(&str, &str)] = &[
     ("Cargo.toml", "[workspace]\nmembers = [\"crates/*\"]\n"),
     ("README.md", "# A tree\n"),
     (
@@ -94,26 +91,26 @@ fn manifest(package: &str, dependencies: &str) -> String {
 }
 
 #[test]
-fn a_sound_tree_is_fine() {
+fn a_valid_tree_passes() {
     assert_eq!(tidy(&[]), Ok(String::new()));
 }
 
 #[test]
-fn a_rule_that_is_cited_is_there() {
+fn cited_rules_must_exist() {
     let path = "crates/pool/src/cited.rs";
-    assert_fine(
+    assert_passes(
         path,
         "//! As told (S1, S20).\nconst BUCKET: &str = \"S3\";\n",
     );
     assert_found(
         path,
         "/// As told (S1, S2).\nfn cited() {}\n",
-        "S2 is no rule",
+        "S2 is not a rule",
     );
 }
 
 #[test]
-fn a_tree_that_is_not_there_is_a_fault() {
+fn a_missing_tree_is_an_error() {
     let output = Command::new(env!("CARGO_BIN_EXE_fermata-xtask"))
         .args(["tidy", "/nowhere"])
         .output()
@@ -121,27 +118,27 @@ fn a_tree_that_is_not_there_is_a_fault() {
     assert!(!output.status.success());
 }
 
-/// A package, what its manifest says, and a part of what is found.
-const ARROWS_REFUSED: &[(&str, &str, &str)] = &[
+/// A package, its dependencies and part of the expected error.
+const IMPORTS_FORBIDDEN: &[(&str, &str, &str)] = &[
     (
         "fermata-pool",
         "[dependencies]\nfermata-calendar.workspace = true",
-        "none of ours",
+        "no workspace crate",
     ),
     (
         "fermata-pool",
         "[dev-dependencies]\nfermata-api.workspace = true",
-        "none of ours",
+        "no workspace crate",
     ),
     (
         "fermata-calendar",
         "[dependencies]\nfermata-pool = { path = \"../pool\" }",
-        "none of ours",
+        "no workspace crate",
     ),
     (
         "fermata-api",
         "[dependencies]\nfermata-pool.workspace = true",
-        "none of ours",
+        "no workspace crate",
     ),
     (
         "fermata-replica",
@@ -161,7 +158,7 @@ const ARROWS_REFUSED: &[(&str, &str, &str)] = &[
     (
         "fermata-audit",
         "[dependencies]\nfermata-pool.workspace = true",
-        "none of ours",
+        "no workspace crate",
     ),
     (
         "fermata",
@@ -181,22 +178,22 @@ const ARROWS_REFUSED: &[(&str, &str, &str)] = &[
     (
         "fermata-xtask",
         "[dependencies]\nfermata-api.workspace = true",
-        "none of ours",
+        "no workspace crate",
     ),
     ("fermata-other", "", "no row in the import table"),
     (
         "fermata-api",
         "[dependencies]\nrules = { package = \"fermata-pool\", path = \"../pool\" }",
-        "none of ours",
+        "no workspace crate",
     ),
     (
         "fermata-api",
         "[target.'cfg(unix)'.dependencies]\nfermata-pool.workspace = true",
-        "none of ours",
+        "no workspace crate",
     ),
 ];
 
-const ARROWS_ALLOWED: &[(&str, &str)] = &[
+const IMPORTS_ALLOWED: &[(&str, &str)] = &[
     (
         "fermata-calendar",
         "[dependencies]\nchrono-tz = \"1\"\njiff = \"1\"",
@@ -221,22 +218,22 @@ const ARROWS_ALLOWED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn arrows_between_our_crates_follow_the_table() {
-    for (package, dependencies, expected) in ARROWS_REFUSED {
+fn workspace_dependencies_follow_the_table() {
+    for (package, dependencies, expected) in IMPORTS_FORBIDDEN {
         assert_found(
             "crates/it/Cargo.toml",
             manifest(package, dependencies),
             expected,
         );
     }
-    for (package, dependencies) in ARROWS_ALLOWED {
-        assert_fine("crates/it/Cargo.toml", manifest(package, dependencies));
+    for (package, dependencies) in IMPORTS_ALLOWED {
+        assert_passes("crates/it/Cargo.toml", manifest(package, dependencies));
     }
 }
 
 #[test]
-fn what_a_crate_must_never_import_is_found() {
-    let faults = [
+fn forbidden_dependencies_are_reported() {
+    let errors = [
         ("fermata-pool", "tokio", "never"),
         ("fermata-pool", "tracing", "never"),
         ("fermata-pool", "rand", "never"),
@@ -249,7 +246,7 @@ fn what_a_crate_must_never_import_is_found() {
         ("fermata", "sled", "only fermata-replica"),
         ("fermata-api", "chrono-tz", "only fermata-calendar"),
     ];
-    for (package, dependency, expected) in faults {
+    for (package, dependency, expected) in errors {
         let text = manifest(
             package,
             &format!("[dependencies]\n{dependency}.workspace = true"),
@@ -259,19 +256,19 @@ fn what_a_crate_must_never_import_is_found() {
 }
 
 #[test]
-fn manifests_are_read_and_take_on_the_lints() {
+fn manifests_must_parse_and_inherit_lints() {
     assert_found("crates/it/Cargo.toml", "[package\n", "");
     assert_found(
         "crates/it/Cargo.toml",
         "[package]\nname = \"fermata-api\"\n",
         "lints",
     );
-    let not_taken_on = "[package]\nname = \"fermata-api\"\n[lints]\nworkspace = false\n";
-    assert_found("crates/it/Cargo.toml", not_taken_on, "lints");
+    let not_inherited = "[package]\nname = \"fermata-api\"\n[lints]\nworkspace = false\n";
+    assert_found("crates/it/Cargo.toml", not_inherited, "lints");
 }
 
 #[test]
-fn names_stand_only_where_they_may() {
+fn restricted_names_are_reported() {
     assert_found(
         "crates/replica/src/store/log.rs",
         "use sled::Db;\n",
@@ -287,15 +284,15 @@ fn names_stand_only_where_they_may() {
         "use fermata_replica::Replica;\n",
         "only crates/fermata",
     );
-    assert_fine(
+    assert_passes(
         "crates/fermata/src/inspect.rs",
         "use fermata_replica::Replica;\n",
     );
-    assert_fine(
+    assert_passes(
         "crates/server/src/lib.rs",
         "use fermata_replica::Replica;\n",
     );
-    assert_fine(
+    assert_passes(
         "crates/server/src/a.rs",
         "//! sled\n/* sled /* */ sled */ fn unsled() { \"sled\"; }\n",
     );
@@ -311,13 +308,16 @@ fn the_pool_stays_without_the_standard_library() {
 }
 
 #[test]
-fn folders_and_files_have_names_that_say_something() {
+fn unknown_directories_and_vague_names_are_reported() {
     let found = tidy(&[File {
         path: "notes/guide.md",
         text: String::new(),
     }]);
-    let found = found.expect_err("a folder of another name");
-    assert!(found.contains("notes: not a folder of ours"), "{found}");
+    let found = found.expect_err("a directory of another name");
+    assert!(
+        found.contains("notes: unknown top-level directory"),
+        "{found}"
+    );
     for path in [
         "crates/pool/src/util.rs",
         "crates/pool/src/utils.rs",
@@ -326,14 +326,14 @@ fn folders_and_files_have_names_that_say_something() {
         "scripts/misc.sh",
         "tests/src/helper.rs",
     ] {
-        assert_found(path, "", "says nothing");
+        assert_found(path, "", "is too vague");
     }
-    assert_fine("crates/pool/src/utility_of_names.rs", "");
-    assert_fine("docs/guide.md", "");
+    assert_passes("crates/pool/src/utility_of_names.rs", "");
+    assert_passes("docs/guide.md", "");
 }
 
 #[test]
-fn sizes_are_noted_and_then_faults() {
+fn sizes_have_soft_and_hard_limits() {
     let file = |lines: usize| "const A: u8 = 1;\n// free\n\n".repeat(lines);
     let function = |lines: usize| {
         format!(
@@ -341,10 +341,10 @@ fn sizes_are_noted_and_then_faults() {
             "    // free\n    call();\n".repeat(lines - 2)
         )
     };
-    assert_fine("crates/pool/src/a.rs", file(700));
+    assert_passes("crates/pool/src/a.rs", file(700));
     assert_found("crates/pool/src/a.rs", file(701), "the file has 701 lines");
-    assert_fine("crates/pool/tests/a.rs", file(701));
-    assert_fine("crates/pool/src/a.rs", function(100));
+    assert_passes("crates/pool/tests/a.rs", file(701));
+    assert_passes("crates/pool/src/a.rs", function(100));
     assert_found(
         "crates/pool/src/a.rs",
         function(101),
@@ -383,7 +383,7 @@ fn brackets_in_literals_and_comments_do_not_count() {
         "{ /* { */ }",
     ] {
         let text = format!("fn odd<'a>() {{\n    {odd};\n{body}}}\nfn next() {{}}\n");
-        assert_fine("crates/pool/src/a.rs", text.clone());
+        assert_passes("crates/pool/src/a.rs", text.clone());
         let text = text.replace("    call();\n", "    call();\n    call();\n");
         assert_found(
             "crates/pool/src/a.rs",
@@ -394,27 +394,23 @@ fn brackets_in_literals_and_comments_do_not_count() {
 }
 
 #[test]
-fn tests_that_are_switched_off_are_found() {
+fn ignored_tests_are_reported() {
     for attribute in [
         "#[ignore]",
         "#[ignore = \"slow\"]",
         "#[cfg_attr(unix, ignore)]",
     ] {
         let text = format!("#[test]\n{attribute}\nfn it() {{}}\n");
-        assert_found(
-            "crates/pool/tests/a.rs",
-            text,
-            ":2: a test that is switched off",
-        );
+        assert_found("crates/pool/tests/a.rs", text, ":2: ignored test");
     }
-    assert_fine(
+    assert_passes(
         "crates/pool/tests/a.rs",
         "// #[ignore]\nfn ignore() { ignore(); }\n",
     );
 }
 
 #[test]
-fn tests_do_not_sleep_but_where_a_harness_waits() {
+fn only_listed_harnesses_may_sleep() {
     let sleeps = "fn wait() { std::thread::sleep(it); }\n";
     for call in [
         "std::thread::sleep(it)",
@@ -425,13 +421,13 @@ fn tests_do_not_sleep_but_where_a_harness_waits() {
         assert_found(
             "crates/pool/tests/a.rs",
             text.clone(),
-            ":1: a test that sleeps",
+            ":1: sleep in a test",
         );
-        assert_found("tests/src/a.rs", text.clone(), ":1: a test that sleeps");
+        assert_found("tests/src/a.rs", text.clone(), ":1: sleep in a test");
         let module = format!("#[cfg(test)]\nmod tests {{\n    {text}}}\n");
-        assert_found("crates/pool/src/a.rs", module, ":3: a test that sleeps");
-        // The lints look after code that is no test.
-        assert_fine("crates/pool/src/a.rs", text);
+        assert_found("crates/pool/src/a.rs", module, ":3: sleep in a test");
+        // Clippy covers non-test code.
+        assert_passes("crates/pool/src/a.rs", text);
     }
     let listed = |text: &str| {
         let waits = "# why\n\ntests/src/wait.rs\n".to_owned();
@@ -450,7 +446,7 @@ fn tests_do_not_sleep_but_where_a_harness_waits() {
     assert!(
         listed(&sleeps.repeat(2))
             .expect_err("two places")
-            .contains("wait.rs:2: a test that")
+            .contains("wait.rs:2: sleep in a test")
     );
     assert!(
         listed("fn wait() {}\n")
@@ -460,20 +456,25 @@ fn tests_do_not_sleep_but_where_a_harness_waits() {
 }
 
 #[test]
-fn a_fault_says_what_it_is_and_applies() {
+fn a_fault_needs_a_header_and_must_apply() {
     assert_found("tests/faults/a.patch", "Fault: something\n", "`Rule: …`");
     let head = "Fault: something\nRule: S1\nTest: fermata-pool --lib a\n\n";
     let hunk = "--- a/crates/pool/none.rs\n+++ b/crates/pool/none.rs\n@@ -1 +1 @@\n-a\n+b\n";
     let elsewhere = format!("{head}{hunk}");
     assert_found("tests/faults/a.patch", elsewhere, "does not apply");
+    let hunk = "--- a/README.md\n+++ b/README.md\n@@ -1 +1 @@\n-# A tree\n+b\n";
+    let valid = format!("{head}{hunk}");
+    let stale = valid.replace("A tree", "Old title");
+    assert_passes("tests/faults/a.patch", valid);
+    assert_found("tests/faults/a.patch", stale, "does not apply");
 }
 
-/// A file of tests that name rows, and one that is no test.
+/// A test that cites a row, a plain function that does, and a test that does not.
 const NAMING: &str = "/// F07: one token made two jobs.\n#[test]\nfn one() {}\n\n\
     /// F08: as `one`.\nfn no_test() {}\n\n#[test]\nfn nameless() {}\n";
 
-/// What is found of the table of faults that others had.
-fn of_table(table: &str) -> String {
+/// The errors for this `tests/FIELD.md`.
+fn table_errors(table: &str) -> String {
     let files = [
         ("tests/Cargo.toml", manifest("fermata-e2e", "")),
         ("crates/pool/tests/naming.rs", NAMING.to_owned()),
@@ -484,29 +485,29 @@ fn of_table(table: &str) -> String {
 }
 
 #[test]
-fn rows_of_faults_that_others_had_have_tests_that_name_them() {
+fn field_rows_need_tests_that_cite_them() {
     let line = |row: &str, test: &str| {
         format!("| {row} | what happened | `crates/pool/tests/naming.rs` | `{test}` |\n")
     };
-    let found = of_table(&line("F07", "one"));
+    let found = table_errors(&line("F07", "one"));
     assert!(found.contains("F06 has no test"), "{found}");
     assert!(!found.contains("F07"), "{found}");
     for (table, expected) in [
         (line("F07", "two"), "has no test two"),
         (
             line("F07", "no_test"),
-            "no_test in crates/pool/tests/naming.rs is no test",
+            "no_test in crates/pool/tests/naming.rs is not a test",
         ),
         (line("F07", "nameless"), "does not name F07"),
         (line("F06", "one"), "does not name F06"),
         (line("F40", "one"), "there is no row F40"),
         (
             "| F07 | what happened | one |\n".to_owned(),
-            "a line is | row |",
+            "expected | row |",
         ),
         (line("F07", "one").replace("naming", "gone"), "gone.rs"),
     ] {
-        let found = of_table(&table);
+        let found = table_errors(&table);
         assert!(found.contains(expected), "{table}\n{found}");
     }
 }

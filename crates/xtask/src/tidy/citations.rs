@@ -1,6 +1,4 @@
-//! Rules that comments cite are there.
-//!
-//! A comment that says (S12) means the rule of that number in the product's semantics.
+//! Checks that each rule cited in a comment, such as (S12), exists in `SEMANTICS.md`.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +9,15 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     let Some(semantics) = &tree.semantics else {
         return;
     };
-    let begins = semantics.lines().filter_map(|line| line.split_once(". "));
-    let rules: BTreeSet<&str> = begins.map(|(begin, _)| begin).filter(is_rule).collect();
+    let numbered = semantics.lines().filter_map(|line| line.split_once(". "));
+    let rules: BTreeSet<&str> = numbered.map(|(label, _)| label).filter(is_rule).collect();
     for source in &tree.sources {
         for (at, line) in source.text.lines().enumerate() {
             let comment = line.trim_start().strip_prefix("//").unwrap_or_default();
             let words = comment.split(|c: char| !c.is_alphanumeric());
             for word in words.filter(is_rule).filter(|word| !rules.contains(word)) {
-                let what = format!("{word} is no rule of {SEMANTICS}");
-                findings.fault(&source.path, Some(at + 1), &what);
+                let message = format!("{word} is not a rule of {SEMANTICS}");
+                findings.error(&source.path, Some(at + 1), &message);
             }
         }
     }

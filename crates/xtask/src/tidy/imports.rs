@@ -1,29 +1,27 @@
-//! Who may import whom: the table of the house as data, checked on the manifests.
+//! Checks the dependency rules between crates.
 //!
-//! What a manifest does not name, no line of code can import; so the arrows between crates are
-//! checked there and not in the code. Where only some files of a crate may use what its manifest
-//! names, the words in the code are looked at.
+//! Most rules are checked on manifests. Where only some files of a crate may use a dependency, the
+//! source is searched for its name.
 
 use super::{Findings, Tree};
 
-/// One row: a package of ours and what it may see.
+/// The dependency rules of one workspace package.
 struct Row {
     package: &'static str,
-    /// The packages of ours that it may import.
-    may: &'static [&'static str],
-    /// Those that only its tests and examples may import as well.
-    tests_may: &'static [&'static str],
-    /// What it must never import of others', nor through its manifest's target tables. What its
-    /// tests use is their own affair.
-    never: &'static [&'static str],
+    /// Allowed workspace dependencies.
+    allowed: &'static [&'static str],
+    /// Additional workspace dependencies allowed in tests and examples.
+    allowed_in_tests: &'static [&'static str],
+    /// Forbidden external dependencies, including target-specific ones. Tests are exempt.
+    forbidden: &'static [&'static str],
 }
 
 const TABLE: &[Row] = &[
     Row {
         package: "fermata-pool",
-        may: &[],
-        tests_may: &["fermata-calendar"],
-        never: &[
+        allowed: &[],
+        allowed_in_tests: &["fermata-calendar"],
+        forbidden: &[
             "tokio",
             "tracing",
             "log",
@@ -37,126 +35,133 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "fermata-calendar",
-        may: &[],
-        tests_may: &[],
-        never: &["tokio"],
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &["tokio"],
     },
     Row {
         package: "fermata-api",
-        may: &[],
-        tests_may: &[],
-        never: &[],
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-replica",
-        may: &["fermata-pool", "fermata-calendar"],
-        tests_may: &[],
-        never: &["axum", "serde_json"],
+        allowed: &["fermata-pool", "fermata-calendar"],
+        allowed_in_tests: &[],
+        forbidden: &["axum", "serde_json"],
     },
     Row {
         package: "fermata-client",
-        may: &["fermata-api"],
-        tests_may: &[],
-        never: &[],
+        allowed: &["fermata-api"],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-server",
-        may: &["fermata-api", "fermata-pool", "fermata-replica"],
-        tests_may: &[],
-        never: &[],
+        allowed: &["fermata-api", "fermata-pool", "fermata-replica"],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-audit",
-        may: &[],
-        tests_may: &[],
-        never: &["tokio"],
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &["tokio"],
     },
     Row {
         package: "fermata",
-        may: &[
+        allowed: &[
             "fermata-api",
             "fermata-client",
             "fermata-server",
             "fermata-audit",
             "fermata-replica",
         ],
-        tests_may: &[],
-        never: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-sim",
-        may: &[
+        allowed: &[
             "fermata-pool",
             "fermata-calendar",
             "fermata-replica",
             "fermata-audit",
         ],
-        tests_may: &[],
-        never: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-e2e",
-        may: &["fermata-api", "fermata-client", "fermata-audit"],
-        tests_may: &[],
-        never: &[],
+        allowed: &["fermata-api", "fermata-client", "fermata-audit"],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-xtask",
-        may: &[],
-        tests_may: &[],
-        never: &[],
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
 ];
 
-/// Others' packages that only one of ours may import, in tests too.
+/// External crates that only one workspace package may use, even in tests.
 const SOLE_USERS: &[(&str, &str)] = &[
     ("sled", "fermata-replica"),
     ("chrono-tz", "fermata-calendar"),
 ];
 
-/// A word that, within a folder, only some files may have in their code.
-struct NamedOnlyIn {
+/// An identifier that only some files of a directory may use.
+struct RestrictedName {
     word: &'static str,
-    folder: &'static str,
+    directory: &'static str,
     files: &'static [&'static str],
 }
 
-const NAMED_ONLY_IN: &[NamedOnlyIn] = &[
-    NamedOnlyIn {
+const RESTRICTED_NAMES: &[RestrictedName] = &[
+    RestrictedName {
         word: "sled",
-        folder: "crates/",
+        directory: "crates/",
         files: &["crates/replica/src/store/recovery.rs"],
     },
-    NamedOnlyIn {
+    RestrictedName {
         word: "fermata_replica",
-        folder: "crates/fermata/",
+        directory: "crates/fermata/",
         files: &["crates/fermata/src/inspect.rs"],
     },
 ];
 
-/// The crates that are built without the standard library, by their roots.
+/// Root files of the `no_std` crates.
 const NO_STD: &[&str] = &["crates/pool/src/lib.rs"];
+
+/// The names of all workspace packages.
+pub(crate) fn packages() -> impl Iterator<Item = &'static str> {
+    TABLE.iter().map(|row| row.package)
+}
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for (path, text) in &tree.manifests {
         match toml::from_str::<toml::Table>(text) {
             Ok(manifest) => check_manifest(path, &manifest, findings),
-            Err(error) => findings.fault(path, None, &error.to_string()),
+            Err(error) => findings.error(path, None, &error.to_string()),
         }
     }
     for source in &tree.sources {
-        for rule in NAMED_ONLY_IN {
-            if source.path.starts_with(rule.folder) && !rule.files.contains(&source.path.as_str()) {
+        for rule in RESTRICTED_NAMES {
+            if source.path.starts_with(rule.directory)
+                && !rule.files.contains(&source.path.as_str())
+            {
                 for at in source.words(rule.word) {
-                    let what = format!("only {} may name {}", rule.files.join(", "), rule.word);
-                    findings.fault(&source.path, Some(source.line_of(at)), &what);
+                    let message = format!("only {} may name {}", rule.files.join(", "), rule.word);
+                    findings.error(&source.path, Some(source.line_of(at)), &message);
                 }
             }
         }
         if NO_STD.contains(&source.path.as_str()) {
             let code = String::from_utf8_lossy(&source.code);
             if !code.lines().any(|line| line.trim() == "#![no_std]") {
-                findings.fault(&source.path, None, "#![no_std] is missing");
+                findings.error(&source.path, None, "#![no_std] is missing");
             }
         }
     }
@@ -168,7 +173,7 @@ fn check_manifest(path: &str, manifest: &toml::Table, findings: &mut Findings) {
         return;
     };
     let Some(row) = TABLE.iter().find(|row| row.package == package) else {
-        findings.fault(
+        findings.error(
             path,
             None,
             &format!("{package} has no row in the import table"),
@@ -180,7 +185,7 @@ fn check_manifest(path: &str, manifest: &toml::Table, findings: &mut Findings) {
         .and_then(|lints| lints.get("workspace"))
         != Some(&true.into())
     {
-        findings.fault(path, None, "the workspace's lints are not taken on");
+        findings.error(path, None, "`lints.workspace = true` is missing");
     }
     let targets = manifest.get("target").and_then(toml::Value::as_table);
     let tables = targets.into_iter().flat_map(|targets| targets.values());
@@ -191,33 +196,36 @@ fn check_manifest(path: &str, manifest: &toml::Table, findings: &mut Findings) {
             ("dev-dependencies", true),
         ] {
             for dependency in dependencies(table, kind) {
-                if let Some(why) = refusal(row, &dependency, for_tests) {
-                    findings.fault(path, None, &format!("{kind}: {dependency}: {why}"));
+                if let Some(reason) = violation(row, &dependency, for_tests) {
+                    findings.error(path, None, &format!("{kind}: {dependency}: {reason}"));
                 }
             }
         }
     }
 }
 
-/// Why a package may not import another, if it may not.
-fn refusal(row: &Row, dependency: &str, for_tests: bool) -> Option<String> {
+/// Returns the reason if the dependency is forbidden.
+fn violation(row: &Row, dependency: &str, for_tests: bool) -> Option<String> {
     let package = row.package;
     if TABLE.iter().any(|row| row.package == dependency) {
-        let allowed =
-            row.may.contains(&dependency) || (for_tests && row.tests_may.contains(&dependency));
-        return (!allowed).then(|| match row.may {
-            [] => format!("{package} may import none of ours"),
-            may => format!("of ours {package} may import {} only", may.join(", ")),
+        let allowed = row.allowed.contains(&dependency)
+            || (for_tests && row.allowed_in_tests.contains(&dependency));
+        return (!allowed).then(|| match row.allowed {
+            [] => format!("{package} may import no workspace crate"),
+            allowed => format!(
+                "within the workspace, {package} may import {} only",
+                allowed.join(", ")
+            ),
         });
     }
-    if !for_tests && row.never.contains(&dependency) {
+    if !for_tests && row.forbidden.contains(&dependency) {
         return Some(format!("{package} must never import it"));
     }
     let (_, sole_user) = SOLE_USERS.iter().find(|(name, _)| *name == dependency)?;
     (*sole_user != package).then(|| format!("only {sole_user} may import it"))
 }
 
-/// The packages that a table of dependencies names, by their own names.
+/// The package names in a dependency table, with renames resolved.
 fn dependencies(manifest: &toml::Table, kind: &str) -> Vec<String> {
     let table = manifest.get(kind).and_then(toml::Value::as_table);
     let named = table.into_iter().flatten().map(|(name, dependency)| {

@@ -1,20 +1,20 @@
-//! Which folders there are, and what nothing may be called.
+//! Checks top-level directories and file names.
 
 use super::{Findings, Tree};
 
-const TOP_FOLDERS: &[&str] = &["crates", "deploy", "docs", "scripts", "tests"];
+const TOP_DIRECTORIES: &[&str] = &["crates", "deploy", "docs", "scripts", "tests"];
 
-/// Names that say where something was put instead of what it is.
-const EMPTY_NAMES: &[&str] = &["util", "utils", "helper", "helpers", "common", "misc"];
+/// Names that do not describe their contents.
+const VAGUE_NAMES: &[&str] = &["util", "utils", "helper", "helpers", "common", "misc"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
-    for folder in &tree.top_folders {
-        if !TOP_FOLDERS.contains(&folder.as_str()) {
-            let allowed = TOP_FOLDERS.join(", ");
-            findings.fault(
-                folder,
+    for directory in &tree.top_directories {
+        if !TOP_DIRECTORIES.contains(&directory.as_str()) {
+            let allowed = TOP_DIRECTORIES.join(", ");
+            findings.error(
+                directory,
                 None,
-                &format!("not a folder of ours; there are {allowed}"),
+                &format!("unknown top-level directory; allowed: {allowed}"),
             );
         }
     }
@@ -22,11 +22,11 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         let stems = path
             .split('/')
             .map(|part| part.split('.').next().unwrap_or(part));
-        if let Some(stem) = stems.into_iter().find(|stem| EMPTY_NAMES.contains(stem)) {
-            findings.fault(
+        if let Some(stem) = stems.into_iter().find(|stem| VAGUE_NAMES.contains(stem)) {
+            findings.error(
                 path,
                 None,
-                &format!("{stem:?} says nothing: name what is in it"),
+                &format!("{stem:?} is too vague: name it after its contents"),
             );
         }
     }

@@ -1,8 +1,8 @@
-//! How long a file and a function may be, in lines of code: blank lines and comments are free.
+//! Limits the length of files and functions. Blank lines and comments do not count.
 
 use super::{Findings, Tree};
 
-/// Above the first number it is told, above the second it is a fault.
+/// Exceeding the first limit is a note, and exceeding the second is an error.
 struct Limit {
     lines_noted: usize,
     lines_max: usize,
@@ -28,8 +28,8 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         for function in source.functions() {
             let lines = source.code_lines(function.begin, function.end);
             let line = source.line_of(function.begin);
-            let what = format!("the function {}", function.name);
-            FUNCTION.check(lines, findings, &source.path, Some(line), &what);
+            let message = format!("the function {}", function.name);
+            FUNCTION.check(lines, findings, &source.path, Some(line), &message);
         }
     }
 }
@@ -41,16 +41,16 @@ impl Limit {
         findings: &mut Findings,
         path: &str,
         line: Option<usize>,
-        what: &str,
+        message: &str,
     ) {
-        let what = format!(
-            "{what} has {lines} lines of code; think above {}, at most {}",
+        let message = format!(
+            "{message} has {lines} lines of code; soft limit {}, hard limit {}",
             self.lines_noted, self.lines_max
         );
         if lines > self.lines_max {
-            findings.fault(path, line, &what);
+            findings.error(path, line, &message);
         } else if lines > self.lines_noted {
-            findings.note(path, line, &what);
+            findings.note(path, line, &message);
         }
     }
 }

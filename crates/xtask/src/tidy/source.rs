@@ -1,17 +1,16 @@
-//! A Rust file as the rules look at it: its code, without what comments and literals say.
+//! A Rust file with its comments and literals masked.
 //!
-//! This is no parser. It knows where comments, strings and characters begin and end, and finds
-//! words and matching brackets in what is left; that is enough for rules about words and sizes.
+//! Finding identifiers and matching brackets is enough for the rules, so there is no full parser.
 
 use std::ops::Range;
 
-/// What stands for each byte within a literal: no letter, no bracket, no space.
+/// Replaces each byte of a literal. It must not be a letter, bracket or space.
 const LITERAL: u8 = b'~';
 
 pub(super) struct Source {
-    /// From the root on, with `/`.
+    /// Relative to the workspace root.
     pub(super) path: String,
-    /// The text as it is.
+    /// The original text.
     pub(super) text: String,
     /// The text, byte for byte, with comments as spaces and the insides of literals as `~`.
     pub(super) code: Vec<u8>,
@@ -19,9 +18,9 @@ pub(super) struct Source {
 
 pub(super) struct Function {
     pub(super) name: String,
-    /// Where `fn` stands.
+    /// Offset of `fn`.
     pub(super) begin: usize,
-    /// After its closing brace.
+    /// Offset after the closing brace.
     pub(super) end: usize,
 }
 
@@ -34,14 +33,14 @@ impl Source {
         }
     }
 
-    /// Whether all of it is test code.
+    /// Whether the whole file is test code.
     pub(super) fn is_test_file(&self) -> bool {
         self.path
             .split('/')
             .any(|part| part == "tests" || part == "benches")
     }
 
-    /// The number of the line in which a byte stands, from 1.
+    /// The 1-based line number of an offset.
     pub(super) fn line_of(&self, at: usize) -> usize {
         1 + self.code[..at]
             .iter()
@@ -49,13 +48,13 @@ impl Source {
             .count()
     }
 
-    /// How many lines between two places have code in them.
+    /// Counts the lines of code between two offsets.
     pub(super) fn code_lines(&self, begin: usize, end: usize) -> usize {
         let lines = self.code[begin..end].split(|byte| *byte == b'\n');
         lines.filter(|line| !line.trim_ascii().is_empty()).count()
     }
 
-    /// Where a word stands in the code, whole.
+    /// Offsets of whole-word matches.
     pub(super) fn words<'a>(&'a self, word: &'a str) -> impl Iterator<Item = usize> + 'a {
         let places = self.code.windows(word.len()).enumerate();
         places
@@ -73,7 +72,7 @@ impl Source {
         begins.filter_map(|begin| self.function_at(begin)).collect()
     }
 
-    /// Attributes that switch a test off: `#[ignore]`, with or without a reason or a condition.
+    /// Offsets of `#[ignore]` attributes, with or without a reason or condition.
     pub(super) fn ignored_tests(&self) -> Vec<usize> {
         let attributes = self.attributes();
         let ignores = self.words("ignore");
@@ -100,12 +99,12 @@ impl Source {
         self.code.get(at).copied()
     }
 
-    /// The first place from `at` on that is not white space.
+    /// The first non-whitespace offset at or after `at`.
     fn next_code(&self, at: usize) -> Option<usize> {
         (at..self.code.len()).find(|place| !self.code[*place].is_ascii_whitespace())
     }
 
-    /// After the bracket that closes the one at `open`.
+    /// Offset after the bracket that matches the one at `open`.
     fn after_closing(&self, open: usize) -> Option<usize> {
         let mut depth = 0usize;
         for at in open..self.code.len() {
@@ -161,7 +160,7 @@ impl Source {
             .collect()
     }
 
-    /// The insides of what follows `#[cfg(test)]` and has braces.
+    /// The bodies of `#[cfg(test)]` items.
     fn test_modules(&self) -> Vec<Range<usize>> {
         self.attributes()
             .into_iter()
@@ -180,7 +179,7 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
-/// The text with comments and the insides of literals overwritten; line ends stay.
+/// Masks comments and literals, keeping newlines.
 fn code_of(text: &[u8]) -> Vec<u8> {
     let mut code = text.to_vec();
     let mut at = 0;
@@ -259,7 +258,7 @@ fn end_of_string(text: &[u8], begin: usize) -> usize {
     text.len()
 }
 
-/// `None` where no raw string begins, but a name that has an r.
+/// Returns `None` if the `r` starts an identifier.
 fn end_of_raw_string(text: &[u8], begin: usize) -> Option<usize> {
     let hashes = text[begin + 1..]
         .iter()
@@ -276,7 +275,7 @@ fn end_of_raw_string(text: &[u8], begin: usize) -> Option<usize> {
     Some(found.map_or(text.len(), |found| open + 1 + found + closing.len()))
 }
 
-/// `None` where the quote begins a lifetime.
+/// Returns `None` if the quote starts a lifetime.
 fn end_of_character(text: &[u8], begin: usize) -> Option<usize> {
     let rest = &text[begin + 1..];
     if rest.first() == Some(&b'\\') {

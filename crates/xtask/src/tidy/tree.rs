@@ -6,19 +6,19 @@ use std::path::Path;
 
 use super::source::Source;
 
-/// Folders that hold nothing of ours.
-const FOREIGN: &[&str] = &["target", "node_modules"];
+/// Generated directories.
+const GENERATED: &[&str] = &["target", "node_modules"];
 
 pub(super) struct Tree {
-    /// Names of the folders at the top.
-    pub(super) top_folders: Vec<String>,
-    /// Paths of all files, from the root on, with `/`.
+    /// Names of the top-level directories.
+    pub(super) top_directories: Vec<String>,
+    /// All file paths, relative to the root.
     pub(super) paths: Vec<String>,
     /// The Rust files among them.
     pub(super) sources: Vec<Source>,
     /// The manifests among them, with their text.
     pub(super) manifests: Vec<(String, String)>,
-    /// The files in which a test may wait by sleeping between two looks at a condition.
+    /// The list of files that may sleep in a polling loop.
     pub(super) waits: Option<String>,
     /// The rules of the product.
     pub(super) semantics: Option<String>,
@@ -32,14 +32,14 @@ pub(super) const SEMANTICS: &str = "crates/pool/SEMANTICS.md";
 impl Tree {
     pub(super) fn read(root: &Path) -> io::Result<Tree> {
         let mut tree = Tree {
-            top_folders: Vec::new(),
+            top_directories: Vec::new(),
             paths: Vec::new(),
             sources: Vec::new(),
             manifests: Vec::new(),
             waits: None,
             semantics: None,
         };
-        tree.read_folder(root, "")?;
+        tree.read_directory(root, "")?;
         for path in &tree.paths {
             let text = || fs::read_to_string(root.join(path));
             if path.ends_with(".rs") {
@@ -55,32 +55,32 @@ impl Tree {
         Ok(tree)
     }
 
-    /// Goes through a folder, in the order of names. Hidden files and folders belong to tools.
-    fn read_folder(&mut self, root: &Path, folder: &str) -> io::Result<()> {
+    /// Reads a directory recursively in name order, skipping hidden entries.
+    fn read_directory(&mut self, root: &Path, directory: &str) -> io::Result<()> {
         let mut entries: Vec<(String, bool)> = Vec::new();
-        for entry in fs::read_dir(root.join(folder))? {
+        for entry in fs::read_dir(root.join(directory))? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             entries.push((name, entry.file_type()?.is_dir()));
         }
         entries.sort();
-        for (name, is_folder) in entries {
-            if name.starts_with('.') || FOREIGN.contains(&name.as_str()) {
+        for (name, is_directory) in entries {
+            if name.starts_with('.') || GENERATED.contains(&name.as_str()) {
                 continue;
             }
-            let path = if folder.is_empty() {
+            let path = if directory.is_empty() {
                 name.clone()
             } else {
-                format!("{folder}/{name}")
+                format!("{directory}/{name}")
             };
-            if !is_folder {
+            if !is_directory {
                 self.paths.push(path);
                 continue;
             }
-            if folder.is_empty() {
-                self.top_folders.push(name);
+            if directory.is_empty() {
+                self.top_directories.push(name);
             }
-            self.read_folder(root, &path)?;
+            self.read_directory(root, &path)?;
         }
         Ok(())
     }

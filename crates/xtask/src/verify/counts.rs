@@ -1,4 +1,4 @@
-//! What test runners say that they ran.
+//! Parses the summary lines of test runners.
 
 /// How many tests passed, failed, and did not run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -9,18 +9,23 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// Adds what a line counts, if it is a runner's line of results: cargo's (`test result: ok.
-    /// 3 passed; 0 failed; 1 ignored; …`), nextest's (`Summary [1.2s] 4 tests run: 3 passed, 1
-    /// failed, 0 skipped`), or the plain one of the cases (`3 passed, 1 failed`). Only nextest's is
-    /// indented: what it shows of a test that failed is, and has a line like cargo's.
+    /// The result of a single check.
+    pub(super) fn one(passed: bool) -> Self {
+        Self {
+            passed: passed.into(),
+            failed: (!passed).into(),
+            skipped: 0,
+        }
+    }
+
+    /// Adds a summary from libtest (`test result: ok. 3 passed; 0 failed; …`) or from the case
+    /// runner (`3 passed, 1 failed`). Other lines are ignored.
     pub(super) fn add_line(&mut self, line: &str) {
         let line = line.trim_end();
-        let is_cargos = line.starts_with("test result: ");
-        let is_nextests = line.trim_start().starts_with("Summary [") && line.contains(" run: ");
-        if !(is_cargos || is_nextests || is_plain(line)) {
+        if !(line.starts_with("test result: ") || is_plain(line)) {
             return;
         }
-        let separators = |c: char| c.is_whitespace() || ",;()".contains(c);
+        let separators = |c: char| c.is_whitespace() || ",;".contains(c);
         let words: Vec<&str> = line
             .split(separators)
             .filter(|word| !word.is_empty())
@@ -31,9 +36,8 @@ impl Counts {
             };
             match pair[1] {
                 "passed" => self.passed += number,
-                // nextest's "3 timed out"
-                "failed" | "timed" => self.failed += number,
-                "skipped" | "ignored" => self.skipped += number,
+                "failed" => self.failed += number,
+                "ignored" => self.skipped += number,
                 _ => {}
             }
         }
@@ -66,24 +70,6 @@ mod tests {
                 2,
                 5,
                 0,
-            ),
-            (
-                "     Summary [  29.784s] 4 tests run: 4 passed, 0 skipped",
-                4,
-                0,
-                0,
-            ),
-            (
-                "     Summary [   0.1s] 1 test run: 1 passed (1 slow), 2 skipped",
-                1,
-                0,
-                2,
-            ),
-            (
-                "     Summary [   9.1s] 9 tests run: 5 passed, 3 failed, 1 timed out, 7 skipped",
-                5,
-                4,
-                7,
             ),
             ("12 passed, 1 failed", 12, 1, 0),
             ("it said 12 passed, 1 failed", 0, 0, 0),

@@ -1,8 +1,7 @@
-//! How tests behave: none is switched off, and none sleeps.
+//! Checks that no test is ignored or sleeps.
 //!
-//! A test that sleeps is slow where the machine is fast and wrong where it is slow; it waits for
-//! a condition, with a deadline. Somewhere that wait sleeps between two looks: once per harness,
-//! in a file that `waits.txt` names.
+//! A fixed sleep is slow on a fast machine and flaky on a slow one, so tests poll a condition with a
+//! deadline. Each harness listed in `waits.txt` may sleep in one place, its polling loop.
 
 use super::tree::WAITS;
 use super::{Findings, Tree};
@@ -16,25 +15,21 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         .collect();
     for source in &tree.sources {
         for at in source.ignored_tests() {
-            findings.fault(
-                &source.path,
-                Some(source.line_of(at)),
-                "a test that is switched off",
-            );
+            findings.error(&source.path, Some(source.line_of(at)), "ignored test");
         }
         let allowed = usize::from(waits.contains(&source.path.as_str()));
         for at in source.sleeps_in_tests().into_iter().skip(allowed) {
-            let what = format!(
-                "a test that sleeps: wait for a condition with a deadline, in one place per \
+            let message = format!(
+                "sleep in a test: wait for a condition with a deadline, in one place per \
                  harness that {WAITS} names"
             );
-            findings.fault(&source.path, Some(source.line_of(at)), &what);
+            findings.error(&source.path, Some(source.line_of(at)), &message);
         }
     }
     for wait in waits {
         let sleeps = tree.sources.iter().find(|source| source.path == wait);
         if sleeps.is_none_or(|source| source.sleeps_in_tests().is_empty()) {
-            findings.fault(
+            findings.error(
                 WAITS,
                 None,
                 &format!("{wait} does not sleep: take it off the list"),

@@ -1,0 +1,94 @@
+//! Builds the workspace and finds its binaries and tests.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use crate::cargo;
+
+/// Always the whole workspace: selecting packages changes features, which rebuilds dependencies.
+const ARGUMENTS: &[&str] = &[
+    "build",
+    "--locked",
+    "--workspace",
+    "--bins",
+    "--tests",
+    "--message-format=json-render-diagnostics",
+    // The examples that `verify` runs, and the client's. Clippy checks the others.
+    "--example=run_cases",
+    "--example=chaos",
+    "--example=launch",
+    "--example=permit",
+    "--example=worker",
+];
+
+#[derive(Default)]
+pub(super) struct Build {
+    /// Binaries and examples by name.
+    binaries: BTreeMap<String, PathBuf>,
+    pub(super) tests: Vec<Test>,
+}
+
+pub(super) struct Test {
+    /// `PACKAGE_DIRECTORY/TARGET NAME`, such as `crates/fermata/cli exec::some_test`.
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) executable: PathBuf,
+    pub(super) package_directory: PathBuf,
+}
+
+impl Build {
+    pub(super) fn run(root: &Path) -> io::Result<Self> {
+        println!("== build");
+        let root = root.canonicalize()?;
+        let mut build = Self::default();
+        for line in stdout_of(&mut cargo(&root, ARGUMENTS))?.lines() {
+            let message: Value = serde_json::from_str(line)?;
+            let fields = [
+                &message["target"]["name"],
+                &message["executable"],
+                &message["manifest_path"],
+            ];
+            let [Some(target), Some(executable), Some(manifest)] = fields.map(Value::as_str) else {
+                continue;
+            };
+            if message["profile"]["test"] != true {
+                build.binaries.insert(target.to_owned(), executable.into());
+                continue;
+            }
+            let directory = Path::new(manifest).parent().unwrap_or(&root);
+            let package = directory.strip_prefix(&root).map_err(io::Error::other)?;
+            let list = stdout_of(Command::new(executable).args(["--list", "--format=terse"]))?;
+            let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
+            build.tests.extend(names.map(|name| Test {
+                id: format!("{}/{target} {name}", package.display()),
+                name: name.to_owned(),
+                executable: executable.into(),
+                package_directory: directory.to_owned(),
+            }));
+        }
+        build.tests.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(build)
+    }
+
+    pub(super) fn binary(&self, name: &str) -> io::Result<&Path> {
+        let path = self.binaries.get(name).map(PathBuf::as_path);
+        path.ok_or_else(|| io::Error::other(format!("{name} was not built")))
+    }
+}
+
+/// Runs a command that must succeed.
+pub(super) fn stdout_of(command: &mut Command) -> io::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output()?;
+    if !output.status.success() {
+        let binary = command.get_program().display();
+        return Err(io::Error::other(format!(
+            "{binary} failed ({})",
+            output.status
+        )));
+    }
+    String::from_utf8(output.stdout).map_err(io::Error::other)
+}

@@ -1,0 +1,198 @@
+//! The groups of checks, and the group that each test belongs to.
+
+/// A set of checks that can run on its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Group {
+    Format,
+    Tidy,
+    Lints,
+    Docs,
+    Tests,
+    EndToEnd,
+    DocTests,
+    Simulation,
+    Cases,
+    Tools,
+    Root,
+    Seeds,
+    Chaos,
+    Upgrade,
+    Faults,
+}
+
+/// Tests that need more than Rust, by prefix of the test id. Unlisted tests are in the default tier.
+pub(super) const REQUIREMENTS: &[(Group, &[&str])] = &[
+    (
+        Group::Tools,
+        &[
+            // strace
+            "crates/replica/store durable::what_is_acknowledged_was_synced",
+            // faketime
+            "tests/end_to_end clocks::",
+            "tests/end_to_end chaos::clocks_that_step",
+            // script
+            "crates/fermata/cli exec::a_command_beside_a_terminal",
+            "crates/fermata/cli exec::at_a_terminal",
+            "crates/fermata/cli exec::the_keyboard",
+        ],
+    ),
+    (
+        Group::Root,
+        &[
+            // Network namespaces
+            "tests/end_to_end cut_off::",
+            "tests/end_to_end partition::",
+            "tests/end_to_end chaos::a_cut_in_one_direction",
+            "tests/end_to_end chaos::a_follower_that_is_cut_off",
+            "tests/end_to_end chaos::a_leader_that_is_cut_off",
+            "tests/end_to_end chaos::a_worker_cut_off",
+            // Mounts
+            "tests/end_to_end chaos::a_full_disk",
+            "tests/end_to_end store::a_folder_that_may_not_be_written_to",
+            "tests/end_to_end store::a_full_disk",
+            "tests/end_to_end store::f24_",
+            // strace attached to a running process, which many distributions reserve for root
+            "tests/end_to_end chaos::a_slow_disk",
+            "tests/end_to_end store::a_sync_that_fails",
+            "tests/end_to_end store::no_launch_is_answered_before_its_sync",
+        ],
+    ),
+];
+
+impl Group {
+    pub(crate) const ALL: &[Self] = &[
+        Self::Format,
+        Self::Tidy,
+        Self::Lints,
+        Self::Docs,
+        Self::Tests,
+        Self::EndToEnd,
+        Self::DocTests,
+        Self::Simulation,
+        Self::Cases,
+        Self::Tools,
+        Self::Root,
+        Self::Seeds,
+        Self::Chaos,
+        Self::Upgrade,
+        Self::Faults,
+    ];
+
+    /// The name and the description.
+    fn describe(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Format => ("format", "rustfmt"),
+            Self::Tidy => ("tidy", "import, layout, size and test rules"),
+            Self::Lints => ("lints", "clippy"),
+            Self::Docs => ("docs", "rustdoc warnings"),
+            Self::Tests => ("tests", "unit and integration tests"),
+            Self::EndToEnd => ("end-to-end", "clusters of real processes"),
+            Self::DocTests => ("doc-tests", "examples in doc comments"),
+            Self::Simulation => ("simulation", "7 simulation seeds"),
+            Self::Cases => ("cases", "JSON scenarios of the pool"),
+            Self::Tools => ("tools", "tests that need strace, faketime or script"),
+            Self::Root => ("root", "tests that need root, with ip, mount or strace"),
+            Self::Seeds => ("seeds", "200 more simulation seeds"),
+            Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
+            Self::Upgrade => ("upgrade", "upgrade from the released version (git history)"),
+            Self::Faults => ("faults", "planted faults (git, strace)"),
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        self.describe().0
+    }
+
+    pub(crate) fn print(self) {
+        let (name, description) = self.describe();
+        println!("  {name:<12}{description}");
+    }
+
+    fn is_default(self) -> bool {
+        !matches!(
+            self,
+            Self::Tools | Self::Root | Self::Seeds | Self::Chaos | Self::Upgrade | Self::Faults
+        )
+    }
+
+    pub(super) fn needs_build(self) -> bool {
+        !matches!(
+            self,
+            Self::Format | Self::Tidy | Self::Lints | Self::Docs | Self::Seeds
+        )
+    }
+
+    /// Parses the options of `verify`.
+    pub(crate) fn select(options: &[&str]) -> Result<Vec<Self>, String> {
+        let all = Self::ALL.iter().copied();
+        match options {
+            [] => Ok(all.filter(|group| group.is_default()).collect()),
+            ["--full"] => Ok(all.collect()),
+            ["--only", names @ ..] if !names.is_empty() => {
+                let known: Vec<_> = all.clone().map(Self::name).collect();
+                if let Some(name) = names.iter().find(|name| !known.contains(name)) {
+                    let known = known.join(", ");
+                    return Err(format!("--only: unknown group {name:?}; expected {known}"));
+                }
+                Ok(all.filter(|group| names.contains(&group.name())).collect())
+            }
+            _ => Err("verify takes one of --full, --list and --only GROUP...".to_owned()),
+        }
+    }
+
+    pub(super) fn of_test(id: &str) -> Self {
+        match REQUIREMENTS
+            .iter()
+            .find(|(_, prefixes)| has_prefix(id, prefixes))
+        {
+            Some((group, _)) => *group,
+            None if id.starts_with("tests/") => Self::EndToEnd,
+            None => Self::Tests,
+        }
+    }
+}
+
+pub(super) fn has_prefix(id: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| id.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Group, REQUIREMENTS};
+
+    #[test]
+    fn options_select_groups() {
+        assert_eq!(Group::select(&["--full"]).unwrap(), Group::ALL);
+        let selected = Group::select(&["--only", "root", "tidy", "root"]);
+        assert_eq!(selected.unwrap(), [Group::Tidy, Group::Root]);
+        let error = Group::select(&["--only", "rot"]).unwrap_err();
+        assert!(error.contains("\"rot\"; expected format, tidy"), "{error}");
+        assert!(Group::select(&["--only"]).is_err());
+        assert!(Group::select(&["--full", "root"]).is_err());
+    }
+
+    #[test]
+    fn unlisted_tests_are_in_the_default_tier() {
+        let default = Group::select(&[]).unwrap();
+        for id in ["crates/new/target test", "tests/new test"] {
+            assert!(default.contains(&Group::of_test(id)), "{id}");
+        }
+        assert!(!default.contains(&Group::of_test("tests/end_to_end cut_off::new")));
+    }
+
+    #[test]
+    fn ci_runs_every_group_that_has_tests() {
+        let script = std::fs::read_to_string(crate::root().join(".ci/run")).unwrap();
+        let runs = script
+            .lines()
+            .filter_map(|line| line.strip_prefix("cargo xtask verify"));
+        let options = runs.map(|options| options.split_whitespace().collect::<Vec<_>>());
+        let covered: Vec<_> = options
+            .flat_map(|options| Group::select(&options).unwrap())
+            .collect();
+        let listed = REQUIREMENTS.iter().map(|(group, _)| *group);
+        for group in listed.chain([Group::Tests, Group::EndToEnd]) {
+            assert!(covered.contains(&group), ".ci/run omits {group:?}");
+        }
+    }
+}

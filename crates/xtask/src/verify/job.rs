@@ -1,0 +1,192 @@
+//! Runs one check as a child process and judges its result.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::process::{Child, Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use super::counts::Counts;
+use super::process;
+
+/// Time for a script to clean up between SIGTERM and SIGKILL.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Only the end of a longer output is kept.
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) struct Job {
+    pub(super) name: String,
+    pub(super) command: Command,
+    pub(super) kind: Kind,
+    pub(super) load: Load,
+    pub(super) timeout: Duration,
+}
+
+/// How a job's output is used. Captured output is printed on failure.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    /// Must report that exactly one test passed.
+    Test,
+    /// Must report at least one passed test and no ignored ones.
+    Suite,
+    /// Only the exit status counts.
+    Check,
+    /// A long check whose output is shown as it runs.
+    Streamed,
+}
+
+/// How a job shares the machine. Jobs start in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Load {
+    /// Compares timings, so only background jobs run beside it.
+    Exclusive,
+    /// Keeps a core busy and has deadlines.
+    Busy,
+    /// Mostly waits for timers.
+    Light,
+    /// Has no deadlines, so it runs at idle priority.
+    Background,
+}
+
+impl Job {
+    /// Returns the counts, and the output if the job failed.
+    pub(super) fn run(&mut self) -> (Counts, String) {
+        match self.execute() {
+            Ok((success, output)) => match self.kind.judge(success, &output) {
+                counts if counts.failed == 0 => (counts, String::new()),
+                counts => (counts, output),
+            },
+            Err(error) => {
+                let binary = self.command.get_program().display();
+                (Counts::one(false), format!("cannot run {binary}: {error}"))
+            }
+        }
+    }
+
+    fn execute(&mut self) -> io::Result<(bool, String)> {
+        // A pipe would stay open for as long as any descendant lives.
+        let mut log = tempfile::tempfile()?;
+        if self.kind != Kind::Streamed {
+            self.command
+                .stdout(log.try_clone()?)
+                .stderr(log.try_clone()?);
+        }
+        process::isolate(&mut self.command);
+        if self.load == Load::Background {
+            process::set_idle_priority(&mut self.command);
+        }
+        let mut child = self.command.spawn()?;
+        let status = wait(&mut child, self.timeout, process::is_interrupted)?;
+        if status.is_none() {
+            process::signal_group(&child, libc::SIGTERM);
+            wait(&mut child, GRACE_PERIOD, || false)?;
+        }
+        // Leftover nodes would slow down every later test.
+        process::signal_group(&child, libc::SIGKILL);
+        child.wait()?;
+        let reason = match status {
+            Some(status) => status.to_string(),
+            None if process::is_interrupted() => "interrupted".to_owned(),
+            None => format!("timed out after {:?}", self.timeout),
+        };
+        let success = status.is_some_and(|status| status.success());
+        Ok((success, format!("{}\n{reason}", tail(&mut log)?)))
+    }
+}
+
+impl Kind {
+    fn judge(self, success: bool, output: &str) -> Counts {
+        let mut counts = Counts::default();
+        match self {
+            Self::Check | Self::Streamed => Counts::one(success),
+            Self::Test => {
+                // Earlier summaries come from tests that run themselves as a child process.
+                let summary = output
+                    .lines()
+                    .rfind(|line| line.starts_with("test result: "));
+                counts.add_line(summary.unwrap_or_default());
+                Counts::one(success && counts == Counts::one(true))
+            }
+            Self::Suite => {
+                output.lines().for_each(|line| counts.add_line(line));
+                counts.failed += counts.skipped;
+                if !success || counts.passed == 0 {
+                    counts.failed = counts.failed.max(1);
+                }
+                counts
+            }
+        }
+    }
+}
+
+/// Returns `None` if the child still runs at the timeout or on cancellation.
+#[expect(clippy::disallowed_methods, reason = "std has no wait with a timeout")]
+fn wait(
+    child: &mut Child,
+    timeout: Duration,
+    is_cancelled: fn() -> bool,
+) -> io::Result<Option<ExitStatus>> {
+    let started = Instant::now();
+    loop {
+        let status = child.try_wait()?;
+        if status.is_some() || started.elapsed() >= timeout || is_cancelled() {
+            return Ok(status);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn tail(log: &mut File) -> io::Result<String> {
+    let start = log.metadata()?.len().saturating_sub(OUTPUT_BYTES_MAX);
+    log.seek(SeekFrom::Start(start))?;
+    let mut bytes = Vec::new();
+    log.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(kind: Kind, script: &str, timeout_s: u64) -> (Counts, String) {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        let mut job = Job {
+            name: String::new(),
+            command,
+            kind,
+            load: Load::Light,
+            timeout: Duration::from_secs(timeout_s),
+        };
+        job.run()
+    }
+
+    #[test]
+    fn a_test_passes_only_if_it_ran() {
+        for kind in [Kind::Test, Kind::Suite] {
+            for (script, failed) in [
+                ("echo 'test result: ok. 1 passed; 0 failed'", 0),
+                ("echo 'test result: ok. 1 passed; 0 failed'; exit 1", 1),
+                ("echo 'test result: ok. 1 passed; 1 ignored'", 1),
+                ("echo 'test result: ok. 0 passed; 3 filtered out'", 1),
+                ("true", 1),
+            ] {
+                assert_eq!(run(kind, script, 600).0.failed, failed, "{script}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_failure_shows_both_streams() {
+        let (counts, output) = run(Kind::Check, "echo out; echo err >&2; exit 3", 600);
+        assert_eq!(counts, Counts::one(false));
+        assert_eq!(output, "out\nerr\n\nexit status: 3");
+    }
+
+    #[test]
+    fn a_hanging_job_times_out() {
+        let (counts, output) = run(Kind::Check, "sleep 600", 0);
+        assert_eq!(counts, Counts::one(false));
+        assert!(output.contains("timed out"), "{output}");
+    }
+}

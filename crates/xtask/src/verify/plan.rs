@@ -1,0 +1,228 @@
+//! Turns the selected groups into jobs.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, io};
+
+use super::build::{Build, Test, stdout_of};
+use super::environment;
+use super::groups::{Group, REQUIREMENTS, has_prefix};
+use super::job::{Job, Kind, Load};
+use crate::cargo;
+
+const LINTS: &[&str] = &[
+    "clippy",
+    "--locked",
+    "--workspace",
+    "--all-targets",
+    "--",
+    "-D",
+    "warnings",
+];
+const DOCS: &[&str] = &[
+    "doc",
+    "--locked",
+    "--workspace",
+    "--no-deps",
+    "--document-private-items",
+];
+/// Broken links fail. Links to private items are allowed, because contributors use them.
+const DOC_FLAGS: &str = "-D warnings -A rustdoc::private_intra_doc_links";
+const DOC_TESTS: &[&str] = &["test", "--locked", "--no-fail-fast", "--workspace", "--doc"];
+/// For this many seeds an optimized build pays off.
+const SEEDS: &[&str] = &[
+    "run",
+    "--locked",
+    "--profile=simulation",
+    "--package=fermata-sim",
+    "--",
+    "--seeds=8..208",
+    "--twice=1",
+];
+const CASES_DIRECTORY: &str = "crates/pool/tests/cases";
+const CHAOS_SECONDS: &str = "20";
+
+const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// At idle priority a test may have to wait for all the others.
+const BACKGROUND_TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const GROUP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
+const LOADS: &[(Load, &[&str])] = &[
+    (Load::Exclusive, &["tests/end_to_end launches::f36_"]),
+    (
+        Load::Busy,
+        &[
+            "crates/fermata/cli nodes::connections_leave",
+            "crates/replica/cluster snapshots::",
+            "crates/replica/store damage::",
+            "crates/replica/store killed::",
+            "tests/end_to_end chaos::",
+            "tests/end_to_end crashes::killed_nodes",
+            "tests/end_to_end demo::",
+            "tests/end_to_end inspect::a_snapshot",
+            "tests/end_to_end members::a_cluster_grows",
+            "tests/end_to_end snapshots::",
+            "tests/end_to_end store::killed_at",
+            "tests/end_to_end workers::",
+        ],
+    ),
+    (
+        Load::Background,
+        &[
+            "crates/api/",
+            "crates/audit/",
+            "crates/calendar/",
+            "crates/pool/",
+            "crates/sim/",
+            "crates/xtask/",
+        ],
+    ),
+];
+
+/// Stages run one after another, and the jobs of a stage in parallel.
+pub(super) fn stages(root: &Path, groups: &[Group], build: &Build) -> io::Result<Vec<Vec<Job>>> {
+    let mut stages = vec![Vec::new()];
+    for &group in groups {
+        let jobs = jobs(root, group, build)?;
+        // These run clusters at the priority of their own builds, so they get the whole machine.
+        if matches!(group, Group::Upgrade | Group::Faults) {
+            stages.push(jobs);
+        } else {
+            stages[0].extend(jobs);
+        }
+    }
+    Ok(stages)
+}
+
+fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
+    let (mut command, kind) = match group {
+        // Already run before the build.
+        Group::Format | Group::Tidy => return Ok(Vec::new()),
+        Group::Tests | Group::EndToEnd | Group::Tools | Group::Root => {
+            check_prefixes(&build.tests)?;
+            let tests = build
+                .tests
+                .iter()
+                .filter(|test| Group::of_test(&test.id) == group);
+            return tests.map(|test| test_job(test, build)).collect();
+        }
+        Group::Chaos => return chaos_jobs(root, build),
+        Group::Lints => (cargo(root, LINTS), Kind::Check),
+        Group::Docs => {
+            let mut command = cargo(root, DOCS);
+            command.env("RUSTDOCFLAGS", DOC_FLAGS);
+            (command, Kind::Check)
+        }
+        Group::DocTests => (cargo(root, DOC_TESTS), Kind::Suite),
+        Group::Simulation => {
+            let mut command = environment::for_test(build.binary("fermata-sim")?);
+            // Running the first seed twice checks determinism.
+            command.args(["--seeds=1..8", "--twice=1"]);
+            (command, Kind::Check)
+        }
+        Group::Seeds => (cargo(root, SEEDS), Kind::Check),
+        Group::Cases => {
+            let mut command = environment::for_test(build.binary("run_cases")?);
+            command.args(case_files(root)?);
+            (command, Kind::Suite)
+        }
+        Group::Upgrade => {
+            let mut command = environment::for_build_and_test(root.join("scripts/upgrade-test"));
+            command.env("FERMATA_BIN", build.binary("fermata")?);
+            (command, Kind::Streamed)
+        }
+        Group::Faults => {
+            let mut command = environment::for_build_and_test(build.binary("fermata-xtask")?);
+            command.arg("faults");
+            (command, Kind::Streamed)
+        }
+    };
+    command.current_dir(root);
+    let load = match group {
+        Group::Upgrade | Group::Faults => Load::Exclusive,
+        _ => Load::Background,
+    };
+    Ok(vec![Job {
+        name: group.name().to_owned(),
+        command,
+        kind,
+        load,
+        timeout: GROUP_TIMEOUT,
+    }])
+}
+
+/// Fails on a stale prefix, so that renaming a test cannot silently change how it runs.
+fn check_prefixes(tests: &[Test]) -> io::Result<()> {
+    let groups = REQUIREMENTS.iter().flat_map(|(_, prefixes)| *prefixes);
+    let loads = LOADS.iter().flat_map(|(_, prefixes)| *prefixes);
+    for prefix in groups.chain(loads) {
+        if !tests.iter().any(|test| test.id.starts_with(prefix)) {
+            let message = format!("no test matches {prefix:?}; update crates/xtask/src/verify");
+            return Err(io::Error::other(message));
+        }
+    }
+    Ok(())
+}
+
+fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
+    let mut command = environment::for_test(&test.executable);
+    command
+        .args(["--exact", &test.name, "--nocapture"])
+        .current_dir(&test.package_directory)
+        .env("FERMATA_BIN", build.binary("fermata")?);
+    let listed = LOADS
+        .iter()
+        .find(|(_, prefixes)| has_prefix(&test.id, prefixes));
+    let load = listed.map_or(Load::Light, |(load, _)| *load);
+    let timeout = match load {
+        Load::Background => BACKGROUND_TEST_TIMEOUT,
+        _ => TEST_TIMEOUT,
+    };
+    Ok(Job {
+        name: test.id.clone(),
+        command,
+        kind: Kind::Test,
+        load,
+        timeout,
+    })
+}
+
+fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
+    let (driver, fermata) = (build.binary("chaos")?, build.binary("fermata")?);
+    let list = stdout_of(Command::new(driver).arg("--list"))?;
+    let scenarios = list.lines().filter_map(|line| line.split('\t').next());
+    let jobs = scenarios.map(|scenario| {
+        let name = format!("scripts/chaos/{scenario}");
+        let mut command = environment::for_test(root.join(&name));
+        command
+            .args(["--seconds", CHAOS_SECONDS])
+            .env("FERMATA_BIN", fermata)
+            .env("FERMATA_CHAOS_BIN", driver);
+        Job {
+            name,
+            command,
+            kind: Kind::Check,
+            load: Load::Busy,
+            timeout: TEST_TIMEOUT,
+        }
+    });
+    Ok(jobs.collect())
+}
+
+fn case_files(root: &Path) -> io::Result<Vec<PathBuf>> {
+    let context = |error| io::Error::other(format!("{CASES_DIRECTORY}: {error}"));
+    let mut files = Vec::new();
+    for entry in fs::read_dir(root.join(CASES_DIRECTORY)).map_err(context)? {
+        let path = entry.map_err(context)?.path();
+        if path
+            .extension()
+            .is_some_and(|extension| extension == "json")
+        {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}

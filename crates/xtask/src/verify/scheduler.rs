@@ -1,0 +1,89 @@
+//! Runs jobs in parallel.
+//!
+//! Cluster tests mostly wait, but miss their deadlines on an overloaded machine. They share a fixed
+//! number of slots, and background jobs use the CPU time that they leave.
+
+use std::sync::mpsc::sync_channel;
+use std::time::Instant;
+use std::{io, thread};
+
+use super::job::{Job, Load};
+use super::{Report, process};
+
+const SLOTS_PER_CORE: usize = 2;
+/// The tests share one disk, however many cores there are.
+const CORES_MAX: usize = 6;
+
+pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> {
+    let cores = thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(CORES_MAX);
+    pending.sort_by_key(|job| job.load);
+    let mut running = Vec::new();
+    let (sender, results) = sync_channel(0);
+    loop {
+        while !process::is_interrupted()
+            && let Some(next) = pending
+                .iter()
+                .position(|job| fits(job.load, &running, cores))
+        {
+            let (mut job, sender) = (pending.remove(next), sender.clone());
+            running.push(job.load);
+            thread::spawn(move || {
+                let started = Instant::now();
+                let result = job.run();
+                let _ = sender.send((job, started, result));
+            });
+        }
+        if running.is_empty() {
+            break;
+        }
+        let (job, started, (counts, output)) = results.recv().map_err(io::Error::other)?;
+        if let Some(index) = running.iter().position(|load| *load == job.load) {
+            running.swap_remove(index);
+        }
+        report.record(&job.name, started, counts);
+        output.lines().for_each(|line| println!("    {line}"));
+    }
+    if process::is_interrupted() {
+        return Err(io::Error::other("interrupted"));
+    }
+    Ok(())
+}
+
+fn fits(load: Load, running: &[Load], cores: usize) -> bool {
+    if load == Load::Background {
+        return running.iter().filter(|other| **other == load).count() < cores;
+    }
+    let capacity = cores * SLOTS_PER_CORE;
+    let slots = |load: &Load| match load {
+        Load::Exclusive => capacity,
+        Load::Busy => SLOTS_PER_CORE,
+        Load::Light => 1,
+        Load::Background => 0,
+    };
+    running.iter().chain([&load]).map(slots).sum::<usize>() <= capacity
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Load::{Background, Busy, Exclusive, Light};
+    use super::fits;
+
+    #[test]
+    fn every_job_fits_on_an_idle_machine() {
+        for load in [Exclusive, Busy, Light, Background] {
+            assert!(fits(load, &[], 1), "{load:?}");
+        }
+    }
+
+    #[test]
+    fn background_jobs_have_their_own_limit() {
+        assert!(fits(Background, &[Exclusive, Background], 2));
+        assert!(!fits(Background, &[Background, Background], 2));
+        assert!(fits(Light, &[Busy, Light, Background, Background], 2));
+        assert!(!fits(Light, &[Busy, Busy], 2));
+        assert!(!fits(Light, &[Exclusive], 2));
+        assert!(!fits(Exclusive, &[Light], 2));
+    }
+}
