@@ -1,8 +1,13 @@
 //! Who changed what: `GET /v1/audit`.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::query::{Consistency, PageQuery};
 use crate::time::Timestamp;
+use crate::whole;
 
 /// A change by an operator. Lists of them begin with the newest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +34,78 @@ pub struct AuditRecord {
     /// What changed, for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
+}
+
+/// Field names with their JSON values. The values are raw, so that params keep their exact text.
+pub type FieldValues = BTreeMap<String, Box<RawValue>>;
+
+/// An audit record with its values: an item of `GET /v1/audit?values=true`.
+///
+/// Records written while the cluster was on format 1 have no values.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AuditEntry {
+    /// Who changed what, and when.
+    #[serde(flatten)]
+    pub record: AuditRecord,
+    /// The old values of the changed fields. Absent if the target was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<FieldValues>,
+    /// The new values of the changed fields. Absent if the target was deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<FieldValues>,
+    /// Changed fields whose values were too large to store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
+}
+
+impl From<AuditRecord> for AuditEntry {
+    fn from(record: AuditRecord) -> Self {
+        Self {
+            record,
+            before: None,
+            after: None,
+            omitted: Vec::new(),
+        }
+    }
+}
+
+/// The query of `GET /v1/audit`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AuditQuery {
+    /// See [`PageQuery::limit`].
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "whole::optional_text::<_, _, 1, { crate::bounds::PAGE_ITEMS_MAX as u64 }>"
+    )]
+    pub limit: Option<u32>,
+    /// See [`PageQuery::after`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// See [`PageQuery::consistency`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// See [`PageQuery::redirect`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+    /// Include before and after values. Needs format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<bool>,
+}
+
+impl From<PageQuery> for AuditQuery {
+    fn from(page: PageQuery) -> Self {
+        Self {
+            limit: page.limit,
+            after: page.after,
+            consistency: page.consistency,
+            redirect: page.redirect,
+            values: None,
+        }
+    }
 }
 
 /// What an operator did.

@@ -138,3 +138,33 @@ pub struct TransferRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
 }
+
+/// The response to `GET /v1/cluster/format` and `POST /v1/cluster/upgrade`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FormatView {
+    /// The format in use.
+    pub format: u32,
+    /// The newest format that the responding node supports.
+    pub format_max: u32,
+    /// The nodes that keep the cluster from rising to `format_max`.
+    pub held_back_by: Vec<FormatBlocker>,
+}
+
+/// A node that holds the cluster's format back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FormatBlocker {
+    /// The node's id.
+    pub node: u64,
+    /// `unsupported`, `unreachable` or `held`. Later releases may add reasons.
+    pub reason: String,
+    /// The reason as a sentence.
+    pub detail: String,
+}
+
+/// The optional body of `POST /v1/cluster/upgrade`. It has no fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+#[non_exhaustive]
+pub struct UpgradeRequest {}

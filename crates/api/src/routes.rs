@@ -63,6 +63,10 @@ pub const MEMBERS: &str = "/v1/cluster/members";
 pub const MEMBER: &str = "/v1/cluster/members/{id}";
 /// `POST` hands leadership over.
 pub const TRANSFER: &str = "/v1/cluster/transfer";
+/// `GET`: the cluster's format, and the nodes that hold it back.
+pub const FORMAT: &str = "/v1/cluster/format";
+/// `POST`: raises the cluster's format.
+pub const UPGRADE: &str = "/v1/cluster/upgrade";
 /// Is the process alive?
 pub const LIVEZ: &str = "/livez";
 /// Can the node serve?

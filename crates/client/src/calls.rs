@@ -1,6 +1,7 @@
 //! Every call of the contract, typed. All follow the leader and keep to the client's deadline;
 //! their errors are those of [`ClientError`].
 
+mod upgrade;
 mod waiting;
 mod why;
 
@@ -154,7 +155,9 @@ impl Client {
     /// # Errors
     /// Among others `invalid_request` and `revision_conflict`.
     pub async fn put_event(&self, id: &str, event: &Event) -> Result<Event, ClientError> {
-        self.put(routes::path(routes::EVENT, id), event).await
+        let target = routes::path(routes::EVENT, id);
+        self.check_replace::<Event>(&target, event.revision).await?;
+        self.put(target, event).await
     }
 
     /// The event.
@@ -190,7 +193,10 @@ impl Client {
         id: &str,
         category: &Category,
     ) -> Result<Category, ClientError> {
-        self.put(routes::path(routes::CATEGORY, id), category).await
+        let target = routes::path(routes::CATEGORY, id);
+        self.check_replace::<Category>(&target, category.revision)
+            .await?;
+        self.put(target, category).await
     }
 
     /// The category.
@@ -230,6 +236,8 @@ impl Client {
     /// # Errors
     /// Among others `invalid_request` and `revision_conflict`.
     pub async fn put_settings(&self, settings: &Settings) -> Result<Settings, ClientError> {
+        self.check_replace::<Settings>(routes::SETTINGS, settings.revision)
+            .await?;
         self.put(routes::SETTINGS.to_owned(), settings).await
     }
 }

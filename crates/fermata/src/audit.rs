@@ -1,10 +1,10 @@
 //! `fermata audit`: who changed what, and when.
 
-use fermata_api::audit::AuditRecord;
+use fermata_api::audit::{AuditEntry, AuditRecord, FieldValues};
 
 use crate::error::CommandError;
 use crate::remote::{ListArgs, RemoteArgs, block_on, more};
-use crate::screen::Screen;
+use crate::screen::{Screen, printable};
 use crate::table::{Cell, cell, maybe, table};
 
 /// Which changes.
@@ -15,16 +15,27 @@ nodes leaves a record. The newest come first; the cluster keeps the last 10000.
 
 Examples:
   fermata audit
+  fermata audit --values
   fermata audit --limit 1000 --output json")]
 pub(crate) struct AuditArgs {
     #[command(flatten)]
     remote: RemoteArgs,
     #[command(flatten)]
     list: ListArgs,
+    /// Show the old and new value of each changed field (needs data format 2)
+    #[arg(long)]
+    values: bool,
 }
 
 pub(crate) fn run(args: &AuditArgs, screen: Screen) -> Result<(), CommandError> {
     let client = args.remote.client()?;
+    if args.values {
+        let pages = async |query| client.audit_values(&query).await;
+        let page = block_on(args.list.gather_plain(pages))?;
+        return screen.show(&page, |_| {
+            page.items.iter().map(with_values).collect::<String>() + &more(&page)
+        });
+    }
     let page = block_on(
         args.list
             .gather_plain(async |query| client.audit(&query).await),
@@ -45,4 +56,39 @@ fn row(record: &AuditRecord) -> [Cell; 6] {
         maybe(record.revision),
         maybe(record.change.as_ref()),
     ]
+}
+
+/// A heading for the record, then one line for each field.
+fn with_values(entry: &AuditEntry) -> String {
+    let record = &entry.record;
+    let mut lines = vec![format!(
+        "{}  {}  {}  {}",
+        record.at,
+        record.actor.as_deref().unwrap_or("-"),
+        record.action.words(),
+        record.target.as_deref().unwrap_or_default()
+    )];
+    match entry.before.as_ref().or(entry.after.as_ref()) {
+        Some(fields) => lines.extend(fields.keys().map(|name| {
+            let before = value(entry.before.as_ref(), name);
+            let after = value(entry.after.as_ref(), name);
+            format!("    {name}: {before} -> {after}")
+        })),
+        None => lines.extend(record.change.iter().map(|change| format!("    {change}"))),
+    }
+    lines.extend(
+        entry
+            .omitted
+            .iter()
+            .map(|name| format!("    {name}: (too large to record)")),
+    );
+    lines
+        .iter()
+        .map(|line| printable(line.trim_end()).into_owned() + "\n")
+        .collect()
+}
+
+fn value<'a>(fields: Option<&'a FieldValues>, name: &str) -> &'a str {
+    let json = fields.and_then(|fields| fields.get(name));
+    json.map_or("null", |json| json.get())
 }

@@ -110,6 +110,16 @@ fn format_of_environment() -> Format {
 
 fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
     let screen = Screen::output(format);
+    let _log = match command {
+        Command::Event(_)
+        | Command::Job(_)
+        | Command::Pool(_)
+        | Command::Override(_)
+        | Command::Server(_)
+        | Command::Cluster(_)
+        | Command::Audit(_) => Some(crate::logging::start_response_warnings(format)?),
+        _ => None,
+    };
     let done = match command {
         Command::Exec(args) => return exec::run(&args),
         Command::Demo(args) => demo::run(&args, screen),

@@ -47,6 +47,12 @@ Example:
         #[arg(long, value_name = "NODE")]
         to: Option<u64>,
     },
+    /// Raise the cluster's data format, ending the rollback window
+    #[command(after_help = "\
+Needed only if a node runs with `fermata serve --hold-format`; otherwise the format rises
+automatically. Every node must be reachable and run the new binary. This cannot be undone: older
+binaries no longer start afterwards.")]
+    Upgrade,
 }
 
 pub(crate) fn run(args: &ClusterArgs, screen: Screen) -> Result<(), CommandError> {
@@ -71,6 +77,12 @@ pub(crate) fn run(args: &ClusterArgs, screen: Screen) -> Result<(), CommandError
                 client.cluster().await?
             }
             ClusterAction::Transfer { to } => client.transfer(*to).await?,
+            ClusterAction::Upgrade => {
+                let view = client.upgrade_cluster().await?;
+                return screen.show(&view, |_| {
+                    format!("The cluster is on format {}.\n", view.format)
+                });
+            }
         };
         screen.show(&view, |screen| described(&view, screen))
     })

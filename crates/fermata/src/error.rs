@@ -232,10 +232,10 @@ pub(crate) enum CommandError {
         exit_code: u8,
     },
     /// A dry run found that the job would not be taken.
-    #[error("the job would be aborted: {}", word(reason))]
+    #[error("the job would be aborted: {}", reason.as_ref().map_or_else(|| "unknown reason".to_owned(), word))]
     WouldBeAborted {
-        /// Why.
-        reason: AbortReason,
+        /// Absent if this version does not know the reason.
+        reason: Option<AbortReason>,
     },
     /// A second signal came while the process was stopping.
     #[error("stopped at once by another signal")]

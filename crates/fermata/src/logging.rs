@@ -78,6 +78,12 @@ impl LogArgs {
     }
 }
 
+/// Logs only the client's warnings about unknown response data, for commands without a log.
+pub(crate) fn start_response_warnings(format: Format) -> Result<Log, CommandError> {
+    let format = matches!(format, Format::Json).then_some(LogFormat::Json);
+    start("fermata_client::response=warn".to_owned(), format)
+}
+
 /// A log that is written. Dropped, it writes what is left, for a second at most.
 #[derive(Debug)]
 #[must_use = "a log ends when this is dropped"]

@@ -109,7 +109,7 @@ impl Node {
         let listener = listener.map_err(unlistened)?;
         let client_address = listener.local_addr().map_err(unlistened)?;
         let client_url = with_port(&settings.advertise, client_address.port());
-        let replica = Replica::open(Config {
+        let member = Config {
             node: settings.id,
             data: settings.data.clone(),
             peer_listen: settings.peer_listen,
@@ -119,9 +119,10 @@ impl Node {
             timing: settings.profile.timing(),
             start: settings.start(),
             format_max: FORMAT_LATEST,
-        })
-        .await
-        .map_err(CommandError::member)?;
+        };
+        let replica = Replica::open_with(member, settings.upgrade_policy())
+            .await
+            .map_err(CommandError::member)?;
         let (close_edge, closing) = oneshot::channel();
         let serving = fermata_server::serve(listener, replica.clone(), config, async {
             // A sender that is gone ends the edge as well.

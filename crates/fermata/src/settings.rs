@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::BoolishValueParser;
 use fermata_client::Client;
-use fermata_server::member::{Start, Timing, Zone};
+use fermata_server::member::{Start, Timing, UpgradePolicy, Zone};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CommandError;
@@ -73,6 +73,10 @@ pub(crate) struct Given {
     /// Listen beyond loopback although anybody who reaches the ports may do everything
     #[arg(long, env = "FERMATA_INSECURE", value_parser = BoolishValueParser::new())]
     pub(crate) insecure: bool,
+    /// Keep the cluster on its current data format until `fermata cluster upgrade` is run, so that
+    /// nodes can be rolled back
+    #[arg(long, env = "FERMATA_HOLD_FORMAT", value_parser = BoolishValueParser::new())]
+    pub(crate) hold_format: bool,
     /// Write the addresses in use to this file, as JSON, once the node serves
     #[arg(long, env = "FERMATA_READY_FILE", value_name = "FILE")]
     pub(crate) ready_file: Option<PathBuf>,
@@ -123,6 +127,9 @@ pub(crate) struct Settings {
     pub(crate) time_zone: Zone,
     pub(crate) profile: Profile,
     insecure: bool,
+    /// Omitted when off, so that the previous release can still read the printed file.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    hold_format: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ready_file: Option<PathBuf>,
     log: String,
@@ -178,6 +185,7 @@ impl Given {
             time_zone: self.time_zone.or(other.time_zone),
             profile: self.profile.or(other.profile),
             insecure: self.insecure || other.insecure,
+            hold_format: self.hold_format || other.hold_format,
             ready_file: self.ready_file.or(other.ready_file),
             log: self.log_args.log.or(other.log),
             log_format: self.log_args.log_format.or(other.log_format),
@@ -226,6 +234,7 @@ impl Given {
             time_zone: zone(self.time_zone.as_deref())?,
             profile: self.profile.unwrap_or(by_distance),
             insecure: self.insecure,
+            hold_format: self.hold_format,
             ready_file: self.ready_file,
             log: log.filter(),
             log_format: log.log_format.unwrap_or_default(),
@@ -254,6 +263,14 @@ impl Settings {
             Start::Join {
                 peers: self.join.clone(),
             }
+        }
+    }
+
+    pub(crate) fn upgrade_policy(&self) -> UpgradePolicy {
+        if self.hold_format {
+            UpgradePolicy::Hold
+        } else {
+            UpgradePolicy::Automatic
         }
     }
 

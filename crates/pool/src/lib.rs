@@ -49,6 +49,7 @@ mod definitions;
 mod digest;
 mod ends;
 mod fleet;
+pub mod format;
 mod heads;
 pub mod id;
 mod ids;

@@ -5,6 +5,7 @@
 //! values of the three settings that should agree are kept in order, so that one look at the first
 //! and the last of them finds a member that differs.
 
+use crate::format::text;
 use crate::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
 use crate::ranked::Ranked;
 use crate::sorted::{SortedMap, SortedSet};
@@ -215,15 +216,20 @@ impl Members {
             }
         };
         if let Some((theirs, terms)) = differing(&self.amounts, pool, amount) {
-            say("amount", amount.to_string(), theirs.to_string(), terms);
+            say(text::AMOUNT, amount.to_string(), theirs.to_string(), terms);
         }
         if let Some((theirs, terms)) = self.differing_rate(pool, rate) {
-            say("rate", shown(rate), shown(theirs), terms);
+            say(text::RATE, text::rate(rate), text::rate(theirs), terms);
         }
         if let Some(ours) = queue
             && let Some((theirs, terms)) = differing(&self.queues, pool, ours)
         {
-            say("queue amount", ours.to_string(), theirs.to_string(), terms);
+            say(
+                text::QUEUE_AMOUNT,
+                ours.to_string(),
+                theirs.to_string(),
+                terms,
+            );
         }
         found
     }
@@ -251,19 +257,4 @@ fn differing(
         .flatten()
         .find(|(_, it, _)| *it != ours)
         .map(|(_, it, terms)| (*it, *terms))
-}
-
-/// A rate in words.
-fn shown(rate: Option<RateSettings>) -> String {
-    use crate::limits::{Align, Style};
-    let Some(rate) = rate else {
-        return "none".to_string();
-    };
-    let size = format!("{} per {} s", rate.rate, rate.window_s);
-    match (rate.style, rate.align) {
-        (Style::Fixed, Align::Local) => format!("{size}, fixed, local"),
-        (Style::Fixed, Align::Utc) => format!("{size}, fixed, utc"),
-        (Style::Sliding, _) => format!("{size}, sliding"),
-        (Style::TokenBucket, _) => format!("{size}, token bucket of {}", rate.burst),
-    }
 }

@@ -170,7 +170,7 @@ pub struct Stats {
     /// Jobs that ended with another code.
     pub failed: u64,
     /// Jobs aborted, by [`Reason::ALL`](crate::outcome::Reason::ALL).
-    pub aborted: [u64; crate::outcome::Reason::ALL.len()],
+    pub aborted: [u64; crate::format::HEADER_ABORT_REASONS],
     /// Jobs queued because a rate was shut.
     pub queued_by_rate: u64,
     /// Attempts put back.

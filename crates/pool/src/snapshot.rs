@@ -8,7 +8,8 @@
 //! It follows from the rows: heads that are due say so, and a gate that is open while somebody
 //! waits for it exists only then.
 
-use crate::audit::AuditRecord;
+use crate::audit::{AuditRecord, AuditValues};
+use crate::format::{AUDIT_VALUES, FORMAT_FIRST};
 use crate::job::{
     Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, State, TermsNumber,
 };
@@ -50,6 +51,29 @@ pub enum Row<'a> {
     Stretch(KindNumber, u64, Gate),
     /// A change by an operator, by its number.
     Audit(u64, Cow<'a, AuditRecord>),
+    /// The before and after values of the audit record with this number.
+    AuditValues(u64, Cow<'a, AuditValues>),
+}
+
+impl Row<'_> {
+    /// The format that introduced this kind of row (S52).
+    #[must_use]
+    pub fn format(&self) -> u32 {
+        match self {
+            Row::Header(..)
+            | Row::Event(..)
+            | Row::Category(..)
+            | Row::Server(..)
+            | Row::Terms(..)
+            | Row::Scope(..)
+            | Row::Job(..)
+            | Row::Params(..)
+            | Row::Run(..)
+            | Row::Stretch(..)
+            | Row::Audit(..) => FORMAT_FIRST,
+            Row::AuditValues(..) => AUDIT_VALUES,
+        }
+    }
 }
 
 /// A walk is under way already.
@@ -107,6 +131,7 @@ impl Pool {
             self.runs.digest(),
             self.stretches.digest(),
             self.audit.digest(),
+            self.audit_values.digest(),
         ]
         .into_iter()
         .fold(0, u64::wrapping_add)
@@ -124,6 +149,7 @@ impl Pool {
         self.runs.seal();
         self.stretches.seal();
         self.audit.seal();
+        self.audit_values.seal();
     }
 
     /// Begins to walk the state as it is now, while later entries are applied; how many rows it has.
@@ -146,6 +172,7 @@ impl Pool {
         self.runs.begin_walk();
         self.stretches.begin_walk();
         self.audit.begin_walk();
+        self.audit_values.begin_walk();
         let tables = [
             self.events.len(),
             self.categories.len(),
@@ -157,6 +184,7 @@ impl Pool {
             self.runs.len(),
             self.stretches.len(),
             self.audit.len(),
+            self.audit_values.len(),
         ];
         let header = 1;
         Ok(header + tables.into_iter().map(|rows| rows as u64).sum::<u64>())
@@ -225,8 +253,11 @@ impl Pool {
             8 => self.stretches.walk(rows_max, |(kind, begin), gate| {
                 hand_out(&Row::Stretch(*kind, *begin, *gate));
             }),
-            _ => self.audit.walk(rows_max, |number, it| {
+            9 => self.audit.walk(rows_max, |number, it| {
                 hand_out(&Row::Audit(*number, Cow::Borrowed(it)));
+            }),
+            _ => self.audit_values.walk(rows_max, |number, it| {
+                hand_out(&Row::AuditValues(*number, Cow::Borrowed(it)));
             }),
         }
     }
@@ -244,11 +275,12 @@ impl Pool {
         self.runs.end_walk();
         self.stretches.end_walk();
         self.audit.end_walk();
+        self.audit_values.end_walk();
     }
 }
 
 /// The number of the table that is walked last.
-const LAST_TABLE: u8 = 9;
+const LAST_TABLE: u8 = 10;
 
 /// Makes a pool of a snapshot's rows, in the order in which they were handed out.
 #[derive(Debug, Default)]
@@ -267,6 +299,11 @@ impl Restore {
         if self.digest.is_none() != matches!(row, Row::Header(..)) {
             return Err(RestoreError::Inconsistent(
                 "the header is not the first row",
+            ));
+        }
+        if row.format() > pool.header.format.max(FORMAT_FIRST) {
+            return Err(RestoreError::Inconsistent(
+                "a row is newer than the snapshot's format",
             ));
         }
         match row {
@@ -306,6 +343,9 @@ impl Restore {
             Row::Stretch(kind, begin, gate) => pool.stretches.insert((kind, begin), gate),
             Row::Audit(number, record) => {
                 pool.audit.insert(number, Box::new(record.into_owned()));
+            }
+            Row::AuditValues(number, values) => {
+                pool.audit_values.insert(number, values.into_owned());
             }
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! made again from the tables, and never asked for something that the tables do not say.
 
 use crate::apply::MOVES_PER_ENTRY_MAX;
-use crate::audit::AuditRecord;
+use crate::audit::{AuditRecord, AuditValues};
 use crate::command::{Category, Claim, Event, Settings};
 use crate::digest::hash_of;
 use crate::fleet::Fleet;
@@ -30,12 +30,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The format that a new cluster begins with.
-pub const FORMAT_FIRST: u32 = 1;
-/// The newest format of the state and its rules that this program knows. Rules branch on the one
-/// that the state has ([`Pool::format`]), never on this: members of one cluster may run different
-/// programs for a while.
-pub const FORMAT_LATEST: u32 = 1;
+pub use crate::format::{FORMAT_FIRST, FORMAT_LATEST};
 
 /// What there is one of.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +109,7 @@ pub struct Pool {
     /// Which gate the heads of a kind wait for: by the kind, and the order of the first of them.
     pub(crate) stretches: Table<(KindNumber, u64), Gate>,
     pub(crate) audit: Table<u64, Box<AuditRecord>>,
+    pub(crate) audit_values: Table<u64, AuditValues>,
     pub(crate) index: Index,
     pub(crate) walk: Option<crate::snapshot::WalkState>,
     pub(crate) records_rate_checks: bool,

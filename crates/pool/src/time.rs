@@ -89,6 +89,7 @@ impl Instant {
     }
 }
 
+/// Format 1 audit records store this text, so it must not change.
 impl fmt::Display for Instant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.ms_up();

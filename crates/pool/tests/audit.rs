@@ -7,9 +7,11 @@
 )]
 
 use fermata_pool::Pool;
-use fermata_pool::audit::{ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord};
+use fermata_pool::audit::{
+    ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, Field, VALUES_BYTES_MAX, Value,
+};
 use fermata_pool::command::{
-    Category, Claim, Command, Entry, Event, Launch, MemberChange, OnFailure, Override,
+    Category, Claim, Command, Entry, Event, Header, Launch, MemberChange, OnFailure, Override,
     ServerDefinition, Settings, StartAction,
 };
 use fermata_pool::outcome::Outcome;
@@ -357,4 +359,114 @@ fn a_snapshot_has_the_records_as_they_were() {
     let restored = restore.finish().expect("the digest is right");
     let after: Vec<AuditRecord> = restored.audit(None).map(|(_, it)| it.clone()).collect();
     assert_eq!(before, after);
+}
+
+fn on_format_2() -> Log {
+    let mut log = Log::new();
+    log.tell(Command::RaiseFormat { to: 2 });
+    log
+}
+
+fn newest_values(log: &Log) -> Vec<(Field, Value, Value)> {
+    let (number, _) = log.pool.audit(None).next().expect("a record");
+    let values = log.pool.audit_values(number).expect("values").clone();
+    values
+        .fields
+        .into_iter()
+        .map(|it| (it.field, it.before, it.after))
+        .collect()
+}
+
+fn edited(mut command: Command, edit: impl FnOnce(&mut Event)) -> Command {
+    if let Command::PutEvent { event, .. } = &mut command {
+        edit(event);
+    }
+    command
+}
+
+#[test]
+fn values_replace_text_when_the_format_rises() {
+    let mut log = Log::new();
+    log.tell(put_event("a", true));
+    log.tell(Command::RaiseFormat { to: 2 });
+    assert_eq!(&*log.newest().change, "new");
+    assert_eq!(log.pool.audit_values(1), None);
+    log.tell(put_event("b", true));
+    assert_eq!(&*log.newest().change, "");
+    let title = |text: &str| Value::Text(text.into());
+    assert_eq!(
+        newest_values(&log),
+        [(Field::Title, title("a"), title("b"))]
+    );
+}
+
+#[test]
+fn values_over_the_budget_are_omitted_and_small_ones_are_kept() {
+    for (bytes, is_omitted) in [(VALUES_BYTES_MAX, false), (VALUES_BYTES_MAX + 1, true)] {
+        let mut log = on_format_2();
+        log.tell(put_event("a", true));
+        log.tell(edited(put_event("a", false), |event| {
+            event.params = Some(vec![b'1'; bytes].into())
+        }));
+        let values = newest_values(&log);
+        assert_eq!(
+            values[0],
+            (Field::Enabled, Value::Bool(true), Value::Bool(false))
+        );
+        assert_eq!(values[1].0, Field::Params);
+        assert_eq!(values[1].2 == Value::Omitted, is_omitted);
+    }
+}
+
+#[test]
+fn a_rotated_header_is_recorded_without_its_value() {
+    let mut log = on_format_2();
+    for secret in ["secret-1", "secret-2"] {
+        log.tell(edited(put_start_action(), |event| {
+            let header = Header {
+                name: "authorization".into(),
+                value: secret.into(),
+            };
+            event.on_start.as_mut().expect("an action").headers = vec![header];
+        }));
+        let stored = format!("{:?}", newest_values(&log));
+        assert!(
+            stored.contains("authorization") && !stored.contains("secret"),
+            "{stored}"
+        );
+    }
+}
+
+#[test]
+fn values_are_dropped_with_their_record() {
+    let mut log = on_format_2();
+    for _ in 0..=AUDIT_RECORDS_MAX {
+        log.tell(Command::ResetStats);
+    }
+    assert!(log.pool.audit_values(1).is_none());
+    assert!(log.pool.audit_values(2).is_some());
+}
+
+#[test]
+fn value_rows_restore_only_into_format_2() {
+    let mut log = on_format_2();
+    for (command, ..) in every_change() {
+        log.by("mary", command);
+    }
+    let (mut restore, mut mislabelled) = (Restore::default(), Restore::default());
+    let mut rejected = 0;
+    log.pool.begin_walk().expect("no other walk");
+    while log.pool.walk(1, &mut |row| {
+        restore.push(row.clone()).expect("rows in order");
+        let mut row = row.clone();
+        if let Row::Header(header, _) = &mut row {
+            header.format = 1;
+        }
+        rejected += usize::from(mislabelled.push(row).is_err());
+    }) {}
+    assert_eq!(rejected, every_change().len());
+    let restored = restore.finish().expect("the digest is right");
+    for (number, _) in log.pool.audit(None) {
+        assert_eq!(restored.audit_values(number), log.pool.audit_values(number));
+    }
 }

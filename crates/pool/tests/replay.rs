@@ -46,6 +46,9 @@ fn over_the_disk(row: &Row<'_>) -> Row<'static> {
         Row::Params(key, it) => Row::Params(key, std::borrow::Cow::Owned(it.into_owned())),
         Row::Run(window, at, starts) => Row::Run(window, at, starts),
         Row::Stretch(kind, begin, gate) => Row::Stretch(kind, begin, gate),
+        Row::AuditValues(key, it) => {
+            Row::AuditValues(key, std::borrow::Cow::Owned(it.into_owned()))
+        }
         Row::Audit(key, it) => Row::Audit(key, std::borrow::Cow::Owned(it.into_owned())),
     }
 }

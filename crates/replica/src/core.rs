@@ -14,7 +14,7 @@ use crate::raft::{StoredMembership, TypeConfig};
 use crate::standing::{REPORT_AGE_US_MAX, Report};
 use crate::state_machine::{Shared, StateMachine};
 use crate::store::Recovery;
-use crate::{ForwardedHandler, Leadership, Member, NodeId, Timing};
+use crate::{ForwardedHandler, Leadership, Member, NodeId, Timing, UpgradePolicy};
 use fermata_calendar::Zone;
 use fermata_pool::time::{Instant, Stamp};
 use openraft::Instant as _;
@@ -46,6 +46,7 @@ pub(crate) struct Core {
     pub(crate) timing: Timing,
     /// The newest format of the state that this member knows.
     pub(crate) format_max: u32,
+    pub(crate) upgrade: UpgradePolicy,
     pub(crate) raft: Raft,
     pub(crate) state: Arc<Shared>,
     pub(crate) recovery: Recovery,
@@ -99,6 +100,7 @@ pub(crate) struct Parts {
     pub(crate) zone: Zone,
     pub(crate) timing: Timing,
     pub(crate) format_max: u32,
+    pub(crate) upgrade: UpgradePolicy,
     pub(crate) raft: Raft,
     pub(crate) state: Arc<Shared>,
     pub(crate) recovery: Recovery,
@@ -120,6 +122,7 @@ impl Core {
             zone: parts.zone,
             timing: parts.timing,
             format_max: parts.format_max,
+            upgrade: parts.upgrade,
             raft: parts.raft,
             state: parts.state,
             recovery: parts.recovery,

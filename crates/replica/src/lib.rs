@@ -40,6 +40,7 @@ mod standing;
 pub mod state_machine;
 mod status;
 pub mod store;
+mod upgrade;
 
 pub use config::{Config, Member, NodeId, Start, Timing};
 pub use driver::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
@@ -55,3 +56,4 @@ pub use spans::RATE_SPANS_TARGET;
 pub use standing::{CLOCK_SKEW_MS_MAX, Report, Warning, WarningKind};
 pub use state_machine::CopyEvent;
 pub use status::{Leadership, MemberStatus, Role, Status};
+pub use upgrade::{FormatBlocker, UpgradePolicy};

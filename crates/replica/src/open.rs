@@ -10,7 +10,7 @@ use crate::raft::TypeConfig;
 use crate::runtime::random;
 use crate::state_machine::StateMachine;
 use crate::store::{Disk, Owner};
-use crate::{Config, Member, ReplicaError, Start, digests, membership};
+use crate::{Config, Member, ReplicaError, Start, UpgradePolicy, digests, membership};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use std::collections::BTreeMap;
@@ -46,6 +46,7 @@ pub(crate) type Flush =
 /// Opens a member, and leaves its tasks on this runtime.
 pub(crate) async fn open<D: Disk>(
     config: Config,
+    upgrade: UpgradePolicy,
     environment: Environment,
     disk: D,
 ) -> Result<Opened, ReplicaError> {
@@ -100,7 +101,7 @@ pub(crate) async fn open<D: Disk>(
         cluster,
         time: Clocks::new(environment.wall),
     };
-    let (core, tasks) = assemble(&config, own, world, log, machine).await?;
+    let (core, tasks) = assemble(&config, upgrade, own, world, log, machine).await?;
     core.raft.run();
     if founds && !core.raft.is_initialized().await.map_err(core_error)? {
         let members = BTreeMap::from([(core.node, core.own.to_node())]);
@@ -175,6 +176,7 @@ struct Tasks {
 
 async fn assemble(
     config: &Config,
+    upgrade: UpgradePolicy,
     own: Member,
     world: World,
     log: impl RaftLogStorage<TypeConfig>,
@@ -205,6 +207,7 @@ async fn assemble(
         zone: config.time_zone.clone(),
         timing: config.timing,
         format_max: config.format_max,
+        upgrade,
         raft,
         state,
         recovery,

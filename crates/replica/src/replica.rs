@@ -20,12 +20,14 @@ use crate::raft::TypeConfig;
 use crate::standing;
 use crate::state_machine::CopyEvent;
 use crate::store::{Disk, Folder};
+use crate::upgrade::{self, FormatBlocker, UpgradePolicy};
 use crate::{
     Config, ForwardError, HeardError, Leadership, Member, MembershipError, NodeId, ProposeError,
     ReplicaError, Status, membership,
 };
 use fermata_pool::Pool;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Holder};
+use fermata_pool::format::FORMAT_FIRST;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::time::{Boundaries, Instant};
 use openraft::async_runtime::WatchReceiver;
@@ -152,9 +154,20 @@ impl Replica {
     /// # Errors
     /// The folder is another's, damaged or in use; the address is taken; no peer lets it in.
     pub async fn open(config: Config) -> Result<Replica, ReplicaError> {
+        Replica::open_with(config, UpgradePolicy::Automatic).await
+    }
+
+    /// Like [`Replica::open`], with a choice of when the cluster's format may rise.
+    ///
+    /// # Errors
+    /// As [`Replica::open`].
+    pub async fn open_with(
+        config: Config,
+        upgrade: UpgradePolicy,
+    ) -> Result<Replica, ReplicaError> {
         let (threads, runtime) = Threads::start()?;
         let folder = Folder(config.data.clone());
-        let opening = runtime.spawn(open(config, Environment::machine(), folder));
+        let opening = runtime.spawn(open(config, upgrade, Environment::machine(), folder));
         let opened = opening.await.map_err(|_| ReplicaError::Stopped)??;
         Ok(Replica::of(opened, runtime, Some(threads)))
     }
@@ -169,7 +182,7 @@ impl Replica {
         environment: Environment,
         disk: impl Disk,
     ) -> Result<Replica, ReplicaError> {
-        let opened = open(config, environment, disk).await?;
+        let opened = open(config, UpgradePolicy::Automatic, environment, disk).await?;
         Ok(Replica::of(opened, runtime::Handle::current(), None))
     }
 
@@ -214,6 +227,14 @@ impl Replica {
             index: *core.state.applied().borrow(),
             outcomes: Vec::with_capacity(commands.len()),
         };
+        // An older follower could not decode a newer command, so it must never reach the log.
+        let newest = commands.iter().max_by_key(|command| command.format());
+        if let Some(command) = newest.filter(|command| command.format() > FORMAT_FIRST)
+            && let Err(refusal) = command.check_format(self.read(Pool::format))
+        {
+            proposed.outcomes = vec![Outcome::Refused(refusal); commands.len()];
+            return Ok(proposed);
+        }
         let mut refused = None;
         for answer in core.queue.leave(commands)? {
             // An answer that never comes: the core has stopped on the way.
@@ -531,6 +552,32 @@ impl Replica {
             tracing::error!("the question how the members stand was broken off");
         }
         self.status()
+    }
+
+    /// The newest format that this member supports.
+    #[must_use]
+    pub fn format_max(&self) -> u32 {
+        self.inner.core.format_max
+    }
+
+    /// Asks all members, and returns those that keep the cluster from rising to `format`. Empty if
+    /// the cluster has that format already.
+    ///
+    /// # Errors
+    /// This member is stopping.
+    pub async fn format_blockers(
+        &self,
+        format: u32,
+    ) -> Result<Vec<(NodeId, FormatBlocker)>, ProposeError> {
+        if self.read(Pool::format) >= format {
+            return Ok(Vec::new());
+        }
+        let core = Arc::clone(&self.inner.core);
+        let survey = self.inner.runtime.spawn(async move {
+            standing::ask_all(&core).await;
+            upgrade::blockers(&core, format).await
+        });
+        survey.await.map_err(|_| ProposeError::Stopping)
     }
 
     /// Takes a snapshot, as happens by itself whenever the log has grown enough. Returns once one is

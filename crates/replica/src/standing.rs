@@ -11,9 +11,7 @@
 use crate::clock::{Guide, Sight};
 use crate::core::Core;
 use crate::format::wire::Standing;
-use crate::{NodeId, Status, digests};
-use fermata_pool::Pool;
-use fermata_pool::command::Command;
+use crate::{NodeId, Status, digests, upgrade};
 use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -295,7 +293,7 @@ pub(crate) async fn keep_asking(core: &Arc<Core>) {
     loop {
         rounds.tick().await;
         ask_all(core).await;
-        raise_format(core);
+        upgrade::raise_if_allowed(core).await;
         let mut now = BTreeSet::new();
         for Warning { kind, node, detail } in Status::of(core).warnings() {
             now.insert((kind, node));
@@ -304,30 +302,6 @@ pub(crate) async fn keep_asking(core: &Arc<Core>) {
             }
         }
         told = now;
-    }
-}
-
-/// Proposes the newest format that every member has just said it knows, if the state has an older
-/// one. Nobody waits for it: the next round looks again.
-fn raise_format(core: &Core) {
-    let members = core.members();
-    let known = members.membership().nodes().map(|(&node, _)| {
-        if node == core.node {
-            return Some(core.format_max);
-        }
-        core.report(node).map(|report| report.format_max)
-    });
-    // One that is not heard may know less.
-    let Some(Some(to)) = known.min() else {
-        return;
-    };
-    if to > core.state.read(Pool::format) {
-        tracing::info!(
-            format = to,
-            "every member knows it: the state's format rises"
-        );
-        // A full queue empties before the next round.
-        let _ = core.queue.leave(vec![Command::RaiseFormat { to }]);
     }
 }
 

@@ -11,4 +11,5 @@ pub(crate) mod pools;
 pub(crate) mod probes;
 pub(crate) mod rate_headers;
 pub(crate) mod servers;
+pub(crate) mod upgrade;
 pub(crate) mod why;

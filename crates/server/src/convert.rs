@@ -5,6 +5,7 @@
 //! ([`inward`], [`outward`], [`rates`], [`refusals`], [`why`]), and a new one on either side does not
 //! compile until it is joined.
 
+pub(crate) mod audit;
 pub(crate) mod inward;
 pub(crate) mod outward;
 pub(crate) mod rates;

@@ -77,6 +77,7 @@ impl Edge {
         deadline: Deadline,
         command: Command,
     ) -> Result<Outcome, Refused> {
+        self.require_format(command.format()).await?;
         let proposal = timeout_at(deadline.at, self.replica.propose(command));
         match proposal.await.map_err(|_| Refused::unknown())?? {
             Outcome::Refused(refusal) => Err(refusals::refusal(refusal).into()),
@@ -114,9 +115,10 @@ impl Edge {
         deadline: Deadline,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, Refused> {
-        if commands.is_empty() {
+        let Some(format) = commands.iter().map(Command::format).max() else {
             return Ok(Vec::new());
-        }
+        };
+        self.require_format(format).await?;
         let proposal = timeout_at(deadline.at, self.replica.propose_all(commands));
         let Proposed { outcomes, .. } = proposal.await.map_err(|_| Refused::unknown())??;
         Ok(outcomes)

@@ -27,6 +27,7 @@ mod admission;
 mod calls;
 mod convert;
 mod edge;
+mod format_gate;
 mod held;
 mod hints;
 mod ids;
@@ -57,7 +58,8 @@ use refused::Refused;
 /// opens it, and hands it to [`serve`].
 pub mod member {
     pub use fermata_replica::{
-        Config, FORMAT_LATEST, Member, NodeId, Replica, ReplicaError, Start, Timing, Zone,
+        Config, FORMAT_LATEST, Member, NodeId, Replica, ReplicaError, Start, Timing, UpgradePolicy,
+        Zone,
     };
 }
 

@@ -10,14 +10,16 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::routes;
+use fermata_pool::format::FORMAT_LATEST;
 use tokio::time::Instant;
 use tower::Service;
 
 use crate::admission::admit;
 use crate::calls::{
-    attempts, audit, cluster, definitions, jobs, poll, pools, probes, servers, why,
+    attempts, audit, cluster, definitions, jobs, poll, pools, probes, servers, upgrade, why,
 };
 use crate::edge::Edge;
+use crate::format_gate::{FormatNeeded, reject_if_unsupported};
 use crate::held::hold;
 use crate::later::Later;
 use crate::refused::Refused;
@@ -56,6 +58,12 @@ fn revised(edge: &Edge, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
 /// The same, where the answer may be held for a job.
 fn held(edge: &Edge, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
     led(edge, calls).route_layer(from_fn_with_state(edge.clone(), hold))
+}
+
+/// Leader requests that a leader with an older binary would not understand.
+fn gated(edge: &Edge, needed: FormatNeeded, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
+    let gate = from_fn_with_state((edge.clone(), needed), reject_if_unsupported);
+    led(edge, calls).route_layer(gate)
 }
 
 fn steered(
@@ -123,13 +131,21 @@ fn rates(edge: &Edge) -> Router<Edge> {
         .route(routes::OVERRIDE, led(edge, overriding))
         .route(routes::OVERRIDES, led(edge, get(pools::list_overrides)))
         .route(routes::STATS, led(edge, stats))
-        .route(routes::AUDIT, led(edge, get(audit::list)))
+        .route(
+            routes::AUDIT,
+            gated(edge, audit::format_needed, get(audit::list)),
+        )
 }
 
 fn members(edge: &Edge) -> Router<Edge> {
     Router::new()
         // Every node says how it sees the cluster, also where there is no leader.
         .route(routes::CLUSTER, get(cluster::get))
+        .route(routes::FORMAT, get(upgrade::format))
+        .route(
+            routes::UPGRADE,
+            gated(edge, |_| FORMAT_LATEST, post(upgrade::upgrade)),
+        )
         .route(routes::MEMBERS, led(edge, post(cluster::add_member)))
         .route(routes::MEMBER, led(edge, delete(cluster::remove_member)))
         .route(routes::TRANSFER, led(edge, post(cluster::transfer)))

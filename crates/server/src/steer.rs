@@ -340,7 +340,7 @@ fn is_dry_run(uri: &Uri) -> bool {
 }
 
 /// Whether the query says `name=value`. The call itself judges the rest of it.
-fn flag(uri: &Uri, name: &str, value: &str) -> bool {
+pub(crate) fn flag(uri: &Uri, name: &str, value: &str) -> bool {
     let query = uri.query().unwrap_or("").as_bytes();
     form_urlencoded::parse(query).any(|(key, given)| key == name && given == value)
 }

@@ -37,21 +37,29 @@ pub(crate) struct Node {
 
 /// The program that a node runs from its next start on; a clone is the same.
 #[derive(Clone, Debug)]
-pub(crate) struct Program(Arc<AtomicU32>);
+pub(crate) struct Program {
+    initial: u32,
+    current: Arc<AtomicU32>,
+}
 
 impl Program {
-    pub(crate) fn of_today() -> Program {
-        Program(Arc::new(AtomicU32::new(FORMAT_LATEST)))
+    /// Even seeds start on the previous format, so that their upgrades cross a real format change.
+    pub(crate) fn for_seed(seed: u64) -> Program {
+        let initial = FORMAT_LATEST - u32::from(seed.is_multiple_of(2));
+        Program {
+            initial,
+            current: Arc::new(AtomicU32::new(initial)),
+        }
     }
 
-    /// A newer one takes its place, which knows one more format of the state.
+    /// Installs a binary that supports one more format than the initial one.
     pub(crate) fn replace(&self) {
-        self.0.store(FORMAT_LATEST + 1, Ordering::Relaxed);
+        self.current.store(self.initial + 1, Ordering::Relaxed);
     }
 
     /// The newest format that it knows.
     pub(crate) fn format_max(&self) -> u32 {
-        self.0.load(Ordering::Relaxed)
+        self.current.load(Ordering::Relaxed)
     }
 }
 

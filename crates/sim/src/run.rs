@@ -137,7 +137,7 @@ fn set_up(
             wall: Wall::default(),
             network: network(host.clone()),
             seen: seen.clone(),
-            program: Program::of_today(),
+            program: Program::for_seed(seed),
         };
         let skew = random.random_range(-faults::SKEW_US_MAX..=faults::SKEW_US_MAX);
         node.wall.set_ahead_us(skew);

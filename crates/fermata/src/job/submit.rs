@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::decode::decode;
-use fermata_api::jobs::{Executor, JobView, LaunchRequest, Priority, Wait};
+use fermata_api::jobs::{Executor, JobState, JobView, LaunchRequest, Priority, Wait};
 use fermata_api::params::Params;
 use fermata_api::problem::Problem;
 use fermata_client::{Client, ClientError, batches};
@@ -143,10 +143,10 @@ async fn dry_run(
     launch.id = args.id.clone();
     let why = client.dry_run(launch).await?;
     screen.show(&why, |screen| why::described(&why, screen))?;
-    match why.reason {
-        Some(reason) => Err(CommandError::WouldBeAborted { reason }),
-        None => Ok(()),
+    if why.reason.is_some() || why.state == JobState::Aborted || why.aborts_at.is_some() {
+        return Err(CommandError::WouldBeAborted { reason: why.reason });
     }
+    Ok(())
 }
 
 async fn launch_many(

@@ -193,7 +193,8 @@ impl Driver {
             if confirmed.await.is_ok() {
                 standing::hear_clocks(&self.core).await;
                 self.core.resume_clock();
-                let takeover = vec![Command::Takeover];
+                let mut takeover = vec![Command::Takeover];
+                takeover.extend(crate::upgrade::raise_at_takeover(&self.core));
                 if let Some(written) = self.write(claim, takeover).await
                     && let Ok(Ok(response)) = written.await
                     && let Response(Some(applied)) = response.data

@@ -1,29 +1,21 @@
-//! Every byte that outlives a process, and its version.
+//! Encodings of everything that is stored or sent to a peer.
 //!
-//! Bytes are made by bincode 1.3.3 through one constructor, [`options`]: integers of fixed
-//! length, little-endian, nothing left over, and never more than the record's own limit. Only our
-//! own types are encoded, never openraft's. bincode is positional: a field or a variant is only
-//! ever added at the end, together with a new version, and what was written under an old version
-//! stays readable: `tests/fixtures` holds bytes of each, for ever.
+//! All values go through bincode 1.3.3 with one configuration, [`options`]: fixed-width
+//! little-endian integers, a size limit and no trailing bytes. Only our own types are encoded, never
+//! openraft's. bincode is positional, so released types are frozen and enums grow only at the end;
+//! `docs/formats.md` has the procedure, and `tests/store/fixtures` has the frozen bytes.
 //!
-//! | record | where | version | checked by |
-//! |---|---|---|---|
-//! | log id, vote | write-ahead log | a tag byte of its own | itself and the log's checksum |
-//! | payload: blank, entry, membership | write-ahead log, peers | its first two bytes | the log, the frame |
-//! | identity | file `IDENTITY`, sled | [`record`] | [`record`] |
-//! | snapshot chunk | sled | [`record`] | [`record`], over its place too |
-//! | snapshot manifest | sled | [`record`] | [`record`]; names the stream's length and checksum |
-//! | outline of a snapshot that arrives | sled | [`record`] | [`record`] |
-//! | row of a snapshot | in the stream of chunks | the manifest's | the stream's checksum, the pool's digest |
-//!
-//! What changed, and when:
-//!
-//! - 2026-11-30, version 1 of everything.
-//! - 2026-12-09, the outline of a snapshot that arrives, in a record of its own. A program that
-//!   does not know it removes what has arrived, and is sent all of it.
-//!
-//! Caveat: the pool's own types (`command::Entry`, `snapshot::Row`) are encoded as they are; a
-//! change to them is a change of these versions, and the fixtures fail when it is forgotten.
+//! | Record | Location | Version marker | Format 1 | Format 2 | Integrity check |
+//! |---|---|---|---|---|---|
+//! | Log id, vote | Write-ahead log | Tag byte | 1 | 1 | Log checksum |
+//! | Payload: blank, entry, membership | Write-ahead log, peers | First two bytes | 1 | 1 | Log or frame checksum |
+//! | Identity | `IDENTITY` file, sled | [`record`] | 1 | 1 | [`record`] |
+//! | Snapshot chunk | sled | [`record`] | 1 | 1 | [`record`], including its key |
+//! | Snapshot manifest | sled | [`record`] | 1 | 2 | [`record`] |
+//! | Partial snapshot outline | sled | [`record`] | 1 | 1 | [`record`] |
+//! | Stale directory marker | sled | [`record`] | 1 | 1 | [`record`] |
+//! | Snapshot row | Chunk stream | Format in the header row | 1 | 2 | Stream checksum, state digest |
+//! | Peer frame | Network | First byte | 1 | 1 | Frame checksum |
 
 pub mod log;
 pub mod record;

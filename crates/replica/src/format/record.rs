@@ -45,7 +45,19 @@ impl Kind {
             Kind::Identity | Kind::Chunk | Kind::Manifest | Kind::Arriving | Kind::PutBack => 1,
         }
     }
+
+    /// The newest version that can be read.
+    const fn version_max(self) -> u8 {
+        match self {
+            Kind::Manifest => MANIFEST_SINCE_FORMAT_2,
+            other => other.version(),
+        }
+    }
 }
+
+/// Manifest version for snapshots newer than format 1. The body is the same; the version makes a
+/// format 1 binary report a newer writer instead of failing on an unknown row.
+pub(super) const MANIFEST_SINCE_FORMAT_2: u8 = 2;
 
 /// Bytes before a record's body.
 pub const HEADER_BYTES: usize = 6;
@@ -61,9 +73,13 @@ fn checksum(place: &[u8], kind: u8, version: u8, body: &[u8]) -> u32 {
 /// Wraps a body into a record of the present version.
 #[must_use]
 pub fn seal(kind: Kind, place: &[u8], body: &[u8]) -> Vec<u8> {
-    let sum = checksum(place, kind as u8, kind.version(), body);
+    seal_as(kind, kind.version(), place, body)
+}
+
+pub(super) fn seal_as(kind: Kind, version: u8, place: &[u8], body: &[u8]) -> Vec<u8> {
+    let sum = checksum(place, kind as u8, version, body);
     let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
-    bytes.extend_from_slice(&[kind as u8, kind.version()]);
+    bytes.extend_from_slice(&[kind as u8, version]);
     bytes.extend_from_slice(&sum.to_le_bytes());
     bytes.extend_from_slice(body);
     bytes
@@ -91,11 +107,11 @@ pub fn open<'a>(kind: Kind, place: &[u8], bytes: &'a [u8]) -> Result<(u8, &'a [u
             format!("it is a record of kind {found}"),
         ));
     }
-    if version == 0 || version > kind.version() {
+    if version == 0 || version > kind.version_max() {
         return Err(FormatError::Version {
             what,
             given: version,
-            most: kind.version(),
+            most: kind.version_max(),
         });
     }
     Ok((version, body))

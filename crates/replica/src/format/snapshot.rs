@@ -5,10 +5,11 @@
 //! last is what is left. A snapshot exists once its manifest does.
 
 use super::log::{LogId, MembershipRecord};
-use super::record::{HEADER_BYTES, Kind, open, seal};
+use super::record::{HEADER_BYTES, Kind, MANIFEST_SINCE_FORMAT_2, open, seal, seal_as};
 use super::wire::SnapshotOutline;
 use super::{FormatError, decode, encode_into};
 use crate::raft::{SnapshotMeta, StoredMembership};
+use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::snapshot::Row;
 use serde::{Deserialize, Serialize};
 
@@ -64,9 +65,19 @@ impl Manifest {
     /// # Errors
     /// It is larger than [`MANIFEST_BYTES_MAX`].
     pub fn to_bytes(&self, place: &[u8]) -> Result<Vec<u8>, FormatError> {
+        self.to_bytes_for(FORMAT_FIRST, place)
+    }
+
+    /// Like [`Manifest::to_bytes`], for a snapshot of the given state format.
+    pub(crate) fn to_bytes_for(&self, format: u32, place: &[u8]) -> Result<Vec<u8>, FormatError> {
+        let version = if format > FORMAT_FIRST {
+            MANIFEST_SINCE_FORMAT_2
+        } else {
+            Kind::Manifest.version()
+        };
         let mut body = Vec::new();
         encode_into("a snapshot manifest", self, MANIFEST_BYTES_MAX, &mut body)?;
-        Ok(seal(Kind::Manifest, place, &body))
+        Ok(seal_as(Kind::Manifest, version, place, &body))
     }
 
     /// Reads it from its record.
@@ -214,11 +225,21 @@ pub fn encode_row(row: &Row<'_>, stream: &mut Vec<u8>) -> Result<(), FormatError
     Ok(())
 }
 
+/// The state format of a snapshot, from the start of its stream. In every format the stream begins
+/// with the header row's length, its tag and then the format, so no row needs to be decoded.
+pub(crate) fn stream_format(stream: &[u8]) -> Option<u32> {
+    match *stream.first_chunk::<12>()? {
+        [_, _, _, _, 0, 0, 0, 0, format @ ..] => Some(u32::from_le_bytes(format)),
+        _ => None,
+    }
+}
+
 /// Takes rows off a stream that comes in pieces.
 #[derive(Debug, Default)]
 pub struct RowReader {
     pending: Vec<u8>,
     taken: usize,
+    format: Option<u32>,
 }
 
 impl RowReader {
@@ -227,6 +248,7 @@ impl RowReader {
         self.pending.drain(..self.taken);
         self.taken = 0;
         self.pending.extend_from_slice(piece);
+        self.format = self.format.or_else(|| stream_format(&self.pending));
     }
 
     /// The next row that is there whole.
@@ -250,7 +272,14 @@ impl RowReader {
         let Some(row) = rest.get(..len as usize) else {
             return Ok(None);
         };
-        let row = decode(what, row, ROW_BYTES_MAX)?;
+        let row = decode(what, row, ROW_BYTES_MAX).map_err(|error| match self.format {
+            Some(format) if format > FORMAT_LATEST => FormatError::Version {
+                what: "a snapshot",
+                given: u8::try_from(format).unwrap_or(u8::MAX),
+                most: FORMAT_LATEST as u8,
+            },
+            _ => error,
+        })?;
         self.taken += 4 + len as usize;
         Ok(Some(row))
     }

@@ -15,9 +15,9 @@
 //! ([`Request`]), the other answers ([`Answer`]), in order; only forwarded requests carry numbers
 //! and are answered as they are done.
 //!
-//! Caveats: variants are only ever appended, as bincode is positional; a field more is a new
-//! version of the frame. A member that was sent a variant it does not know closes the
-//! connection.
+//! The frame and the existing messages are frozen, so binaries of any two releases can talk. The
+//! protocol grows by appended variants. A peer closes the connection on a variant that it does not
+//! know, so send one only to peers whose [`Standing::format_max`] covers it.
 
 use super::FormatError;
 use super::log::{LogId, MemberRecord, MembershipRecord, Vote};
@@ -185,6 +185,17 @@ pub enum Request {
         /// An entry up to there that it lacks now.
         lacks: u64,
     },
+    /// Asks whether the peer allows a newer format. Since format 2.
+    Format,
+}
+
+/// A member's position on raising the cluster's format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormatSupport {
+    /// The newest format that its binary supports.
+    pub format_max: u32,
+    /// Whether it forbids an automatic raise.
+    pub held: bool,
 }
 
 /// What a snapshot covers, and what its stream must turn out to be.
@@ -322,6 +333,8 @@ pub enum Answer {
         /// Bytes of its stream that are there; the next part begins after them.
         bytes: u64,
     },
+    /// To [`Request::Format`].
+    Format(FormatSupport),
 }
 
 impl Request {

@@ -18,7 +18,7 @@ use crate::raft::{self, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::standing;
 use crate::state_machine::Snapshot;
 use crate::store::SnapshotWriter;
-use crate::{NodeId, ReplicaError};
+use crate::{NodeId, ReplicaError, upgrade};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
     VoteRequest, VoteResponse,
@@ -191,6 +191,7 @@ async fn answer(
             Ok(appended(&response))
         }
         Request::Standing => Ok(Answer::Stands(standing::own(core))),
+        Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
         Request::Seek { format_max } => Ok(membership::sought(core, from, format_max)),
         Request::Announce {
             member,

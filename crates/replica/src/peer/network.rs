@@ -7,7 +7,8 @@ use crate::NodeId;
 use crate::Timing;
 use crate::format::log::MembershipRecord;
 use crate::format::wire::{
-    Answer, Candidacy, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline, Standing,
+    Answer, Candidacy, FormatSupport, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
+    Standing,
 };
 use crate::raft::{Membership, Node, TypeConfig, Vote};
 use crate::state_machine::Snapshot;
@@ -109,6 +110,19 @@ impl Network {
         let client = self.client(to, node, Purpose::Votes);
         match client.votes.ask(&Request::Standing, &[]).await? {
             Answer::Stands(standing) => Ok(standing),
+            other => Err(PeerError::unexpected(&other)),
+        }
+    }
+
+    /// Whether a peer allows a newer format.
+    pub(crate) async fn format_support(
+        &self,
+        to: NodeId,
+        node: &Node,
+    ) -> Result<FormatSupport, PeerError> {
+        let client = self.client(to, node, Purpose::Votes);
+        match client.votes.ask(&Request::Format, &[]).await? {
+            Answer::Format(support) => Ok(support),
             other => Err(PeerError::unexpected(&other)),
         }
     }

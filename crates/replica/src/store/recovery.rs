@@ -24,9 +24,12 @@ use super::folder;
 use super::snapshot::{Answer, Request, RowRestore};
 use crate::ReplicaError;
 use crate::format::record::{Kind, open, seal};
-use crate::format::snapshot::{CHUNK_BYTES, Identity, Manifest, PutBack, STORED_CHUNK_BYTES_MAX};
+use crate::format::snapshot::{
+    CHUNK_BYTES, Identity, Manifest, PutBack, STORED_CHUNK_BYTES_MAX, stream_format,
+};
 use crate::format::wire::SnapshotOutline;
 use fermata_pool::Pool;
+use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
@@ -203,6 +206,8 @@ impl Database {
                     });
                     break;
                 }
+                // Not damage: falling back to an older snapshot would not help.
+                Err(error @ ReplicaError::TooNew { .. }) => return Err(error),
                 Err(error) => fault = Some(error),
             }
         }
@@ -239,12 +244,29 @@ impl Database {
     }
 
     fn restore(&self, generation: u64, manifest: &Manifest) -> Result<Pool, ReplicaError> {
-        let fault = |why| self.damaged(format!("snapshot {generation}: {why}"));
+        let format = self.format_of(generation, manifest)?;
+        let fault = |why| {
+            if format > FORMAT_LATEST {
+                ReplicaError::TooNew {
+                    format,
+                    most: FORMAT_LATEST,
+                }
+            } else {
+                self.damaged(format!("snapshot {generation}: {why}"))
+            }
+        };
         let mut rows = RowRestore::default();
         for chunk in 0..manifest.chunks() {
             rows.push(&self.chunk(generation, chunk)?).map_err(fault)?;
         }
         rows.finish(manifest).map_err(fault)
+    }
+
+    fn format_of(&self, generation: u64, manifest: &Manifest) -> Result<u32, ReplicaError> {
+        if manifest.bytes == 0 {
+            return Ok(FORMAT_FIRST);
+        }
+        Ok(stream_format(&self.chunk(generation, 0)?).unwrap_or(FORMAT_FIRST))
     }
 
     pub(super) fn chunk(&self, generation: u64, chunk: u64) -> Result<Vec<u8>, ReplicaError> {
@@ -300,7 +322,7 @@ impl Database {
 
     fn complete(&mut self, generation: u64, manifest: &Manifest) -> Result<(), ReplicaError> {
         let place = generation.to_be_bytes();
-        let record = manifest.to_bytes(&place)?;
+        let record = manifest.to_bytes_for(self.format_of(generation, manifest)?, &place)?;
         self.sync()?;
         self.manifests
             .insert(place, record)

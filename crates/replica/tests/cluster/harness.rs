@@ -9,6 +9,7 @@ use fermata_replica::environment::Environment;
 use fermata_replica::store::{Disk, Folder};
 use fermata_replica::{
     Config, FORMAT_LATEST, Leadership, NodeId, ProposeError, Replica, ReplicaError, Start, Timing,
+    UpgradePolicy,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,6 +28,8 @@ pub(crate) struct Cluster {
     environments: BTreeMap<NodeId, Environment>,
     /// Which formats members know, where it is not what this program knows.
     formats: BTreeMap<NodeId, u32>,
+    /// Applies from a member's next start.
+    pub(crate) policies: BTreeMap<NodeId, UpgradePolicy>,
 }
 
 impl Cluster {
@@ -38,6 +41,7 @@ impl Cluster {
             addresses: BTreeMap::new(),
             environments: BTreeMap::new(),
             formats: BTreeMap::new(),
+            policies: BTreeMap::new(),
         }
     }
 
@@ -115,7 +119,10 @@ impl Cluster {
                 let folder = Folder(config.data.clone());
                 Replica::open_in(config, environment.clone(), folder).await?
             }
-            None => Replica::open(config).await?,
+            None => {
+                let policy = self.policies.get(&node).copied().unwrap_or_default();
+                Replica::open_with(config, policy).await?
+            }
         };
         Ok(self.started(node, replica))
     }

@@ -1,11 +1,11 @@
 //! Programs are replaced one node at a time: the format of the state rises once every member says
 //! that it knows the newer one, and who does not know it is no member any more.
 //!
-//! There is one format so far; a program that knows another is one that says so.
+//! Other binaries are simulated by the format that a member claims to support.
 
 use crate::harness::{Cluster, DEADLINE, eventually, launch, propose};
 use fermata_pool::Pool;
-use fermata_replica::{FORMAT_LATEST, ReplicaError, WarningKind};
+use fermata_replica::{FORMAT_LATEST, FormatBlocker, ReplicaError, UpgradePolicy, WarningKind};
 
 const NEWER: u32 = FORMAT_LATEST + 1;
 
@@ -102,5 +102,45 @@ async fn who_does_not_know_the_format_is_not_let_in() {
         panic!("it was let in");
     };
     let said = refused.to_string();
-    assert!(said.contains("has the format 2"), "{said}");
+    assert!(said.contains(&format!("has the format {NEWER}")), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_hold_keeps_the_rollback_window_open() {
+    let mut cluster = Cluster::empty();
+    cluster.knows_format(1, 1);
+    cluster.policies.insert(3, UpgradePolicy::Hold);
+    cluster.grow(3).await;
+    let blocked_by = async |cluster: &Cluster, expected: &[(u64, FormatBlocker)]| {
+        let replica = &cluster.running[&2];
+        let matches = async {
+            while replica.format_blockers(2).await.as_deref() != Ok(expected) {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, matches)
+            .await
+            .unwrap_or_else(|_| panic!("expected {expected:?}"));
+    };
+    let old = (1, FormatBlocker::Unsupported { format_max: 1 });
+    let held = (3, FormatBlocker::Held);
+    // Node 1 is upgraded, rolled back and upgraded again.
+    for (format_max, expected) in [(2, &[held][..]), (1, &[old, held]), (2, &[held])] {
+        cluster.kill(1).await;
+        cluster.knows_format(1, format_max);
+        cluster.restart(1).await;
+        blocked_by(&cluster, expected).await;
+        // A new leader considers a raise at once.
+        for node in [1, 2] {
+            let _ = cluster.leader().await.transfer(Some(node)).await;
+            propose(&cluster, &launch("j")).await;
+        }
+        blocked_by(&cluster, expected).await;
+    }
+    cluster.kill(3).await;
+    blocked_by(&cluster, &[(3, FormatBlocker::Unreachable)]).await;
+    cluster.policies.clear();
+    let replica = cluster.restart(3).await;
+    eventually("the format rises", || replica.read(Pool::format) == 2).await;
+    cluster.agrees().await;
 }

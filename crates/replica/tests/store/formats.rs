@@ -18,7 +18,9 @@ use fermata_replica::format::log::{
     LogId, MemberRecord, MembershipRecord, StoredPayload, Vote, decode_payload, encode_payload,
 };
 use fermata_replica::format::record::{self, Kind};
-use fermata_replica::format::snapshot::{Arriving, Identity, Manifest, PutBack};
+use fermata_replica::format::snapshot::{
+    Arriving, Identity, Manifest, PutBack, RowReader, encode_row,
+};
 use fermata_replica::format::wire::SnapshotOutline;
 use fermata_replica::format::{
     ENTRY_BYTES_MAX, FormatError, command_bytes, decode_entry, encode_entry,
@@ -52,8 +54,12 @@ fn unhex(text: &str) -> Vec<u8> {
 
 /// The bytes of a fixture; what is written now must be the same.
 fn fixture(name: &str, written_now: &[u8]) -> Vec<u8> {
+    fixture_of(1, name, written_now)
+}
+
+fn fixture_of(format: u32, name: &str, written_now: &[u8]) -> Vec<u8> {
     let path = format!(
-        "{}/tests/store/fixtures/v1/{name}.hex",
+        "{}/tests/store/fixtures/v{format}/{name}.hex",
         env!("CARGO_MANIFEST_DIR")
     );
     let Ok(text) = std::fs::read_to_string(&path) else {
@@ -594,4 +600,62 @@ fn entries_are_bounded_on_both_sides() {
     .unwrap()
     .len();
     assert_eq!((with - without) as u64, command_bytes(&of(10).commands[0]));
+}
+
+/// The snapshot stream of a state that has applied every command in the given format.
+fn stream_in(format: u32) -> Vec<u8> {
+    let mut commands = vec![Command::Takeover, Command::RaiseFormat { to: format }];
+    // Twice, so that edits are recorded as well as creations.
+    for _ in 0..2 {
+        commands.extend(every_command().into_iter().filter_map(|mut command| {
+            match &mut command {
+                Command::PutEvent { if_revision, .. }
+                | Command::PutCategory { if_revision, .. }
+                | Command::PutSettings { if_revision, .. }
+                | Command::PutServer { if_revision, .. } => *if_revision = None,
+                Command::DeleteCategory { .. } => return None,
+                _ => {}
+            }
+            Some(command)
+        }));
+    }
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands,
+    };
+    let mut pool = fermata_pool::Pool::new();
+    pool.apply(1, &entry);
+    let mut stream = Vec::new();
+    pool.begin_walk().expect("no other walk");
+    while pool.walk(100, &mut |row| {
+        encode_row(row, &mut stream).expect("it fits")
+    }) {}
+    stream
+}
+
+#[test]
+fn a_snapshot_of_format_2() {
+    let mut reader = RowReader::default();
+    reader.push(&fixture_of(2, "snapshot-stream", &stream_in(2)));
+    let mut restore = fermata_pool::snapshot::Restore::default();
+    while let Some(row) = reader.next_row().unwrap() {
+        restore.push(row).unwrap();
+    }
+    let pool = restore.finish().unwrap();
+    assert_eq!(pool.format(), 2);
+    assert!(pool.audit_values(1).is_some());
+}
+
+#[test]
+fn an_unknown_row_is_damage_only_in_a_known_format() {
+    for format in [2, 3] {
+        let mut reader = RowReader::default();
+        reader.push(&stream_in(format));
+        while reader.next_row().unwrap().is_some() {}
+        reader.push(&[4, 0, 0, 0, 200, 0, 0, 0]);
+        let error = reader.next_row().unwrap_err();
+        let is_newer = matches!(error, FormatError::Version { given: 3, .. });
+        assert_eq!(is_newer, format == 3, "{error}");
+    }
 }

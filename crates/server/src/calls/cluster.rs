@@ -17,6 +17,7 @@ use fermata_replica::{
 use http::StatusCode;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::upgrade::hold_warnings;
 use crate::actor::Actor;
 use crate::admission::Deadline;
 use crate::edge::Edge;
@@ -150,7 +151,7 @@ impl Edge {
     }
 
     async fn cluster(&self) -> ClusterView {
-        let status = self.replica.survey().await;
+        let (status, holds) = tokio::join!(self.replica.survey(), hold_warnings(self));
         let has_quorum = match status.role {
             // A leader asks; the others believe their leader until its silence makes them vote.
             replica::Role::Leader => {
@@ -174,7 +175,12 @@ impl Edge {
                 .iter()
                 .map(|member| node(&status, member))
                 .collect(),
-            warnings: status.warnings().into_iter().map(warning).collect(),
+            warnings: status
+                .warnings()
+                .into_iter()
+                .map(warning)
+                .chain(holds)
+                .collect(),
         }
     }
 }

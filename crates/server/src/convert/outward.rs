@@ -1,6 +1,5 @@
 //! The pool's state and outcomes as they are answered.
 
-use fermata_api::audit::{self, AuditAction};
 use fermata_api::events::{self, Algorithm, EventType};
 use fermata_api::jobs::{self, JobState, LogPlace, Priority};
 use fermata_api::limits as api_limits;
@@ -9,7 +8,6 @@ use fermata_api::servers::{Offer, ServerView, StopReason};
 use fermata_api::settings;
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
-use fermata_pool::audit::{Action, AuditRecord};
 use fermata_pool::command::{
     Algo, Category, Event, EventKind, Executor, Node, OnFailure, ResolveLimits, Settings,
     StartAction,
@@ -172,34 +170,46 @@ pub(crate) fn event(stored: &Stored<'_, Event>) -> events::Event {
     events::Event {
         id: Some(event.id.to_string()),
         title: text(&event.title),
-        r#type: match event.kind {
-            EventKind::Event => EventType::Event,
-            EventKind::Workflow => EventType::Workflow,
-        },
+        r#type: event_type(event.kind),
         enabled: event.enabled,
         category: event.category.as_deref().map(Into::into),
         limits: event.limits.iter().map(limit).collect(),
         targets: event.targets.iter().map(ToString::to_string).collect(),
-        algo: match event.algo {
-            Algo::FewestJobs => Algorithm::FewestJobs,
-            Algo::RoundRobin => Algorithm::RoundRobin,
-            Algo::PreferFirst => Algorithm::PreferFirst,
-            Algo::PreferLast => Algorithm::PreferLast,
-            Algo::Random => Algorithm::Random,
-        },
+        algo: algorithm(event.algo),
         priority: priority(event.priority),
         params: event.params.as_deref().and_then(params),
         nodes: event.nodes.iter().map(node).collect(),
-        resolve_limits: match event.resolve {
-            ResolveLimits::Launch => events::ResolveLimits::Launch,
-            ResolveLimits::FirstStart => events::ResolveLimits::FirstStart,
-        },
+        resolve_limits: resolve_limits(event.resolve),
         on_start: event.on_start.as_deref().map(start_action),
         revision: Some(stored.revision),
     }
 }
 
-fn start_action(action: &StartAction) -> events::StartAction {
+pub(super) fn event_type(kind: EventKind) -> EventType {
+    match kind {
+        EventKind::Event => EventType::Event,
+        EventKind::Workflow => EventType::Workflow,
+    }
+}
+
+pub(super) fn algorithm(algo: Algo) -> Algorithm {
+    match algo {
+        Algo::FewestJobs => Algorithm::FewestJobs,
+        Algo::RoundRobin => Algorithm::RoundRobin,
+        Algo::PreferFirst => Algorithm::PreferFirst,
+        Algo::PreferLast => Algorithm::PreferLast,
+        Algo::Random => Algorithm::Random,
+    }
+}
+
+pub(super) fn resolve_limits(resolve: ResolveLimits) -> events::ResolveLimits {
+    match resolve {
+        ResolveLimits::Launch => events::ResolveLimits::Launch,
+        ResolveLimits::FirstStart => events::ResolveLimits::FirstStart,
+    }
+}
+
+pub(super) fn start_action(action: &StartAction) -> events::StartAction {
     let headers = action.headers.iter();
     events::StartAction {
         url: action.url.to_string(),
@@ -214,7 +224,7 @@ fn start_action(action: &StartAction) -> events::StartAction {
     }
 }
 
-fn node(node: &Node) -> events::Node {
+pub(super) fn node(node: &Node) -> events::Node {
     events::Node {
         id: node.id.to_string(),
         title: text(&node.title),
@@ -304,7 +314,7 @@ fn sourced(sourced: &SourcedLimit) -> api_limits::SourcedLimit {
     }
 }
 
-fn limit(limit: &Limit) -> api_limits::Limit {
+pub(super) fn limit(limit: &Limit) -> api_limits::Limit {
     let enabled = limit.enabled;
     match &limit.kind {
         LimitKind::Job(job) => api_limits::Limit::Job(api_limits::JobLimit {
@@ -390,7 +400,7 @@ fn place(index: u64, ordinal: u32) -> LogPlace {
     LogPlace { index, ordinal }
 }
 
-fn params(json: &[u8]) -> Option<Params> {
+pub(super) fn params(json: &[u8]) -> Option<Params> {
     Params::from_json(std::str::from_utf8(json).ok()?).ok()
 }
 
@@ -457,35 +467,4 @@ fn differs(difference: &Difference) -> String {
         job,
     } = difference;
     format!("warning: {what} is {ours} here and {theirs} in job {job} of the same pool")
-}
-
-/// A change by an operator.
-pub(crate) fn audit_record(number: u64, record: &AuditRecord) -> audit::AuditRecord {
-    audit::AuditRecord {
-        number,
-        at: time(record.at),
-        index: record.index,
-        actor: text(&record.actor),
-        action: match record.action {
-            Action::PutEvent => AuditAction::PutEvent,
-            Action::DeleteEvent => AuditAction::DeleteEvent,
-            Action::PutCategory => AuditAction::PutCategory,
-            Action::DeleteCategory => AuditAction::DeleteCategory,
-            Action::PutSettings => AuditAction::PutSettings,
-            Action::PutServer => AuditAction::PutServer,
-            Action::DeleteServer => AuditAction::DeleteServer,
-            Action::DrainServer => AuditAction::DrainServer,
-            Action::PutOverride => AuditAction::PutOverride,
-            Action::DeleteOverride => AuditAction::DeleteOverride,
-            Action::Reset => AuditAction::ResetWindow,
-            Action::ResetAll => AuditAction::ResetWindows,
-            Action::ResetStats => AuditAction::ResetStats,
-            Action::AddMember => AuditAction::AddMember,
-            Action::RemoveMember => AuditAction::RemoveMember,
-            Action::Transfer => AuditAction::Transfer,
-        },
-        target: text(&record.target),
-        revision: record.revision,
-        change: text(&record.change),
-    }
 }

@@ -182,22 +182,47 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     }
 }
 
+const DEFAULT_BINARY: (u32, member::UpgradePolicy) =
+    (member::FORMAT_LATEST, member::UpgradePolicy::Automatic);
+
 impl Node {
     pub(crate) async fn start(node: NodeId, start: Start, config: Config) -> Self {
-        Self::start_with(Handle::current(), node, start, config).await
+        Self::start_with(Handle::current(), node, start, config, DEFAULT_BINARY).await
+    }
+
+    /// A node that supports formats up to `format_max` and runs with `--hold-format`.
+    pub(crate) async fn start_held(node: NodeId, start: Start, format_max: u32) -> Self {
+        let binary = (format_max, member::UpgradePolicy::Hold);
+        let node =
+            Self::start_with(Handle::current(), node, start, Config::default(), binary).await;
+        node.until_led().await;
+        node
     }
 
     /// A cluster of one whose member has another runtime than its edge.
     pub(crate) async fn start_on(members: Handle) -> Self {
-        Self::start_with(members, 1, Start::Bootstrap, Config::default()).await
+        Self::start_with(
+            members,
+            1,
+            Start::Bootstrap,
+            Config::default(),
+            DEFAULT_BINARY,
+        )
+        .await
     }
 
-    async fn start_with(members: Handle, node: NodeId, start: Start, config: Config) -> Self {
+    async fn start_with(
+        members: Handle,
+        node: NodeId,
+        start: Start,
+        config: Config,
+        (format_max, policy): (u32, member::UpgradePolicy),
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let listener = TcpListener::bind(any).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let opening = Replica::open(member::Config {
+        let member = member::Config {
             node,
             data: folder.path().to_owned(),
             peer_listen: any,
@@ -206,8 +231,9 @@ impl Node {
             time_zone: Zone::named("UTC").unwrap(),
             timing: Timing::Normal,
             start,
-            format_max: member::FORMAT_LATEST,
-        });
+            format_max,
+        };
+        let opening = Replica::open_with(member, policy);
         let replica = members.spawn(opening).await.unwrap().unwrap();
         let (stop, stopped) = oneshot::channel::<()>();
         let shutdown = async move {

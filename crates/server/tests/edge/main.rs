@@ -15,4 +15,5 @@ mod poll;
 mod retries;
 mod start_actions;
 mod threads;
+mod upgrade;
 mod why;

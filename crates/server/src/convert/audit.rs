@@ -1,0 +1,187 @@
+//! Renders stored audit records. Nothing here enters the state or its digest.
+
+use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
+use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::outward::{self, text, time};
+
+/// Shown in place of start-action header values, which are not stored.
+const REDACTED: &str = "<redacted>";
+
+/// Selects the old or the new value.
+type Side = fn(&FieldChange) -> &Value;
+const BEFORE: Side = |change| &change.before;
+const AFTER: Side = |change| &change.after;
+
+pub(crate) fn record(
+    number: u64,
+    record: &AuditRecord,
+    values: Option<&AuditValues>,
+) -> audit::AuditRecord {
+    audit::AuditRecord {
+        number,
+        at: time(record.at),
+        index: record.index,
+        actor: text(&record.actor),
+        action: match record.action {
+            Action::PutEvent => AuditAction::PutEvent,
+            Action::DeleteEvent => AuditAction::DeleteEvent,
+            Action::PutCategory => AuditAction::PutCategory,
+            Action::DeleteCategory => AuditAction::DeleteCategory,
+            Action::PutSettings => AuditAction::PutSettings,
+            Action::PutServer => AuditAction::PutServer,
+            Action::DeleteServer => AuditAction::DeleteServer,
+            Action::DrainServer => AuditAction::DrainServer,
+            Action::PutOverride => AuditAction::PutOverride,
+            Action::DeleteOverride => AuditAction::DeleteOverride,
+            Action::Reset => AuditAction::ResetWindow,
+            Action::ResetAll => AuditAction::ResetWindows,
+            Action::ResetStats => AuditAction::ResetStats,
+            Action::AddMember => AuditAction::AddMember,
+            Action::RemoveMember => AuditAction::RemoveMember,
+            Action::Transfer => AuditAction::Transfer,
+        },
+        target: text(&record.target),
+        revision: record.revision,
+        change: match values {
+            Some(values) => summary(record.action, values),
+            None => text(&record.change),
+        },
+    }
+}
+
+pub(crate) fn entry(record: audit::AuditRecord, values: Option<&AuditValues>) -> AuditEntry {
+    let mut entry = AuditEntry::from(record);
+    if let Some(values) = values {
+        entry.before = values.has_before.then(|| object(values, BEFORE));
+        entry.after = values.has_after.then(|| object(values, AFTER));
+        let omitted = values.fields.iter().filter(|it| it.after == Value::Omitted);
+        entry.omitted = omitted.map(|it| name(it.field).to_owned()).collect();
+    }
+    entry
+}
+
+/// The `change` field. It reads as in format 1, so that scripts see no difference after an upgrade.
+fn summary(action: Action, values: &AuditValues) -> Option<String> {
+    let first = values.fields.first().map(|it| (&it.before, &it.after));
+    Some(match (action, first) {
+        (Action::PutEvent | Action::PutCategory | Action::PutServer | Action::PutSettings, _) => {
+            edit_summary(action, values)
+        }
+        (Action::PutOverride, _) => override_summary(values, AFTER),
+        (Action::DeleteOverride, None) => "none was set".to_owned(),
+        (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE)),
+        (Action::AddMember, Some((_, Value::Text(peer)))) => {
+            format!("reached by its peers at {peer}")
+        }
+        (Action::Transfer, Some((Value::Unsigned(from), _))) => format!("node {from} led"),
+        _ => return None,
+    })
+}
+
+fn edit_summary(action: Action, values: &AuditValues) -> String {
+    let describe = |change: &FieldChange| match (action, &change.before, &change.after) {
+        (Action::PutSettings, Value::Unsigned(old), Value::Unsigned(new)) => {
+            format!("{} from {old} to {new}", name(change.field))
+        }
+        (Action::PutServer, _, Value::Bool(false)) => "disabled".to_owned(),
+        _ => name(change.field).to_owned(),
+    };
+    if !values.has_before {
+        return "new".to_owned();
+    }
+    if values.fields.is_empty() {
+        return "nothing changed".to_owned();
+    }
+    let changes: Vec<String> = values.fields.iter().map(describe).collect();
+    format!("changed: {}", changes.join(", "))
+}
+
+fn override_summary(values: &AuditValues, side: Side) -> String {
+    let describe = |change: &FieldChange| {
+        let name = name(change.field);
+        match side(change) {
+            Value::Unsigned(number) => Some(format!("{name} {number}")),
+            Value::Instant(at) => Some(format!("{name} {at}")),
+            Value::Text(text) => Some(format!("{name} {text:?}")),
+            _ => None,
+        }
+    };
+    let parts: Vec<String> = values.fields.iter().filter_map(describe).collect();
+    parts.join(", ")
+}
+
+fn object(values: &AuditValues, side: Side) -> FieldValues {
+    let fields = values.fields.iter();
+    fields
+        .filter_map(|it| Some((name(it.field).to_owned(), json(side(it))?)))
+        .collect()
+}
+
+/// A value as the API writes the same field elsewhere.
+fn json(value: &Value) -> Option<Box<RawValue>> {
+    let json = match value {
+        Value::Omitted => return None,
+        Value::Unset => to_raw_value(&()),
+        Value::Bool(flag) => to_raw_value(flag),
+        Value::Unsigned(number) => to_raw_value(number),
+        Value::Signed(number) => to_raw_value(number),
+        Value::Instant(at) => to_raw_value(&time(*at)),
+        Value::Text(text) => to_raw_value(text),
+        Value::Texts(texts) => to_raw_value(texts),
+        Value::Json(params) => to_raw_value(&outward::params(params)),
+        Value::Kind(kind) => to_raw_value(&outward::event_type(*kind)),
+        Value::Algo(algo) => to_raw_value(&outward::algorithm(*algo)),
+        Value::ResolveLimits(resolve) => to_raw_value(&outward::resolve_limits(*resolve)),
+        Value::Limits(limits) => to_raw_value(&Vec::from_iter(limits.iter().map(outward::limit))),
+        Value::Nodes(nodes) => to_raw_value(&Vec::from_iter(nodes.iter().map(outward::node))),
+        Value::StartAction(action) => {
+            let mut action = outward::start_action(action);
+            for value in action.headers.values_mut() {
+                *value = REDACTED.to_owned();
+            }
+            to_raw_value(&action)
+        }
+    };
+    // These types always serialize.
+    json.ok()
+}
+
+fn name(field: Field) -> &'static str {
+    match field {
+        Field::Title => "title",
+        Field::Kind => "type",
+        Field::Enabled => "enabled",
+        Field::Category => "category",
+        Field::Limits => "limits",
+        Field::Targets => "targets",
+        Field::Algo => "algo",
+        Field::Priority => "priority",
+        Field::Params => "params",
+        Field::Nodes => "nodes",
+        Field::ResolveLimits => "resolve_limits",
+        Field::OnStart => "on_start",
+        Field::Groups => "groups",
+        Field::MaxJobs => "max_jobs",
+        Field::StartTimeout => "start_timeout_s",
+        Field::MaxStartAttempts => "max_start_attempts",
+        Field::ServerTimeout => "server_timeout_s",
+        Field::JobTimeout => "job_timeout_s",
+        Field::Lease => "lease_s",
+        Field::Retention => "retention_s",
+        Field::FinishedMax => "finished_max",
+        Field::UnfinishedMax => "unfinished_max",
+        Field::MaxClockStep => "max_clock_step_s",
+        Field::ParamsBytesMax => "params_bytes_max",
+        Field::UniversalEventLimits => "universal_limits.default",
+        Field::UniversalWorkflowLimits => "universal_limits.workflow",
+        Field::Count => "count",
+        Field::Window => "window_s",
+        Field::Amount => "amount",
+        Field::ExpiresAt => "expires_at",
+        Field::Note => "note",
+        Field::PeerAddress => "peer_address",
+        Field::Leader => "leader",
+    }
+}

@@ -1,0 +1,85 @@
+//! Rejects requests that need a newer format than the cluster has, and names the nodes responsible.
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::Pool;
+use fermata_pool::format::FORMAT_FIRST;
+use fermata_replica::{FormatBlocker, NodeId};
+use http::Uri;
+
+use crate::edge::Edge;
+use crate::refused::Refused;
+
+/// The format that a request to some route needs.
+pub(crate) type FormatNeeded = fn(&Uri) -> u32;
+
+/// Runs before leader forwarding, because an older leader would only report an unknown route or
+/// field. Every other case is left to the leader, since this node's copy may lag behind a raise.
+pub(crate) async fn reject_if_unsupported(
+    State((edge, needed)): State<(Edge, FormatNeeded)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let format = needed(request.uri());
+    let blockers = edge
+        .replica
+        .format_blockers(format)
+        .await
+        .unwrap_or_default();
+    if blockers
+        .iter()
+        .any(|(_, why)| matches!(why, FormatBlocker::Unsupported { .. }))
+    {
+        return edge.format_conflict(format, &blockers).into_response();
+    }
+    next.run(request).await
+}
+
+impl Edge {
+    /// Fails unless the cluster has at least this format.
+    pub(crate) async fn require_format(&self, format: u32) -> Result<(), Refused> {
+        if format <= FORMAT_FIRST {
+            return Ok(());
+        }
+        let blockers = self.replica.format_blockers(format).await?;
+        if self.replica.read(Pool::format) >= format {
+            return Ok(());
+        }
+        Err(self.format_conflict(format, &blockers))
+    }
+
+    /// The code is `membership_conflict`, because released clients cannot parse a new one.
+    pub(crate) fn format_conflict(
+        &self,
+        format: u32,
+        blockers: &[(NodeId, FormatBlocker)],
+    ) -> Refused {
+        let current = self.replica.read(Pool::format);
+        let mut causes: Vec<String> = blockers
+            .iter()
+            .map(|&(node, why)| describe(node, why))
+            .collect();
+        if blockers.is_empty() {
+            causes.push("all nodes support it, so retry in a few seconds".to_owned());
+        } else if blockers.iter().all(|(_, why)| *why == FormatBlocker::Held) {
+            causes.push("run `fermata cluster upgrade`".to_owned());
+        }
+        let detail = format!(
+            "this request needs format {format}, but the cluster is on format {current}: {}",
+            causes.join("; ")
+        );
+        Problem::new(ErrorCode::MembershipConflict, detail).into()
+    }
+}
+
+pub(crate) fn describe(node: NodeId, why: FormatBlocker) -> String {
+    match why {
+        FormatBlocker::Unsupported { format_max } => {
+            format!("node {node} runs a binary that supports only format {format_max}")
+        }
+        FormatBlocker::Unreachable => format!("node {node} is unreachable"),
+        FormatBlocker::Held => format!("node {node} runs with --hold-format"),
+    }
+}
