@@ -406,7 +406,7 @@ fn values_over_the_budget_are_omitted_and_small_ones_are_kept() {
         let mut log = on_format_2();
         log.tell(put_event("a", true));
         log.tell(edited(put_event("a", false), |event| {
-            event.params = Some(vec![b'1'; bytes].into())
+            event.params = Some(vec![b'1'; bytes].into());
         }));
         let values = newest_values(&log);
         assert_eq!(

@@ -629,7 +629,7 @@ fn stream_in(format: u32) -> Vec<u8> {
     let mut stream = Vec::new();
     pool.begin_walk().expect("no other walk");
     while pool.walk(100, &mut |row| {
-        encode_row(row, &mut stream).expect("it fits")
+        encode_row(row, &mut stream).expect("it fits");
     }) {}
     stream
 }
