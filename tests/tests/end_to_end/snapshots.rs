@@ -8,6 +8,7 @@ use fermata_api::bounds::PARAMS_BYTES_MAX;
 use fermata_api::jobs::LaunchRequest;
 use fermata_api::params::Params;
 use fermata_api::settings::Settings;
+use fermata_client::ClientOptions;
 use fermata_e2e::{Api, Cluster, DEADLINE, far_window_s, wait_for};
 use serde_json::{Value, json};
 
@@ -21,7 +22,12 @@ pub(crate) const FILLER: &str = "filler";
 
 /// Purges the leader's log: what was said before lies in its snapshot alone.
 pub(crate) async fn purge(cluster: &Cluster, leader: u64) {
-    let client = cluster.client();
+    // On a busy machine a batch of several megabytes takes longer than the default response timeout.
+    let client = cluster.client_with(ClientOptions {
+        deadline: DEADLINE,
+        answer_timeout: DEADLINE,
+        ..ClientOptions::default()
+    });
     let settings = Settings {
         params_bytes_max: PARAMS_BYTES_MAX as u64,
         // The jobs that fill the log are forgotten again; those whose ids matter have not ended.

@@ -40,7 +40,7 @@ pub(super) enum Kind {
 pub(super) enum Load {
     /// Compares timings, so only background jobs run beside it.
     Exclusive,
-    /// Keeps a core busy and has deadlines.
+    /// Keeps a core busy or has tight deadlines.
     Busy,
     /// Mostly waits for timers.
     Light,

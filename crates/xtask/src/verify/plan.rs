@@ -50,14 +50,21 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
 const LOADS: &[(Load, &[&str])] = &[
-    (Load::Exclusive, &["tests/end_to_end launches::f36_"]),
+    (
+        Load::Exclusive,
+        &[
+            "crates/replica/cluster proposals::who_handed_over",
+            "tests/end_to_end launches::f36_",
+        ],
+    ),
     (
         Load::Busy,
         &[
             "crates/fermata/cli nodes::connections_leave",
-            "crates/replica/cluster snapshots::",
+            "crates/replica/cluster ",
             "crates/replica/store damage::",
             "crates/replica/store killed::",
+            "crates/server/edge forwarding::",
             "tests/end_to_end chaos::",
             "tests/end_to_end crashes::killed_nodes",
             "tests/end_to_end demo::",
