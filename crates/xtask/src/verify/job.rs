@@ -38,7 +38,7 @@ pub(super) enum Kind {
 /// How a job shares the machine. Jobs start in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Load {
-    /// Compares timings, so only background jobs run beside it.
+    /// Compares timings or needs every core, so only background jobs run beside it.
     Exclusive,
     /// Keeps a core busy or has tight deadlines.
     Busy,

@@ -55,6 +55,7 @@ const LOADS: &[(Load, &[&str])] = &[
         &[
             "crates/replica/cluster proposals::who_handed_over",
             "tests/end_to_end launches::f36_",
+            "tests/end_to_end logs::f39_",
         ],
     ),
     (
