@@ -17,6 +17,7 @@ mod full_disk;
 mod inspection;
 mod killed;
 mod log;
+mod released;
 mod snapshots;
 mod suite;
 
