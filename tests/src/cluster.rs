@@ -66,11 +66,15 @@ impl Place {
     /// A command for the binary there.
     #[must_use]
     pub fn command(&self) -> Command {
+        self.command_for(&binary())
+    }
+
+    pub(crate) fn command_for(&self, binary: &Path) -> Command {
         let mut command = match &self.namespace {
-            None => Command::new(binary()),
+            None => Command::new(binary),
             Some(namespace) => {
                 let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace]).arg(binary());
+                command.args(["netns", "exec", namespace]).arg(binary);
                 command
             }
         };
@@ -95,10 +99,12 @@ pub struct Node {
     pub peer: SocketAddr,
     process: Option<Process>,
     ready_file: PathBuf,
+    binary: PathBuf,
+    extra_flags: Vec<String>,
 }
 
 impl Node {
-    fn new(id: u64, folder: &Path, place: Place) -> Self {
+    fn new(id: u64, folder: &Path, place: Place, binary: &Path) -> Self {
         let any_port = SocketAddr::new(place.address, 0);
         Self {
             id,
@@ -108,6 +114,8 @@ impl Node {
             peer: any_port,
             process: None,
             ready_file: folder.join(format!("node-{id}.ready")),
+            binary: binary.to_owned(),
+            extra_flags: Vec::new(),
         }
     }
 
@@ -167,10 +175,15 @@ impl Cluster {
     /// # Panics
     /// They do not come up.
     pub async fn start_in(folder: TempDir, options: ClusterOptions) -> Self {
+        Self::start_binary(&binary(), folder, options).await
+    }
+
+    /// Like [`Cluster::start_in`], but every node runs `binary`.
+    pub async fn start_binary(binary: &Path, folder: TempDir, options: ClusterOptions) -> Self {
         let own = Place::own();
         let places = options.places.iter().cloned().chain(std::iter::repeat(own));
         let nodes = (1..=options.nodes).zip(places);
-        let nodes = nodes.map(|(id, place)| Node::new(id, folder.path(), place));
+        let nodes = nodes.map(|(id, place)| Node::new(id, folder.path(), place, binary));
         let mut cluster = Self {
             nodes: nodes.collect(),
             options,
@@ -333,6 +346,13 @@ impl Cluster {
         self.take_process(id).stop(STOP_DEADLINE).await
     }
 
+    /// Sets the binary and the extra `serve` flags that the node uses from its next start.
+    pub fn set_binary(&mut self, id: u64, binary: &Path, flags: &[&str]) {
+        let node = self.node_mut(id);
+        node.binary = binary.to_owned();
+        node.extra_flags = flags.iter().map(ToString::to_string).collect();
+    }
+
     /// Starts the node, with the ports that it had, and waits until it serves.
     pub async fn start_node(&mut self, id: u64) {
         let command = self.serve_command(id);
@@ -366,7 +386,7 @@ impl Cluster {
     pub async fn add_node(&mut self) -> u64 {
         let last = self.nodes.last().expect("there is always one");
         let (id, place) = (last.id + 1, last.place.clone());
-        let node = Node::new(id, self.folder(), place);
+        let node = Node::new(id, self.folder(), place, &last.binary);
         self.nodes.push(node);
         self.start_node(id).await;
         wait_for(&format!("node {id} votes"), DEADLINE, async || {
@@ -446,14 +466,14 @@ impl Cluster {
     /// All of it but where the cluster comes from.
     fn command_of(&self, id: u64) -> Command {
         let node = self.node(id);
-        let mut command = node.place.command();
+        let mut command = node.place.command_for(&node.binary);
         command.arg("serve");
         command.args(["--id", &id.to_string()]);
         command.arg("--data").arg(&node.data);
         command.args(["--listen", &node.client.to_string()]);
         command.args(["--peer-listen", &node.peer.to_string()]);
         command.arg("--ready-file").arg(&node.ready_file);
-        command.args(&self.options.flags);
+        command.args(&self.options.flags).args(&node.extra_flags);
         command
     }
 

@@ -55,8 +55,14 @@ impl Worker {
     /// Starts it; its journal and log are in `folder`.
     #[must_use]
     pub fn start(options: WorkerOptions, folder: &Path) -> Self {
+        Self::start_binary(&crate::binary(), options, folder)
+    }
+
+    /// Like [`Worker::start`], but runs `binary`.
+    #[must_use]
+    pub fn start_binary(binary: &Path, options: WorkerOptions, folder: &Path) -> Self {
         let journal = folder.join(format!("{}.journal", options.server));
-        let process = process(&options, &journal, folder);
+        let process = process(binary, &options, &journal, folder);
         Self {
             options,
             journal,
@@ -90,10 +96,10 @@ impl Worker {
     }
 }
 
-fn process(options: &WorkerOptions, journal: &Path, folder: &Path) -> Process {
+fn process(binary: &Path, options: &WorkerOptions, journal: &Path, folder: &Path) -> Process {
     let mut command = match &options.place {
-        Some(place) => place.command(),
-        None => tokio::process::Command::new(crate::binary()),
+        Some(place) => place.command_for(binary),
+        None => tokio::process::Command::new(binary),
     };
     command.arg("worker");
     command.args(["--server", &options.server]);

@@ -1,0 +1,141 @@
+//! The load that runs throughout the upgrade: recorded launches for released workers, and released
+//! `exec` commands. No launch, job or command may fail.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use fermata_api::jobs::LaunchRequest;
+use fermata_api::params::Params;
+use fermata_e2e::{Cluster, DEADLINE, Rated, Recorder, Worker, WorkerOptions, fleet, wait_for};
+use tokio::task::JoinSet;
+
+use crate::version::Version::Released;
+
+pub(crate) const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
+pub(crate) const EXEC_KEY: &str = "exclusive";
+const EVENT: &str = "sync";
+/// The launchers ask for more than this, so both limits bind.
+const LIMITS: Rated = Rated {
+    amount: 3,
+    starts_per_window: 10,
+    window_s: 1,
+};
+const LAUNCHERS: usize = 6;
+const EXEC_LOOPS: u64 = 2;
+
+pub(crate) struct Load {
+    recorder: Arc<Recorder>,
+    progress: Arc<Progress>,
+    workers: [Worker; 2],
+    tasks: JoinSet<()>,
+}
+
+#[derive(Default)]
+struct Progress {
+    stopping: AtomicBool,
+    jobs: AtomicU64,
+    execs: AtomicU64,
+}
+
+impl Load {
+    pub(crate) async fn start(cluster: &Cluster) -> Self {
+        cluster.define_event(EVENT, LIMITS.event(Some("crm"))).await;
+        let workers = WORKERS.map(|server| {
+            let options = WorkerOptions::sleeping(server, cluster.urls());
+            Worker::start_binary(&Released.binary(), options, cluster.folder())
+        });
+        for server in WORKERS {
+            fleet::online(&cluster.client(), server).await;
+        }
+        let recorder = Arc::new(Recorder::new(
+            cluster.client(),
+            LIMITS.expectation("cap:crm"),
+        ));
+        let progress = Arc::new(Progress::default());
+        let mut tasks = JoinSet::new();
+        for _ in 0..LAUNCHERS {
+            tasks.spawn(launch_jobs(Arc::clone(&recorder), Arc::clone(&progress)));
+        }
+        for _ in 0..EXEC_LOOPS {
+            let lock = cluster.folder().join("exec.lock");
+            tasks.spawn(run_execs(cluster.urls(), lock, Arc::clone(&progress)));
+        }
+        let mut load = Self {
+            recorder,
+            progress,
+            workers,
+            tasks,
+        };
+        load.wait_for_progress().await;
+        load
+    }
+
+    /// Waits for more completions than the work already in flight can account for.
+    pub(crate) async fn wait_for_progress(&mut self) {
+        let Progress { jobs, execs, .. } = &*self.progress;
+        let jobs_target = jobs.load(Relaxed) + 2 * LIMITS.starts_per_window;
+        let execs_target = execs.load(Relaxed) + EXEC_LOOPS + 1;
+        wait_for(
+            "jobs and exec commands complete",
+            2 * DEADLINE,
+            async || {
+                if let Some(result) = self.tasks.try_join_next() {
+                    panic!("a load task ended early: {result:?}");
+                }
+                (jobs.load(Relaxed) >= jobs_target && execs.load(Relaxed) >= execs_target)
+                    .then_some(())
+            },
+        )
+        .await;
+    }
+
+    /// Stops the load and checks the recorded history.
+    pub(crate) async fn finish(self, cluster: &Cluster) {
+        self.progress.stopping.store(true, Relaxed);
+        self.tasks.join_all().await;
+        self.recorder.read_ends(DEADLINE).await;
+        self.recorder.save(&cluster.folder().join("clients.jsonl"));
+        let mut journals = Vec::new();
+        for worker in self.workers {
+            journals.push(worker.journal().to_owned());
+            let exit = worker.stop(DEADLINE).await;
+            assert!(exit.status.success(), "{}", exit.output);
+        }
+        let report = self.recorder.audit(journals.iter().map(PathBuf::as_path));
+        println!("{report}");
+        println!(
+            "{} exec commands succeeded",
+            self.progress.execs.load(Relaxed)
+        );
+        assert!(report.holds(), "the history check failed");
+    }
+}
+
+async fn launch_jobs(recorder: Arc<Recorder>, progress: Arc<Progress>) {
+    while !progress.stopping.load(Relaxed) {
+        let request = LaunchRequest {
+            event: Some(EVENT.to_owned()),
+            params: Some(Params::from_json("0.1").expect("a number of seconds")),
+            ..LaunchRequest::default()
+        };
+        let job = recorder.launch(request).await.expect("the launch succeeds");
+        let job = recorder.read_end(&job.id, 4 * DEADLINE).await;
+        let job = job.expect("an accepted job exists");
+        assert_eq!(job.code, Some(0), "{job:?}");
+        progress.jobs.fetch_add(1, Relaxed);
+    }
+}
+
+async fn run_execs(urls: Vec<String>, lock: PathBuf, progress: Arc<Progress>) {
+    // `mkdir` fails if two commands ever hold the one permit together.
+    let script = r#"mkdir "$0" && sleep 0.3 && rmdir "$0""#;
+    let line = format!("exec --key {EXEC_KEY} --max 1 --rate 1000/60 --style sliding -- sh -c");
+    let lock = lock.to_string_lossy();
+    let args: Vec<&str> = line.split(' ').chain([script, &lock]).collect();
+    while !progress.stopping.load(Relaxed) {
+        Released.run(&urls, &args).await.expect("exec succeeds");
+        progress.execs.fetch_add(1, Relaxed);
+    }
+}
