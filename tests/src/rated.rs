@@ -1,4 +1,4 @@
-//! A pool with an amount and fixed windows: what its event says, and what the audit holds it to.
+//! A pool with an amount and fixed windows: what its event says, and what the audit passed it to.
 
 use fermata_audit::{Expectation, Rate, Windows};
 use serde_json::{Value, json};

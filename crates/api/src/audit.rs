@@ -1,37 +1,36 @@
-//! Who changed what: `GET /v1/audit`.
+//! The audit log: `GET /v1/audit`.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::integer;
 use crate::query::{Consistency, PageQuery};
 use crate::time::Timestamp;
-use crate::whole;
 
-/// A change by an operator. Lists of them begin with the newest.
+/// A change made by an operator. Records are listed newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRecord {
-    /// Counts the changes, from 1; no number is left out.
+    /// Sequence number, starting at 1, without gaps.
     pub number: u64,
-    /// When it was done.
+    /// When the change was made.
     pub at: Timestamp,
-    /// The index of its entry in the log.
+    /// The index of its Raft log entry.
     pub index: u64,
-    /// Who: `anonymous@ADDRESS`, as long as there are no keys. Absent where the command did not
-    /// come over HTTP.
+    /// Who made the change: `anonymous@ADDRESS`, since there is no authentication yet. Absent if
+    /// the command did not arrive over HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
-    /// What was done.
+    /// The kind of change.
     pub action: AuditAction,
-    /// To what: the id of a definition or server, a pool or bucket, a node. Absent where there is
-    /// one only.
+    /// The id of the definition, server, pool, bucket or node. Absent for cluster-wide changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// The definition's revision since then.
+    /// The definition's revision after the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// What changed, for people.
+    /// A human-readable summary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
 }
@@ -79,7 +78,7 @@ pub struct AuditQuery {
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "whole::optional_text::<_, _, 1, { crate::bounds::PAGE_ITEMS_MAX as u64 }>"
+        deserialize_with = "integer::optional_text::<_, _, 1, { crate::bounds::PAGE_ITEMS_MAX as u64 }>"
     )]
     pub limit: Option<u32>,
     /// See [`PageQuery::after`].
@@ -108,7 +107,7 @@ impl From<PageQuery> for AuditQuery {
     }
 }
 
-/// What an operator did.
+/// The kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditAction {
@@ -126,7 +125,7 @@ pub enum AuditAction {
     PutServer,
     /// A server was deleted.
     DeleteServer,
-    /// A server was told to end what it runs and to take nothing new.
+    /// A server was drained.
     DrainServer,
     /// An override was set.
     PutOverride,
@@ -142,12 +141,12 @@ pub enum AuditAction {
     AddMember,
     /// A node was removed.
     RemoveMember,
-    /// A leader was told to hand over.
+    /// A leadership transfer was requested.
     Transfer,
 }
 
 impl AuditAction {
-    /// The action in a few words, for people.
+    /// Returns a short human-readable label.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
@@ -166,7 +165,7 @@ impl AuditAction {
             Self::ResetStats => "stats reset",
             Self::AddMember => "node added",
             Self::RemoveMember => "node removed",
-            Self::Transfer => "leadership handed over",
+            Self::Transfer => "leadership transferred",
         }
     }
 }

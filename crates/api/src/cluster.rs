@@ -1,60 +1,59 @@
-//! The cluster: its nodes, their roles, and changes of them.
+//! Cluster status, membership and format upgrades.
 
 use serde::{Deserialize, Serialize};
 
-/// The cluster as one node sees it: `GET /v1/cluster`.
+/// One node's view of the cluster: `GET /v1/cluster`.
 ///
-/// The answering node asks the others how they stand; what one that does not answer in time would
-/// have said is absent. The call is answered without a leader, too.
+/// The node queries its peers and omits the details of those that do not respond in time. This
+/// works without a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterView {
     /// The id of the cluster, the same on every node and disk.
     pub cluster_id: String,
-    /// The node that answers.
+    /// The responding node.
     pub node: u64,
-    /// The leader; absent where none is known.
+    /// The leader, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<u64>,
-    /// The term that the answering node is in.
+    /// The responding node's term.
     pub term: u64,
-    /// Whether a majority confirmed the leader just now.
+    /// Whether a quorum currently confirms the leader.
     pub has_quorum: bool,
-    /// The format of the state and of the rules in force. It rises by itself once every node says
-    /// that it knows a newer one, and never falls: after that no older program can take part.
+    /// The version of the state format and rules. It rises once every node supports a newer one,
+    /// unless a node holds it back. It never falls, and older binaries cannot join afterwards.
     #[serde(default)]
     pub format: u32,
     /// The nodes, by id.
     pub nodes: Vec<NodeView>,
-    /// What an operator should know of them.
+    /// Problems that need an operator's attention.
     #[serde(default)]
     pub warnings: Vec<Warning>,
 }
 
-/// Something that an operator should know of a node.
+/// A warning about a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {
-    /// What it is.
+    /// The kind of warning.
     pub code: WarningCode,
-    /// Of which node.
+    /// The affected node.
     pub node: u64,
-    /// The same in a sentence, with both values.
+    /// A human-readable message with the differing values.
     pub detail: String,
 }
 
-/// What is warned of.
+/// The kind of warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WarningCode {
-    /// Its time zone is not the leader's: local windows move when leadership does (S24).
+    /// The time zone differs from the leader's, so a leader change shifts local windows (S24).
     TimeZoneDiffers,
-    /// Its zone rules are not the leader's: local windows may.
+    /// The time zone database differs from the leader's, so local windows may shift.
     TzdbDiffers,
-    /// Its clock and the answering node's are more than a second apart.
+    /// The clock differs from the responding node's by more than a second.
     ClockSkew,
-    /// Its program knows fewer formats of the state than another's: the cluster's does not rise.
+    /// The node keeps the cluster from upgrading its format.
     FormatBehind,
-    /// The answering node was removed from the cluster, or is not let in: what it shows of the others is
-    /// what it last knew.
+    /// The responding node was removed or is not admitted, so its view may be outdated.
     KeptOut,
 }
 
@@ -65,9 +64,9 @@ pub struct NodeView {
     pub id: u64,
     /// Its role.
     pub role: Role,
-    /// Whether its vote counts.
+    /// Whether it is a voter.
     pub voter: bool,
-    /// The term that it is in.
+    /// Its current term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub term: Option<u64>,
     /// The last index of its log.
@@ -76,65 +75,65 @@ pub struct NodeView {
     /// The last index that it applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<u64>,
-    /// Entries by which it is behind the leader's log.
+    /// The number of log entries by which it trails the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
-    /// Where clients reach it.
+    /// Its URL for clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_url: Option<String>,
-    /// Where its peers reach it, as `HOST:PORT`.
+    /// Its address for peers, as `HOST:PORT`.
     pub peer_address: String,
-    /// Its time zone, by its IANA name: what local windows go by while it leads (S24).
+    /// Its IANA time zone, which aligns local windows while it is the leader (S24).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
-    /// The version of its zone rules, such as `2025b`.
+    /// The version of its time zone database, such as `2025b`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tzdb: Option<String>,
-    /// Its clock minus that of the answering node, in milliseconds.
+    /// Its clock minus the responding node's clock, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_skew_ms: Option<i64>,
-    /// The version of its program.
+    /// The version of its binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The newest format of the state that its program knows.
+    /// The newest state format that its binary supports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format_max: Option<u32>,
 }
 
-/// What a node does in the cluster.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Decides and replicates: the active conductor.
+    /// Handles writes and replicates the log.
     Leader,
     /// Votes and replicates.
     Follower,
-    /// Asks for votes.
+    /// Is running for election.
     Candidate,
     /// Replicates without a vote.
     Learner,
-    /// It does not answer the node that answers here.
+    /// The responding node cannot reach it.
     Unreachable,
 }
 
-/// A node to be added: the body of `POST /v1/cluster/members`. The answer is the [`ClusterView`].
+/// The body of `POST /v1/cluster/members`, which adds a node and returns a [`ClusterView`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a node: an object")]
 pub struct MemberBody {
-    /// Its id, which no node of this cluster ever had.
+    /// An id that this cluster has never used.
     pub id: u64,
-    /// Where its peers reach it, as `HOST:PORT`.
+    /// Its address for peers, as `HOST:PORT`.
     pub peer_address: String,
-    /// Where clients reach it.
+    /// Its URL for clients.
     pub client_url: String,
 }
 
-/// A hand-over of leadership: the body of `POST /v1/cluster/transfer`. The answer is the
-/// [`ClusterView`] under the new leader.
+/// The body of `POST /v1/cluster/transfer`, which transfers leadership and returns a
+/// [`ClusterView`] with the new leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct TransferRequest {
-    /// The node that shall lead; absent = the follower that is furthest.
+    /// The new leader. Defaults to the most up-to-date follower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
 }

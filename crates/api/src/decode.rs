@@ -1,4 +1,4 @@
-//! Request bodies: bytes to a type of this crate, or to the problem that names what is wrong.
+//! Parses request bodies, and converts parse errors to problems that name the field.
 
 use serde::Deserialize;
 use serde_json::error::Category;
@@ -6,40 +6,37 @@ use serde_json::error::Category;
 use crate::object::Object;
 use crate::problem::{ErrorCode, Problem};
 
-/// The names that serde gives to numbers, and what they mean to whoever sent the body.
+/// Replaces Rust type names in serde's messages with the allowed range.
 const NUMBERS: [(&str, &str); 4] = [
     (
         "expected u64",
-        "expected a whole number from 0 to 18446744073709551615",
+        "expected an integer from 0 to 18446744073709551615",
     ),
-    (
-        "expected u32",
-        "expected a whole number from 0 to 4294967295",
-    ),
+    ("expected u32", "expected an integer from 0 to 4294967295"),
     (
         "expected i32",
-        "expected a whole number from -2147483648 to 2147483647",
+        "expected an integer from -2147483648 to 2147483647",
     ),
     (
         "expected i64",
-        "expected a whole number from -9223372036854775808 to 9223372036854775807",
+        "expected an integer from -9223372036854775808 to 9223372036854775807",
     ),
 ];
 
-/// How serde's message begins where a field is not known; the name follows, to the next backtick.
+/// The prefix of serde's unknown-field error. The name follows, up to a backtick.
 const UNKNOWN: &str = "unknown field `";
 
-/// How the message begins where a field of a limit is no number; the name follows, as above.
-pub(crate) const NO_NUMBER: &str = "no whole number in field `";
+/// The prefix of the error for a non-integer field of a limit. The name follows in the same way.
+pub(crate) const NOT_INTEGER: &str = "invalid field `";
 
-/// Reads one JSON value that fills the whole body.
+/// Parses a body that holds exactly one JSON value.
 ///
 /// # Errors
-/// `invalid_json` where the bytes are no JSON; `unknown_field` and `invalid_request` with the path
-/// of the field at fault.
+/// `invalid_json` for a syntax error. `unknown_field` or `invalid_request` with the path of the
+/// offending field.
 pub fn decode<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, Problem> {
     if body.is_empty() {
-        let detail = "the body is empty; allowed: a JSON object";
+        let detail = "the body is empty, expected a JSON object";
         return Err(Problem::new(ErrorCode::InvalidJson, detail));
     }
     let mut deserializer = serde_json::Deserializer::from_slice(body);
@@ -53,8 +50,8 @@ pub fn decode<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, Problem> {
     Ok(value)
 }
 
-/// As [`decode`], for an item of a list that is judged by itself: `place` is its path from the
-/// body's root. What serde says of lines and columns would be the item's, so it is left out.
+/// Like [`decode`], for the list item at path `place`. Drops serde's line and column, which would
+/// be relative to the item.
 pub(crate) fn decode_item<'de, T: Deserialize<'de>>(
     json: &'de str,
     place: &str,
@@ -77,7 +74,7 @@ fn problem(path: &str, error: &serde_json::Error) -> Problem {
         return Problem::new(ErrorCode::InvalidJson, detail);
     }
     for (name, meaning) in NUMBERS {
-        // Only where serde says it, right before the position; never in what it quotes.
+        // Replace only serde's own text before the position, never quoted input.
         let last = detail.rfind(&format!("{name} at line "));
         if let Some(at) = last.filter(|at| !detail[at + name.len()..].contains(',')) {
             detail.replace_range(at..at + name.len(), meaning);
@@ -86,30 +83,30 @@ fn problem(path: &str, error: &serde_json::Error) -> Problem {
     fault(path, detail)
 }
 
-/// The problem that serde's `words` for a fault at `path` come to, with the field at fault. Where a
-/// field is unknown, missing or given twice, its words alone name it: nobody else has to read them.
+/// Converts a serde error message at `path` to a problem. For an unknown, missing or duplicate
+/// field, the field's name is taken from the message.
 #[must_use]
-pub fn fault(path: &str, words: String) -> Problem {
-    let code = if words.starts_with(UNKNOWN) {
+pub fn fault(path: &str, message: String) -> Problem {
+    let code = if message.starts_with(UNKNOWN) {
         ErrorCode::UnknownField
     } else {
         ErrorCode::InvalidRequest
     };
-    let named = [UNKNOWN, "missing field `", "duplicate field `", NO_NUMBER]
+    let named = [UNKNOWN, "missing field `", "duplicate field `", NOT_INTEGER]
         .into_iter()
-        .find_map(|start| words.strip_prefix(start)?.split('`').next());
+        .find_map(|start| message.strip_prefix(start)?.split('`').next());
     let field = field_at(path, named);
-    let problem = Problem::new(code, words);
+    let problem = Problem::new(code, message);
     match field {
         Some(field) => problem.with_field(field),
         None => problem,
     }
 }
 
-/// The path of the fault. Where serde names a field that is missing or unknown, the path may still
-/// end at the object around it.
+/// Returns the full path of the field. For a missing or unknown field, `path` may end at the
+/// enclosing object.
 fn field_at(path: &str, named: Option<&str>) -> Option<String> {
-    // serde_path_to_error's name of the body itself.
+    // serde_path_to_error writes the root as ".".
     let path = if path == "." { "" } else { path };
     match named {
         None if path.is_empty() => None,

@@ -1,28 +1,25 @@
-//! The HTTP contract of fermata: what a client, a worker or a script sends, and what a node answers.
+//! The types of fermata's HTTP API.
 //!
-//! Server and client are both written against these types, so that they cannot disagree: bodies,
-//! query strings, paths, header names, error codes and their HTTP statuses stand here and nowhere
-//! else. The crate (de)serialises and does nothing more: whether a limit is sensible, a job may
-//! start or an id is free is decided by the rules of the pool, behind the server's edge.
+//! The server and the client share these bodies, queries, paths, header names and error codes, so
+//! they cannot disagree. This crate only serializes and parses. The pool decides whether a limit is
+//! valid, a job may start or an id is free.
 //!
-//! The habits of the contract:
+//! # Conventions
 //!
-//! - JSON, snake_case, under `/v1`. Instants are RFC 3339 in UTC with milliseconds
-//!   ([`time::Timestamp`]); durations are whole numbers whose names end in `_ms` or `_s`.
-//! - A request with an unknown field is refused, and every refusal is a [`problem::Problem`] that
-//!   names the field. [`decode::decode`] turns bytes into a request or into that problem.
-//! - An answer may gain fields in later versions: readers skip what they do not know. The types
-//!   shared with requests are strict, so `fermata-client` does that for them. Read
+//! - Routes are under `/v1` and use JSON with snake_case names. Times are RFC 3339 in UTC with
+//!   milliseconds ([`time::Timestamp`]). Durations are integers whose names end in `_ms` or `_s`.
+//! - Unknown request fields are rejected. Every error is a [`problem::Problem`] that names the
+//!   offending field; see [`decode::decode`].
+//! - Responses may gain fields, and clients must ignore unknown ones. The types shared with
+//!   requests are strict, so `fermata-client` does that for them. Read
 //!   `docs/client-compatibility.md` before adding to the API.
-//! - Whatever can grow is bounded while it is read ([`bounds`]), so that a short body cannot
-//!   become a large value.
+//! - Sizes are limited during parsing ([`bounds`]), so a small body cannot become a large value.
 //!
 //! # Caveats
 //!
-//! - Rules that need more than one field (S3, S5) are checked by the pool, not here: a `rate` of
-//!   10^18 in a limit decodes, and is refused a moment later with the range that its style allows.
-//! - Parameters are opaque: two values that mean the same but are written differently are
-//!   different bytes here, and the same request for S40, which compares them as parsed.
+//! - The pool checks rules that involve several fields (S3, S5). A `rate` of 10^18 parses here and
+//!   is then rejected with the range that its style allows.
+//! - Parameters compare by their text here, while idempotency compares them after parsing (S40).
 
 #![forbid(unsafe_code)]
 
@@ -32,6 +29,7 @@ pub mod cluster;
 pub mod decode;
 pub mod events;
 pub mod headers;
+mod integer;
 pub mod jobs;
 pub mod limits;
 mod object;
@@ -44,5 +42,4 @@ pub mod servers;
 pub mod settings;
 pub mod stats;
 pub mod time;
-mod whole;
 pub mod why;

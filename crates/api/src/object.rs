@@ -1,12 +1,11 @@
-//! Objects that are written as objects.
+//! Requires structs to be JSON objects.
 //!
-//! serde reads a struct from a JSON array, too, by position: `{"jobs": [[]]}` would be a launch
-//! with every default. Requests are read through [`Object`], which refuses that. It reaches one
-//! level deep, so every nested struct of a request is read through it at its own place.
+//! serde also accepts arrays for structs, so `{"jobs": [[]]}` would be a launch with all defaults.
+//! [`Object`] rejects that. It covers one level only, so each nested struct must use it too.
 
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// A value that, if it is a struct, was given as an object.
+/// Deserializes `T`, rejecting the array form of a struct.
 pub(crate) struct Object<T>(pub(crate) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
@@ -24,7 +23,7 @@ where
     Object::deserialize(deserializer).map(|Object(value)| value)
 }
 
-/// As [`by_name`], for a field that may be absent or null.
+/// Like [`by_name`], for a field that may be absent or null.
 pub(crate) fn optional_by_name<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -52,7 +51,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for ByName<D> {
         self.0.deserialize_map(visitor)
     }
 
-    /// By its name serde_json knows who wants the text itself.
+    /// serde_json recognizes `RawValue` by this name.
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
         name: &'static str,

@@ -1,4 +1,4 @@
-//! A job's parameters: any JSON value, kept as the bytes that came (S11).
+//! Job parameters: any JSON value, stored verbatim (S11).
 
 use std::fmt;
 
@@ -8,28 +8,27 @@ use serde_json::value::RawValue;
 
 use crate::bounds::PARAMS_DEPTH_MAX;
 
-/// A JSON value as the text in which it was written, without white space around it.
+/// The original text of a JSON value, without surrounding whitespace.
 ///
-/// Nesting deeper than [`PARAMS_DEPTH_MAX`] is refused here, because whoever parses it later
-/// (the comparison of S40, a worker) may not be able to. The size is a rule of the pool.
+/// Nesting beyond [`PARAMS_DEPTH_MAX`] is rejected, because a worker or the idempotency check (S40)
+/// might fail to parse it. The pool limits the size.
 #[derive(Clone, Serialize)]
 #[serde(transparent)]
 pub struct Params(Box<RawValue>);
 
 impl Params {
-    /// Parameters from JSON text.
+    /// Parses JSON text.
     ///
     /// # Errors
-    /// The text is no JSON value, or is nested too deeply.
+    /// The text is not valid JSON or is nested too deeply.
     pub fn from_json(text: &str) -> Result<Self, serde_json::Error> {
         serde_json::from_str(text)
     }
 
-    /// Parameters from a value, in serde_json's writing of it.
+    /// Serializes a value.
     ///
     /// # Errors
-    /// The value cannot be written as JSON (a map with keys that are no strings), or is nested too
-    /// deeply.
+    /// The value is nested too deeply or has no JSON form, such as a map with non-string keys.
     pub fn from_value<T: Serialize>(value: &T) -> Result<Self, serde_json::Error> {
         Self::from_json(&serde_json::to_string(value)?)
     }
@@ -42,7 +41,7 @@ impl Params {
 }
 
 impl fmt::Debug for Params {
-    /// Shows the length only: parameters may carry what no log should (F39).
+    /// Prints only the length, because parameters may contain secrets (F39).
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Params({} bytes)", self.as_json().len())
     }
@@ -61,7 +60,7 @@ impl<'de> Deserialize<'de> for Params {
         let raw = Box::<RawValue>::deserialize(deserializer)?;
         if is_too_deep(raw.get()) {
             return Err(D::Error::custom(format_args!(
-                "nested deeper than {PARAMS_DEPTH_MAX} arrays and objects, which is the most allowed"
+                "nested too deeply, expected at most {PARAMS_DEPTH_MAX} levels"
             )));
         }
         Ok(Self(raw))

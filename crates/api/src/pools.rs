@@ -4,12 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::bounds;
 use crate::limits::{Align, Style};
 use crate::time::Timestamp;
-use crate::whole;
+use crate::{bounds, integer};
 
-/// A pool as it is answered.
+/// A pool in a response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolView {
     /// The id (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`.
@@ -20,44 +19,44 @@ pub struct PoolView {
     pub waiting: u64,
     /// Its jobs in `delayed`.
     pub delayed: u64,
-    /// The limits in force for the queue's head, or else for its latest job.
+    /// The effective limits of the queue's head, or else of the pool's latest job.
     pub limits: LimitsInForce,
     /// The head of the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head: Option<String>,
-    /// The gate that the head found shut.
+    /// The gate that blocks the head.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Gate>,
-    /// The override, where one is set.
+    /// The override, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#override: Option<Override>,
-    /// The open window, where there is one.
+    /// The open window, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<WindowView>,
 }
 
-/// The limits of a pool as they are applied, overrides included.
+/// A pool's effective limits, including overrides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitsInForce {
-    /// Most jobs at once; absent = no limit.
+    /// Maximum concurrent jobs; absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amount: Option<u64>,
-    /// Most waiting jobs; absent = no queue limit.
+    /// Maximum queued jobs; absent without a queue limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<u64>,
-    /// The start rate; absent = none.
+    /// The rate limit, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<RateInForce>,
 }
 
-/// A rate as it is applied.
+/// An effective rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateInForce {
-    /// Most starts per window.
+    /// Maximum starts per window.
     pub count: u64,
     /// Length of the window in seconds.
     pub window_s: u64,
-    /// Shape of the window.
+    /// The rate limit algorithm.
     pub style: Style,
     /// Where a fixed window begins; absent for the other styles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,14 +72,14 @@ pub struct RateInForce {
 pub enum Gate {
     /// A slot of its pool.
     Slot,
-    /// The rate of its pool's window.
+    /// The pool's rate limit.
     Window,
     /// A rate bucket.
     Rate {
         /// The bucket's id: `rate:KEY`.
         id: String,
     },
-    /// A server with room.
+    /// A server with free capacity.
     Server,
 }
 
@@ -89,27 +88,27 @@ pub enum Gate {
 pub struct WindowView {
     /// The pool's id, or `rate:KEY`.
     pub id: String,
-    /// The event; null where the pool or bucket is shared.
+    /// The event; null if the pool or bucket is shared.
     pub event: Option<String>,
     /// Starts counted; whole tokens for a token bucket.
     pub count: u64,
-    /// Most starts; the burst for a token bucket.
+    /// Maximum starts; the burst for a token bucket.
     pub max: u64,
-    /// Length in force, in seconds.
+    /// The effective length in seconds.
     pub window_s: u64,
-    /// Shape.
+    /// The rate limit algorithm.
     pub style: Style,
-    /// When it expires: the boundary; the last start's leaving; when the bucket is full. Null
-    /// where it never does, as a bucket that an override keeps from refilling.
+    /// When a fixed window ends, a sliding window empties or a token bucket is full. Null if that
+    /// never happens, as when an override stops the refill.
     pub expires_at: Option<Timestamp>,
-    /// The same as a duration from now.
+    /// Milliseconds until `expires_at`.
     pub expires_in_ms: Option<u64>,
-    /// When one more start is allowed if nothing else happens, overrides that go by themselves seen;
-    /// an instant that has passed = now; null = never as things stand.
+    /// When the next start is allowed, taking override expiry into account. A past time means now;
+    /// null means never under the current limits.
     pub next_at: Option<Timestamp>,
-    /// The override in force; null where none is set.
+    /// The override, or null.
     pub r#override: Option<Override>,
-    /// Whether jobs of the pool carry other settings than those with which it was opened (S26).
+    /// Whether some jobs in the pool have different settings than the open window (S26).
     pub settings_differ: bool,
 }
 
@@ -117,37 +116,37 @@ pub struct WindowView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an override: an object")]
 pub struct Override {
-    /// Stands for the rate and the burst; 0 lets nobody start who uses the rate.
+    /// Replaces the rate and the burst; 0 blocks all jobs that use the rate limit.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "whole::optional::<_, _, 0, { bounds::RATE_MAX }>"
+        deserialize_with = "integer::optional::<_, _, 0, { bounds::RATE_MAX }>"
     )]
     pub count: Option<u64>,
-    /// Stands for the length of the window, in seconds.
+    /// Replaces the window length, in seconds.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "whole::optional::<_, _, 1, { bounds::WINDOW_S_MAX }>"
+        deserialize_with = "integer::optional::<_, _, 1, { bounds::WINDOW_S_MAX }>"
     )]
     pub window_s: Option<u64>,
-    /// Stands for the concurrency; 0 holds the pool. For pools only.
+    /// Replaces the concurrency limit; 0 pauses the pool. Not allowed for buckets.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "whole::optional::<_, _, 0, { bounds::AMOUNT_MAX }>"
+        deserialize_with = "integer::optional::<_, _, 0, { bounds::AMOUNT_MAX }>"
     )]
     pub amount: Option<u64>,
-    /// When it goes by itself.
+    /// When the override expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
-    /// Why it was set, for people.
+    /// The operator's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
 
 impl Override {
-    /// How long it stands, and why, in words: `until it is cleared (the vendor is down)`.
+    /// Describes the expiry and the note: `until it is cleared (the vendor is down)`.
     #[must_use]
     pub fn standing(&self) -> String {
         let until = match self.expires_at {
@@ -161,7 +160,7 @@ impl Override {
     }
 }
 
-/// What it says, in words: `count 10, window 60 s, until it is cleared`.
+/// Formats as `count 10, window 60 s, until it is cleared`.
 impl fmt::Display for Override {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(count) = self.count {
@@ -177,11 +176,11 @@ impl fmt::Display for Override {
     }
 }
 
-/// An override with the pool or bucket that it is for: an item of `GET /v1/overrides`.
+/// An override and its target: an item of `GET /v1/overrides`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OverrideView {
     /// The pool's id, or `rate:KEY`.
     pub id: String,
-    /// What it says.
+    /// The override.
     pub r#override: Override,
 }

@@ -1,8 +1,7 @@
-//! Refusals and faults as `application/problem+json` (RFC 9457), with codes that scripts can
-//! rely on.
+//! Errors as `application/problem+json` (RFC 9457).
 //!
-//! A code is stable: it may be added, never renamed or given another meaning. Its HTTP status
-//! stands beside it here, so that no two calls answer the same code differently.
+//! Error codes are stable: they are never renamed or redefined, and each has one HTTP status. Match
+//! on the code, since titles and details may be reworded.
 
 use std::fmt;
 
@@ -10,20 +9,20 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::jobs::JobView;
 
-/// Most bytes of a problem's `detail`: it may quote what was sent, but not mirror it.
+/// Maximum size of `detail`, which limits how much input an error can echo.
 pub const DETAIL_BYTES_MAX: usize = 1_024;
 
-/// Why a request was not done.
+/// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
-    /// The body is no JSON.
+    /// The body is not valid JSON.
     InvalidJson,
-    /// A value has the wrong type or breaks a rule (S3–S6, S11).
+    /// A value has the wrong type or fails validation (S3–S6, S11).
     InvalidRequest,
-    /// The request has a field that the call does not know.
+    /// The request has an unknown field.
     UnknownField,
-    /// The event is not there (S10).
+    /// The event does not exist (S10).
     EventMissing,
     /// The event is disabled (S10).
     EventDisabled,
@@ -31,7 +30,7 @@ pub enum ErrorCode {
     UnknownParent,
     /// The parent's workflow has no such node (S9).
     UnknownNode,
-    /// No such job, or it was forgotten after its retention (S47).
+    /// The job does not exist, or its retention period has ended (S47).
     UnknownJob,
     /// No such server.
     UnknownServer,
@@ -39,67 +38,67 @@ pub enum ErrorCode {
     UnknownCategory,
     /// No such node of the cluster.
     UnknownMember,
-    /// No job, window, queue or override knows the pool.
+    /// The pool has no jobs, window or override.
     UnknownPool,
     /// No window of this pool or bucket is open (S30).
     UnknownWindow,
     /// No override is set on this pool or bucket (S33).
     UnknownOverride,
-    /// There are as many definitions of this kind as there may be.
+    /// The maximum number of definitions of this kind is reached.
     TooMany,
-    /// Another attempt than the current one, or the job was put back (S14).
+    /// The attempt is not the current one, or the job was requeued (S14).
     StaleAttempt,
-    /// A completion before the confirmation (S14).
+    /// The attempt was completed before it was confirmed (S14).
     NotActive,
-    /// The attempt cannot be confirmed yet: its start action is not over. Nothing was done.
+    /// The start action has not finished, so the confirmation had no effect.
     StartActionPending,
     /// The job has ended (S14).
     Final,
     /// A newer incarnation of this worker has taken over (S42).
     Superseded,
-    /// The same id or idempotency key with another request (S40).
+    /// The id or idempotency key was used for a different request (S40).
     IdConflict,
-    /// The definition is no longer at the revision that was named.
+    /// The definition does not have the expected revision.
     RevisionConflict,
-    /// What is to be deleted is still used: an event is in the category, or a job runs on the server.
+    /// The category still has an event, or the server still runs a job.
     InUse,
-    /// A change of the cluster's members that cannot be made now.
+    /// The cluster's nodes do not currently allow this membership change or format.
     MembershipConflict,
-    /// The job was aborted: a rate was exhausted (S16).
+    /// The job was aborted: a rate limit was exhausted (S16).
     RateLimited,
-    /// The job was aborted: the pool's slots were taken (S16).
+    /// The job was aborted: the pool had no free slot (S16).
     ConcurrencyLimited,
     /// The job was aborted: the queue was full (S16).
     QueueFull,
     /// The job was aborted: no server could take it (S16, S18).
     NoServer,
-    /// The cluster holds as many unfinished jobs as it may (S47).
+    /// The cluster has reached its limit of unfinished jobs (S47).
     ClusterFull,
-    /// This node does not lead and did not pass the request on; nothing was done.
+    /// This node is not the leader and did not forward the request. It had no effect.
     NotLeader,
-    /// There is no leader, or none that a majority confirms; nothing was done.
+    /// The cluster has no leader with a quorum. The request had no effect.
     NoLeader,
-    /// Leadership was lost or time ran out while the request was on its way: it may have been done
-    /// or be done yet. Repeating it is safe (S40).
+    /// The request timed out or the leader changed. It may have been applied or may still be.
+    /// Retrying is safe (S40).
     UnknownOutcome,
-    /// The call is for another cluster than this node's; nothing was done.
+    /// The request is for a different cluster. It had no effect.
     WrongCluster,
-    /// This node has as many requests at hand as it admits; nothing was done.
+    /// The node is at capacity. The request had no effect.
     Overloaded,
     /// The body is larger than [`crate::bounds::BODY_BYTES_MAX`].
     BodyTooLarge,
-    /// The body is not said to be `application/json`.
+    /// The content type is not `application/json`.
     UnsupportedMediaType,
     /// No such path.
     NotFound,
-    /// The path does not know this method.
+    /// The path does not support this method.
     MethodNotAllowed,
-    /// A fault of this node, which it has logged.
+    /// An internal error; see the node's log.
     Internal,
 }
 
 impl ErrorCode {
-    /// Every code, in the order of the type.
+    /// All codes, in declaration order.
     pub const ALL: [Self; 39] = [
         Self::InvalidJson,
         Self::InvalidRequest,
@@ -142,19 +141,19 @@ impl ErrorCode {
         Self::Internal,
     ];
 
-    /// The code as it stands in JSON.
+    /// Returns the code's JSON string.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         self.row().0
     }
 
-    /// The HTTP status with which the code is answered.
+    /// Returns the code's HTTP status.
     #[must_use]
     pub fn status(self) -> u16 {
         self.row().1
     }
 
-    /// One short sentence for people, the same for every occurrence.
+    /// Returns a short human-readable summary of the code.
     #[must_use]
     pub fn title(self) -> &'static str {
         self.row().2
@@ -163,48 +162,46 @@ impl ErrorCode {
     fn row(self) -> (&'static str, u16, &'static str) {
         match self {
             Self::InvalidJson => ("invalid_json", 400, "The body is not JSON"),
-            Self::InvalidRequest => ("invalid_request", 400, "The request breaks a rule"),
+            Self::InvalidRequest => ("invalid_request", 400, "Invalid request"),
             Self::UnknownField => ("unknown_field", 400, "The request has an unknown field"),
-            Self::EventMissing => ("event_missing", 404, "There is no such event"),
+            Self::EventMissing => ("event_missing", 404, "Event not found"),
             Self::EventDisabled => ("event_disabled", 409, "The event is disabled"),
             Self::UnknownParent => (
                 "unknown_parent",
                 409,
                 "The parent job is unknown or has ended",
             ),
-            Self::UnknownNode => ("unknown_node", 409, "The workflow has no such node"),
-            Self::UnknownJob => ("unknown_job", 404, "There is no such job"),
-            Self::UnknownServer => ("unknown_server", 404, "There is no such server"),
-            Self::UnknownCategory => ("unknown_category", 404, "There is no such category"),
-            Self::UnknownMember => ("unknown_member", 404, "There is no such node"),
-            Self::UnknownPool => ("unknown_pool", 404, "There is no such pool"),
+            Self::UnknownNode => ("unknown_node", 409, "Workflow node not found"),
+            Self::UnknownJob => ("unknown_job", 404, "Job not found"),
+            Self::UnknownServer => ("unknown_server", 404, "Server not found"),
+            Self::UnknownCategory => ("unknown_category", 404, "Category not found"),
+            Self::UnknownMember => ("unknown_member", 404, "Node not found"),
+            Self::UnknownPool => ("unknown_pool", 404, "Pool not found"),
             Self::UnknownWindow => ("unknown_window", 404, "No window is open"),
             Self::UnknownOverride => ("unknown_override", 404, "No override is set"),
-            Self::TooMany => ("too_many", 409, "There are as many as there may be"),
+            Self::TooMany => ("too_many", 409, "Too many definitions"),
             Self::StaleAttempt => ("stale_attempt", 409, "The attempt is not the current one"),
             Self::NotActive => ("not_active", 409, "The attempt was not confirmed"),
-            Self::StartActionPending => {
-                ("start_action_pending", 503, "The start action is not over")
-            }
+            Self::StartActionPending => (
+                "start_action_pending",
+                503,
+                "The start action has not finished",
+            ),
             Self::Final => ("final", 409, "The job has ended"),
             Self::Superseded => ("superseded", 409, "A newer incarnation has taken over"),
             Self::IdConflict => ("id_conflict", 409, "The id belongs to another request"),
             Self::RevisionConflict => ("revision_conflict", 412, "The definition has changed"),
-            Self::InUse => ("in_use", 409, "It is still used"),
-            Self::MembershipConflict => (
-                "membership_conflict",
-                409,
-                "The members cannot be changed so",
-            ),
-            Self::RateLimited => ("rate_limited", 429, "The rate is exhausted"),
-            Self::ConcurrencyLimited => ("concurrency_limited", 429, "All slots are taken"),
+            Self::InUse => ("in_use", 409, "The resource is in use"),
+            Self::MembershipConflict => ("membership_conflict", 409, "Cluster membership conflict"),
+            Self::RateLimited => ("rate_limited", 429, "Rate limit exceeded"),
+            Self::ConcurrencyLimited => ("concurrency_limited", 429, "Concurrency limit reached"),
             Self::QueueFull => ("queue_full", 429, "The queue is full"),
             Self::NoServer => ("no_server", 503, "No server can take the job"),
             Self::ClusterFull => ("cluster_full", 503, "The cluster holds too many jobs"),
-            Self::NotLeader => ("not_leader", 503, "This node does not lead"),
+            Self::NotLeader => ("not_leader", 503, "This node is not the leader"),
             Self::NoLeader => ("no_leader", 503, "There is no leader"),
             Self::UnknownOutcome => ("unknown_outcome", 503, "The outcome is unknown"),
-            Self::WrongCluster => ("wrong_cluster", 421, "This is another cluster"),
+            Self::WrongCluster => ("wrong_cluster", 421, "Wrong cluster"),
             Self::Overloaded => ("overloaded", 503, "The node is overloaded"),
             Self::BodyTooLarge => ("body_too_large", 413, "The body is too large"),
             Self::UnsupportedMediaType => (
@@ -212,9 +209,9 @@ impl ErrorCode {
                 415,
                 "The body must be application/json",
             ),
-            Self::NotFound => ("not_found", 404, "There is no such path"),
-            Self::MethodNotAllowed => ("method_not_allowed", 405, "The method is not allowed here"),
-            Self::Internal => ("internal", 500, "The node has failed"),
+            Self::NotFound => ("not_found", 404, "Path not found"),
+            Self::MethodNotAllowed => ("method_not_allowed", 405, "Method not allowed"),
+            Self::Internal => ("internal", 500, "Internal server error"),
         }
     }
 }
@@ -225,43 +222,42 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// With what a launch can be repeated that was aborted and has used up its id (S40).
+/// What must change to retry an aborted launch, whose id stays in use (S40).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryWith {
-    /// Another id or idempotency key.
+    /// Use a new id or idempotency key.
     NewId,
 }
 
-/// A refusal or fault (RFC 9457).
+/// An error response (RFC 9457).
 ///
-/// In JSON it has `type` (`urn:fermata:problem:CODE`), `title` and `status` too; they follow from
-/// the code, so they are written, and not kept.
+/// The JSON form also has `type` (`urn:fermata:problem:CODE`), `title` and `status`, which are
+/// derived from the code.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Problem {
     /// The stable code.
     pub code: ErrorCode,
-    /// What happened this time: what was given and what is allowed.
+    /// A human-readable explanation of this occurrence.
     pub detail: String,
-    /// The field at fault, as a path: `limits[0].amount`.
+    /// The path of the offending field, such as `limits[0].amount`.
     #[serde(default)]
     pub field: Option<String>,
-    /// The job as it ended, where a launch was aborted; as it is, where an attempt was refused.
+    /// The job, if its launch was aborted or a report about it was rejected.
     #[serde(default)]
     pub job: Option<Box<JobView>>,
-    /// What must change before the launch is repeated.
+    /// What must change before the launch is retried.
     #[serde(default)]
     pub retry_with: Option<RetryWith>,
-    /// Milliseconds until the same may succeed, where an instant is known: for a launch that was
-    /// aborted, until one like it would not be, if nothing else happens. Absent where others wait
-    /// who would take what comes, or something else has to happen first. `Retry-After` says the
-    /// same in whole seconds, rounded up.
+    /// Milliseconds until a retry may succeed, if known. For an aborted launch, this assumes no
+    /// other activity, and is absent if queued jobs would go first or time alone is not enough.
+    /// `Retry-After` has the same value, rounded up to seconds.
     #[serde(default)]
     pub retry_after_ms: Option<u64>,
 }
 
 impl Problem {
-    /// A problem of this kind. A `detail` beyond [`DETAIL_BYTES_MAX`] is cut off.
+    /// Creates a problem, truncating `detail` to [`DETAIL_BYTES_MAX`].
     #[must_use]
     pub fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
         let mut detail = detail.into();
@@ -283,7 +279,7 @@ impl Problem {
         }
     }
 
-    /// The same problem with the field at fault.
+    /// Sets the offending field.
     #[must_use]
     pub fn with_field(mut self, field: impl Into<String>) -> Self {
         self.field = Some(field.into());

@@ -1,51 +1,51 @@
-//! Query strings that many calls share, and pages of lists.
+//! Common query parameters and pagination.
 
 use serde::{Deserialize, Serialize};
 
-use crate::whole;
+use crate::integer;
 
 /// The query of `GET /v1/events` and of other lists without a filter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PageQuery {
-    /// Most items of the page, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
+    /// The page size, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "whole::optional_text::<_, _, 1, { crate::bounds::PAGE_ITEMS_MAX as u64 }>"
+        deserialize_with = "integer::optional_text::<_, _, 1, { crate::bounds::PAGE_ITEMS_MAX as u64 }>"
     )]
     pub limit: Option<u32>,
-    /// The `after` of the page before.
+    /// Pagination cursor from the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Whose copy is read.
+    /// The read consistency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
-    /// Whether a follower answers with a 307 to the leader instead of forwarding.
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
 }
 
-/// The query of calls that take no other.
+/// The query of routes without parameters of their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CallQuery {
-    /// Whose copy is read; reads only.
+    /// The read consistency. Applies to reads only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
-    /// Whether a follower answers with a 307 to the leader instead of forwarding.
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
 }
 
-/// Whose copy a read sees.
+/// The read consistency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
-    /// The leader's, confirmed by a majority.
+    /// Reads from the leader, confirmed by a quorum.
     #[default]
     Linearizable,
-    /// The node's own, however old; the answer says how old.
+    /// Reads from the local replica. A response header reports its staleness.
     Stale,
 }
 
@@ -54,8 +54,8 @@ pub enum Consistency {
 pub struct Page<T> {
     /// The items, in the list's order.
     pub items: Vec<T>,
-    /// The place after the last item: `after` of the next page's request. Absent on the last page
-    /// only: where a filter finds little, a page may be short, or empty, and not be the last.
+    /// The cursor for the next page; absent only on the last page. With a selective filter, a short
+    /// or empty page may not be the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }

@@ -1,9 +1,8 @@
-//! Every path of the contract, once: templates for the server's router, and the function with
-//! which a client fills them, so that the two cannot disagree about odd characters.
+//! Path templates, shared by the server's router and by clients.
 //!
-//! A template holds at most one `{id}`. Ids of pools, windows and overrides carry keys with any
-//! UTF-8 in them (`cap:a/b`), so [`path`] percent-encodes all but RFC 3986's unreserved characters
-//! and the colon; the router decodes the segment.
+//! A template has at most one `{id}`. Pool, window and override ids can contain any UTF-8
+//! (`cap:a/b`), so [`path`] percent-encodes everything except the colon and RFC 3986's unreserved
+//! characters.
 
 /// One event: `PUT`, `GET`, `DELETE`.
 pub const EVENT: &str = "/v1/events/{id}";
@@ -21,11 +20,11 @@ pub const JOBS: &str = "/v1/jobs";
 pub const JOB: &str = "/v1/jobs/{id}";
 /// Why a job waits: `GET`.
 pub const JOB_WHY: &str = "/v1/jobs/{id}/why";
-/// `POST`: ends a job that is not final.
+/// `POST`: cancels an unfinished job.
 pub const JOB_CANCEL: &str = "/v1/jobs/{id}/cancel";
 /// `POST`: the executor's confirmation.
 pub const JOB_STARTED: &str = "/v1/jobs/{id}/started";
-/// `POST`: the caller's renewal.
+/// `POST`: renews the caller's lease.
 pub const JOB_HEARTBEAT: &str = "/v1/jobs/{id}/heartbeat";
 /// `POST`: the executor's result.
 pub const JOB_COMPLETED: &str = "/v1/jobs/{id}/completed";
@@ -35,7 +34,7 @@ pub const SERVER: &str = "/v1/servers/{id}";
 pub const SERVERS: &str = "/v1/servers";
 /// `POST`: a worker's heartbeat and long poll.
 pub const SERVER_POLL: &str = "/v1/servers/{id}/poll";
-/// `POST`: takes nothing new, ends what it runs; its worker leaves.
+/// `POST`: drains a server. Its worker finishes the running jobs and leaves.
 pub const SERVER_DRAIN: &str = "/v1/servers/{id}/drain";
 /// `POST`: its worker leaves.
 pub const SERVER_LEAVE: &str = "/v1/servers/{id}/leave";
@@ -53,7 +52,7 @@ pub const OVERRIDE: &str = "/v1/overrides/{id}";
 pub const OVERRIDES: &str = "/v1/overrides";
 /// Counters: `GET`, `DELETE` sets them to zero.
 pub const STATS: &str = "/v1/stats";
-/// Who changed what: `GET`.
+/// The audit log: `GET`.
 pub const AUDIT: &str = "/v1/audit";
 /// The cluster's nodes: `GET`.
 pub const CLUSTER: &str = "/v1/cluster";
@@ -61,15 +60,15 @@ pub const CLUSTER: &str = "/v1/cluster";
 pub const MEMBERS: &str = "/v1/cluster/members";
 /// One node: `DELETE` removes it.
 pub const MEMBER: &str = "/v1/cluster/members/{id}";
-/// `POST` hands leadership over.
+/// `POST` transfers leadership.
 pub const TRANSFER: &str = "/v1/cluster/transfer";
 /// `GET`: the cluster's format, and the nodes that hold it back.
 pub const FORMAT: &str = "/v1/cluster/format";
 /// `POST`: raises the cluster's format.
 pub const UPGRADE: &str = "/v1/cluster/upgrade";
-/// Is the process alive?
+/// Liveness probe.
 pub const LIVEZ: &str = "/livez";
-/// Can the node serve?
+/// Readiness probe.
 pub const READYZ: &str = "/readyz";
 /// Prometheus metrics.
 pub const METRICS: &str = "/metrics";
@@ -89,7 +88,7 @@ pub fn path(template: &str, id: &str) -> String {
 #[must_use]
 pub fn encode(text: &str) -> String {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    // `.` and `..` alone would be taken for steps in the path.
+    // `.` and `..` would be treated as relative path segments.
     let is_step = matches!(text, "." | "..");
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {

@@ -1,60 +1,58 @@
-//! Servers, and the poll by which a worker executes their jobs.
+//! Servers and the worker poll protocol.
 //!
-//! The poll is heartbeat, work queue and report in one. A worker repeats it without pause; the
-//! server holds it until there is something to say, at most a third of `server_timeout` (S42).
+//! A poll is a heartbeat, a report and a request for work. Workers poll continuously. The node
+//! responds when it has an update, or after at most a third of `server_timeout` (S42).
 //!
-//! - Each start of the worker process takes a new `incarnation`, a number that no start before it
-//!   had (its start in microseconds of Unix time will do). A new one supersedes the one before,
-//!   which is answered `superseded` from then on.
-//! - `launches` offers every `starting` attempt of the server that the worker does not say it
-//!   holds, again and again until it is confirmed. Being offered means nothing: the worker keeps
-//!   the attempt, reports it under `started`, and executes it only when that has the result
-//!   `active` (S13).
-//! - `holds` names everything that the worker has taken in hand: offered, confirmed, running, and
-//!   ended but not yet acknowledged. An `active` attempt that is missing in two polls running ends
-//!   as `server_lost`. A worker that sends a poll while another is on its way numbers them
-//!   (`number`): those that come late, after newer ones, end nothing so.
-//! - `started` and `completed` are repeated until they have a result.
-//! - A worker that is asked to end says `draining` in every poll: it is offered nothing from then
-//!   on. An answer that says `drain` asks it to do so. With nothing left in hand it leaves
-//!   (`POST /v1/servers/{id}/leave`), so that nobody waits for its lease to run out.
+//! - Each worker process picks a new `incarnation`, such as its start time in Unix microseconds.
+//!   The previous incarnation then gets `superseded`.
+//! - `launches` repeats every `starting` attempt that the worker does not hold, until it is
+//!   confirmed. The worker reports an offer under `started`, and may execute it only once the
+//!   result is `active` (S13).
+//! - `holds` lists all attempts that the worker knows: offered, confirmed, running, or ended but
+//!   unacknowledged. An `active` attempt that is missing from two consecutive polls ends as
+//!   `server_lost`. A worker with concurrent polls sets `number`, so that a delayed poll ends
+//!   nothing.
+//! - The worker repeats `started` and `completed` reports until they have a result.
+//! - A worker that is shutting down sets `draining` in every poll and gets no more offers. `drain`
+//!   in a response asks it to do so. Once it holds nothing, it sends `POST /v1/servers/{id}/leave`,
+//!   so that the cluster need not wait for its lease to expire.
 
 use serde::{Deserialize, Serialize};
 
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX};
+use crate::integer;
 use crate::jobs::{JobState, LogPlace, Priority};
 use crate::params::Params;
 use crate::problem::ErrorCode;
 use crate::time::Timestamp;
-use crate::whole;
 
-/// A server's definition: the body of `PUT /v1/servers/{id}`. It replaces the one before: what is
-/// left out has its default, not its old value.
+/// The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
+/// defaults.
 ///
-/// With a `revision`, which means what `If-Match` means, only if the server still has it.
+/// `revision` makes the write conditional, like `If-Match`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a server: an object")]
 pub struct ServerBody {
-    /// The groups by which targets name it, at most [`GROUPS_MAX`].
+    /// The groups that targets can refer to, at most [`GROUPS_MAX`].
     #[serde(default, deserialize_with = "bounds::list::<_, _, GROUPS_MAX>")]
     pub groups: Vec<String>,
-    /// Its capacity in units of weight, 1 to 100,000; absent = no limit.
+    /// The capacity in weight units, 1 to 100,000; absent if unlimited.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "whole::optional::<_, _, 1, { bounds::WEIGHT_MAX }>"
+        deserialize_with = "integer::optional::<_, _, 1, { bounds::WEIGHT_MAX }>"
     )]
     pub max_jobs: Option<u64>,
     /// Whether it takes new jobs.
     #[serde(default = "enabled")]
     pub enabled: bool,
-    /// The number of the last change, which it must still have; 0: there is no such server yet.
+    /// The expected revision; 0 requires that the server does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
 }
 
 impl Default for ServerBody {
-    /// Without a group, with any number of jobs, enabled.
+    /// Enabled, with no groups and unlimited capacity.
     fn default() -> Self {
         Self {
             groups: Vec::new(),
@@ -65,23 +63,23 @@ impl Default for ServerBody {
     }
 }
 
-/// A server as it is answered.
+/// A server in a response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerView {
     /// The id.
     pub id: String,
     /// The groups.
     pub groups: Vec<String>,
-    /// The capacity in units of weight; absent = no limit.
+    /// The capacity in weight units; absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_jobs: Option<u64>,
     /// Whether it takes new jobs.
     pub enabled: bool,
-    /// Rises with each edit of the definition.
+    /// Increases with each edit of the definition.
     pub revision: u64,
     /// Whether its worker polls.
     pub online: bool,
-    /// Whether its worker takes nothing new, ends what it runs and leaves.
+    /// Whether its worker is finishing its jobs before leaving.
     #[serde(default)]
     pub draining: bool,
     /// The incarnation of its worker; absent before the first poll.
@@ -91,10 +89,10 @@ pub struct ServerView {
     pub starting: u64,
     /// Its jobs in `active`.
     pub active: u64,
-    /// The capacity that they take, in units of weight.
+    /// The total weight of these jobs.
     pub weight: u64,
-    /// When the leader last had a poll of it; absent where this leader had none, and once what it
-    /// held counts as lost.
+    /// When the current leader last received a poll. Absent if it has received none, or once the
+    /// server's jobs count as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_at: Option<Timestamp>,
 }
@@ -103,16 +101,16 @@ pub struct ServerView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a poll: an object")]
 pub struct PollRequest {
-    /// Which start of the worker this is: another number than that of every start before.
+    /// Identifies the worker process. It must differ from all earlier incarnations.
     pub incarnation: u64,
-    /// Counts the polls of this incarnation in the order in which `holds` was put together: each has
-    /// a higher number than those before. One that comes after a newer one tells nothing of what is
-    /// missing, and neither does a newer one, for a whole lease (`lease_ms`), of what was confirmed
-    /// under another leader. Who numbers them confirms in them (`started`) and nowhere else. Absent:
-    /// the worker never has two polls on their way.
+    /// A sequence number that increases in the order in which `holds` was collected. An
+    /// out-of-order poll is not checked for missing attempts. Attempts confirmed under an earlier
+    /// leader count as missing only after a full lease (`lease_ms`). A worker that numbers its
+    /// polls must confirm only through `started`. One that does not must have only one poll in
+    /// flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
-    /// Every attempt that the worker has in hand.
+    /// All attempts that the worker holds.
     #[serde(default, deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>")]
     pub holds: Vec<AttemptRef>,
     /// Attempts that it confirms.
@@ -121,27 +119,27 @@ pub struct PollRequest {
     /// Attempts that have ended.
     #[serde(default, deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>")]
     pub completed: Vec<Completion>,
-    /// How long the answer may be held where there is nothing to say, in milliseconds; absent =
-    /// as long as the server holds it. A poll that carries `started` or `completed` is not held.
+    /// The maximum wait for an update, in milliseconds. Defaults to the node's maximum. A poll with
+    /// `started` or `completed` does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u64>,
-    /// The lease on which the worker counts: `lease_ms` as it was answered last. Told only where no other
-    /// poll of it is on its way, as the answer to that may tell another one. Where settings were shortened,
-    /// the cluster keeps what the worker holds by the longer ones until it knows of this.
+    /// The `lease_ms` of the last response. Send it only when no other poll is in flight, since
+    /// that one may return a different lease. After the timeouts are shortened, the cluster honors
+    /// the longer lease until the worker acknowledges the new one here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
-    /// Whether the worker takes nothing new. What it was offered and did not confirm is put back;
-    /// this incarnation is offered nothing any more.
+    /// Whether the worker has stopped accepting jobs. Its unconfirmed attempts are requeued, and
+    /// this incarnation gets no more offers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
 }
 
-/// A worker leaves: the body of `POST /v1/servers/{id}/leave`. The server is offline at once; what
-/// it held in `starting` is put back, what it held `active` ends as `server_lost`.
+/// The body of `POST /v1/servers/{id}/leave`. The server goes offline immediately. Its `starting`
+/// attempts are requeued, and its `active` ones end as `server_lost`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `incarnation`")]
 pub struct LeaveRequest {
-    /// Which start of the worker this is.
+    /// Identifies the worker process. It must differ from all earlier incarnations.
     pub incarnation: u64,
 }
 
@@ -155,7 +153,7 @@ pub struct AttemptRef {
     pub attempt: u32,
 }
 
-/// The end of an attempt.
+/// The result of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
@@ -168,12 +166,12 @@ pub struct Completion {
     pub attempt: u32,
     /// The exit code; 0 is success.
     pub code: i32,
-    /// What there is to say about it, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
+    /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
 }
 
-/// The answer to a poll. Receiving it renews the lease, counted from when the poll was sent (S41).
+/// The response to a poll. It renews the lease, counted from when the poll was sent (S41).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PollAnswer {
     /// Attempts in `starting` that the worker does not hold.
@@ -188,12 +186,12 @@ pub struct PollAnswer {
     /// A result for each completion, in the order of the request.
     #[serde(default)]
     pub completed: Vec<AttemptResult>,
-    /// The lease in milliseconds: `server_timeout` + `job_timeout`. Without an answer for so long,
-    /// the worker has stopped everything that it runs (S42).
+    /// The lease in milliseconds: `server_timeout` + `job_timeout`. Without a renewal, the worker
+    /// must have stopped all jobs by then (S42).
     pub lease_ms: u64,
-    /// Silence in milliseconds after which the server counts as offline.
+    /// Milliseconds without a poll after which the server is offline.
     pub server_timeout_ms: u64,
-    /// Whether the worker is asked to take nothing new, to end what it runs and to leave.
+    /// Asks the worker to stop accepting jobs, finish the running ones and leave.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drain: bool,
 }
@@ -205,11 +203,11 @@ pub struct Offer {
     pub job: String,
     /// The attempt.
     pub attempt: u32,
-    /// The committed instant of the start.
+    /// The committed start time.
     pub start_at: Timestamp,
-    /// The same in microseconds of Unix time, exactly: what an audit of windows counts.
+    /// The exact start time in Unix microseconds, for verifying rate limits.
     pub start_at_us: i64,
-    /// The place of the start in the log: higher than that of every earlier start anywhere.
+    /// The log position of the start, higher than that of every earlier start in the cluster.
     pub start_index: LogPlace,
     /// The event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -223,14 +221,13 @@ pub struct Offer {
     pub params: Option<Params>,
 }
 
-/// What a start action tells (see [`crate::events::StartAction`]): the attempt as its executor will
-/// get it, and where.
+/// The request body of a [`crate::events::StartAction`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StartNotice {
     /// The attempt.
     #[serde(flatten)]
     pub offer: Offer,
-    /// The server; absent where the caller executes it.
+    /// The server; absent if the caller executes the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
 }
@@ -242,7 +239,7 @@ pub struct StopOrder {
     pub job: String,
     /// The attempt.
     pub attempt: u32,
-    /// Why, and whether the end is still to be reported.
+    /// The reason, which also determines whether to report a completion.
     pub reason: StopReason,
 }
 
@@ -250,27 +247,26 @@ pub struct StopOrder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StopReason {
-    /// The job was cancelled; it keeps its slot until the end is reported (S48).
+    /// The job was cancelled. It keeps its slot until the completion is reported (S48).
     Cancelled,
-    /// The job was active for too long; it keeps its slot until the end is reported (S50).
+    /// The job exceeded its time limit. It keeps its slot until the completion is reported (S50).
     TimeLimit,
-    /// The attempt is not this worker's any more (S14): put back, ended or unknown. Nothing is to
-    /// be reported.
+    /// The attempt was requeued, has ended or is unknown (S14). Do not report a completion.
     Stale,
 }
 
-/// What became of one confirmation or completion.
+/// The result of one confirmation or completion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptResult {
     /// The job.
     pub job: String,
     /// The attempt.
     pub attempt: u32,
-    /// The job's state after it; absent where the job is unknown.
+    /// The job's resulting state; absent if the job is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<JobState>,
-    /// The refusal; absent where it was accepted. `stale_attempt`, `final` and `unknown_job` are
-    /// definite: the attempt must not run. After any other one the report is repeated.
+    /// The error, if the report was rejected. After `stale_attempt`, `final` or `unknown_job` the
+    /// attempt must not run. After any other error, repeat the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorCode>,
 }

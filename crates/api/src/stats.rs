@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use crate::jobs::AbortReason;
 use crate::time::Timestamp;
 
-/// What was counted since the counters were last set to zero, and what there is now.
+/// Counters since the last reset, and current job counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatsView {
-    /// When the counters were last set to zero.
+    /// When the counters were last reset.
     pub since: Timestamp,
-    /// Jobs that are there now, by state.
+    /// Current jobs, by state.
     pub jobs: JobCounts,
     /// Jobs launched.
     pub launched: u64,
-    /// Starts, every attempt counted.
+    /// Attempts started.
     pub started: u64,
     /// Jobs that ended with code 0.
     pub succeeded: u64,
@@ -24,15 +24,15 @@ pub struct StatsView {
     pub failed: u64,
     /// Jobs aborted, by reason.
     pub aborted: BTreeMap<AbortReason, u64>,
-    /// Attempts that were put back.
+    /// Attempts requeued.
     pub put_back: u64,
     /// Jobs that were queued because a rate was exhausted.
     pub queued_by_rate: u64,
-    /// Decisions of rates about starts.
+    /// Rate limit decisions.
     pub rates: RateOutcomes,
 }
 
-/// Jobs that are there now, by state.
+/// Current jobs, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobCounts {
     /// Not due yet.
@@ -43,14 +43,14 @@ pub struct JobCounts {
     pub starting: u64,
     /// Confirmed by their executors.
     pub active: u64,
-    /// Ended, and kept yet (S47).
+    /// Ended and still retained (S47).
     pub finished: u64,
 }
 
-/// Decisions of rates about starts, by outcome (S44).
+/// Rate limit decisions, by outcome (S44).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateOutcomes {
-    /// A start was taken.
+    /// The start was allowed.
     pub acquired: u64,
     /// The rate was exhausted and the job aborted.
     pub skipped: u64,

@@ -1,9 +1,7 @@
-//! Instants as people and scripts read them: RFC 3339, UTC, milliseconds.
+//! Timestamps: RFC 3339 in UTC, with milliseconds.
 //!
-//! Inside, the conductors count microseconds. What they show is rounded up to milliseconds (S30),
-//! so that whoever waits until the shown instant never comes a fraction too early. Where the exact
-//! instant matters (the committed start that an audit counts), a field ending in `_us` carries the
-//! microseconds beside it.
+//! Nodes count in microseconds and round up for display (S30), so a client that waits until a
+//! displayed time is never early. Where the exact time matters, a field ending in `_us` has it.
 
 use std::fmt;
 
@@ -11,17 +9,17 @@ use chrono::{DateTime, SecondsFormat};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The last instant that RFC 3339 can write: 9999-12-31T23:59:59.999Z, in milliseconds.
+/// The latest RFC 3339 time, 9999-12-31T23:59:59.999Z.
 const UNIX_MS_MAX: i64 = 253_402_300_799_999;
 
-/// An instant in whole milliseconds of Unix time, from 1970 to the end of 9999.
+/// A Unix time in milliseconds, from 1970 to the end of 9999.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp {
     unix_ms: i64,
 }
 
 impl Timestamp {
-    /// An instant from milliseconds of Unix time; what lies outside 1970–9999 becomes its end.
+    /// Converts Unix milliseconds, clamping to the years 1970 to 9999.
     #[must_use]
     pub fn from_unix_ms(unix_ms: i64) -> Self {
         Self {
@@ -29,7 +27,7 @@ impl Timestamp {
         }
     }
 
-    /// The first millisecond that is not before `unix_us` microseconds of Unix time (S30).
+    /// Converts Unix microseconds, rounding up (S30).
     #[must_use]
     pub fn from_unix_us_rounded_up(unix_us: i64) -> Self {
         let whole = unix_us.div_euclid(1_000);
@@ -49,9 +47,9 @@ impl Timestamp {
         self.unix_ms * 1_000
     }
 
-    /// Reads an RFC 3339 instant with any offset; what is finer than a millisecond is rounded up.
+    /// Parses an RFC 3339 time with any offset, rounding up to milliseconds.
     ///
-    /// `None` where the text is no such instant or lies outside 1970–9999.
+    /// Returns `None` if the text is invalid or outside the years 1970 to 9999.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let instant = DateTime::parse_from_rfc3339(text).ok()?;
@@ -65,7 +63,7 @@ impl Timestamp {
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The constructors keep to the years that chrono can write.
+        // The constructors keep the value within chrono's range.
         let instant = DateTime::from_timestamp_millis(self.unix_ms).unwrap_or_default();
         formatter.write_str(&instant.to_rfc3339_opts(SecondsFormat::Millis, true))
     }
@@ -86,7 +84,7 @@ impl<'de> Deserialize<'de> for Timestamp {
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
                 formatter.write_str(
-                    "an RFC 3339 instant from 1970 to 9999, such as 2026-03-02T12:00:17.000Z",
+                    "an RFC 3339 timestamp from 1970 to 9999, such as 2026-03-02T12:00:17.000Z",
                 )
             }
 

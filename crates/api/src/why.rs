@@ -1,17 +1,15 @@
-//! Why a job waits, and what would become of one: `GET /v1/jobs/{id}/why`, and `POST /v1/jobs`
-//! with `dry_run=true`.
+//! Explanations and dry runs: `GET /v1/jobs/{id}/why` and `POST /v1/jobs?dry_run=true`.
 //!
-//! Both answer a [`WhyView`]: how the job stands or would stand, and every gate in its order (S12),
-//! open or shut, with what holds it. A dry run takes nothing and uses up no id; the items of a
-//! batch are judged each alone, against what is there now.
+//! Both return a [`WhyView`] with the job's state and each gate in evaluation order (S12). A dry
+//! run consumes no capacity and no id.
 //!
 //! # Caveats
 //!
-//! - Holders, servers and those ahead are named up to a bound of 16; counts are of all. Who else
-//!   waits for the same servers is not said.
-//! - Everything is as of the moment of the answer, and every instant is what comes if nothing but
-//!   time happens: who launches, ends, falls due or is put back can bring it forward or put it off.
-//! - Boundaries of local windows that open later are those of this node's zone (S24).
+//! - Lists of holders, servers and jobs ahead have at most 16 entries; counts are complete. Other
+//!   jobs that wait for the same servers are not listed.
+//! - Predicted times assume no other activity. Jobs that launch, end, become due or are requeued
+//!   can move them either way.
+//! - Future local windows use the responding node's time zone (S24).
 
 use serde::{Deserialize, Serialize};
 
@@ -21,69 +19,74 @@ use crate::pools::{Override, WindowView};
 use crate::problem::Problem;
 use crate::time::Timestamp;
 
-/// Why a job stands as it does, or would.
+/// Explains a job's state, or predicts it in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhyView {
-    /// The job's id. In a dry run: the one that was given, or one that a launch could get.
+    /// The job's id. A dry run without an id gets a generated one.
     pub id: String,
-    /// The state that it has, or would have at once.
+    /// The current state, or the state right after the launch.
     pub state: JobState,
-    /// Why it was aborted, would be at once, or will be at `aborts_at`. `event_missing` without that
-    /// instant: its event was deleted, and it will be when its turn comes (S10).
+    /// Why the job was aborted, would be aborted, or will be at `aborts_at`. `event_missing`
+    /// without that time means that the job is aborted when it is next considered (S10).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<AbortReason>,
     /// The exit code of a `complete` job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
-    /// The present attempt, or the one that it would have.
+    /// The current or predicted attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// The server of that attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
-    /// The pool (S9). Absent before the job's limits are fixed (S8).
+    /// The pool (S9). Absent until the job's limits are resolved (S8).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
-    /// Jobs of its queue that come before it, while it waits there; 0 = it is the head.
+    /// The number of jobs ahead of it in the queue; 0 for the head.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
-    /// The head of the queue, where that is another job that comes before it (S17, S20).
+    /// The head of the queue, if that is another job (S17, S20).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<String>,
-    /// Its gates in their order (S12). None for a job that was started or has ended.
+    /// The gates in evaluation order (S12). Empty once the job has started or ended.
     #[serde(default)]
     pub gates: Vec<GateView>,
-    /// The earliest instant at which it could start, if nothing else happens: overrides that go by
-    /// themselves are seen. Absent where something else has to happen first, or where it is or will
-    /// be aborted.
+    /// The earliest possible start, taking override expiry into account. Absent if time alone
+    /// cannot unblock the job, or if it is or will be aborted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earliest_at: Option<Timestamp>,
-    /// Whether only time is in the way, so that it starts at `earliest_at`. Else that is a lower
-    /// bound, the same for all who wait behind one head, and others may still have it aborted: they
-    /// come before it (`behind`) or may take first what it needs (`ahead` at a bucket; those at
-    /// servers, and delayed ones that fall due before, are not named), it is delayed and others
-    /// wait in its pool, or its limits are not fixed yet (S8). Absent without `earliest_at`.
+    /// Whether the job waits only for time, and so starts at `earliest_at`. Absent without that
+    /// field.
+    ///
+    /// Otherwise the time is a lower bound, shared by all jobs behind the same head, and the job
+    /// may still be aborted. That is the case if:
+    ///
+    /// - other jobs are ahead in its queue (`behind`);
+    /// - other jobs may take its capacity first (`ahead` lists them for buckets, but not for
+    ///   servers or delayed jobs);
+    /// - it is delayed while other jobs wait in its pool; or
+    /// - its limits are not resolved yet (S8).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earliest_is_exact: Option<bool>,
-    /// When it will be aborted, with `reason`, if nothing else happens: it will be considered then,
-    /// and find a rate shut whose mode is `skip`, or nowhere to wait (S16, S20).
+    /// When the job is predicted to be aborted with `reason`, because it will hit an exhausted rate
+    /// limit in `skip` mode or cannot queue (S16, S20).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aborts_at: Option<Timestamp>,
 }
 
-/// One gate as a job sees it.
+/// One admission check of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GateView {
-    /// What it is, and what holds it.
+    /// The kind of gate and its current usage.
     #[serde(flatten)]
     pub what: GateKind,
     /// Whether it would let the job through now.
     pub open: bool,
-    /// Whether the job is the head of its queue and is looked at again when this gate opens (S20).
-    /// What holds it is the first gate that is shut, which may be another: one that has shut since.
+    /// Whether the job is the queue's head and is reconsidered when this gate opens (S20). The job
+    /// is blocked by its first closed gate, which may be another one that has closed since.
     pub waited_for: bool,
-    /// When it opens if nothing else happens; an override that goes by itself is seen. Absent where
-    /// it is open, or not by time alone.
+    /// When the gate is predicted to open, taking override expiry into account. Absent if it is
+    /// open or time alone cannot open it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opens_at: Option<Timestamp>,
 }
@@ -96,13 +99,13 @@ pub enum GateKind {
     Slot {
         /// Jobs in `starting` and `active`.
         running: u64,
-        /// Most of them; absent = no limit.
+        /// Maximum concurrent jobs; absent if unlimited.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         amount: Option<u64>,
         /// Some of the jobs that hold the slots, oldest first.
         #[serde(default)]
         holders: Vec<String>,
-        /// The override, where one says the amount.
+        /// The override, if it sets the concurrency.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         r#override: Option<Override>,
     },
@@ -110,68 +113,67 @@ pub enum GateKind {
     Rate {
         /// The pool's id, or `rate:KEY`.
         id: String,
-        /// What becomes of a job that finds it shut; absent = the queue limit decides.
+        /// What happens to a blocked job. If absent, the queue limit decides.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mode: Option<Mode>,
-        /// Most starts per window: of the open window, or of the one that the job would open.
+        /// Maximum starts in the open window, or in the one that the job would open.
         max: u64,
-        /// The open window, where there is one.
+        /// The open window, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         window: Option<Box<WindowView>>,
-        /// The override, where one says the rate.
+        /// The override, if it sets the rate.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         r#override: Option<Override>,
-        /// Of a bucket: heads of other pools in which a job waits that names it and comes before
-        /// this one or may take from it first, whatever gate the head waits for. The first of them
-        /// first.
+        /// For a bucket: the heads of other pools with a queued job that precedes this one or may
+        /// use the bucket first, whichever gate they wait for. Listed in queue order.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         ahead: Vec<String>,
     },
-    /// A server with room.
+    /// A server with free capacity.
     Server {
         /// Units of weight that the job needs.
         weight: u64,
-        /// Some of the servers that its targets name.
+        /// Some of the servers that match the job's targets.
         #[serde(default)]
         servers: Vec<ServerRoom>,
     },
 }
 
-/// A server that could execute a job, and the room that it has.
+/// A candidate server and its free capacity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerRoom {
     /// Its id.
     pub id: String,
-    /// Whether its worker is heard.
+    /// Whether its worker is polling.
     pub online: bool,
-    /// Whether it gets anything new.
+    /// Whether it accepts new jobs.
     pub enabled: bool,
-    /// Units of weight that it has room for: 0 while it is offline, disabled or draining; absent
-    /// where it has room without end.
+    /// Free weight units; 0 if it is offline, disabled or draining, and absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<u64>,
-    /// Units that are missing for this job.
+    /// Additional weight units that the job would need.
     pub missing: u64,
 }
 
-/// The answer to a batch with `dry_run=true`, in the order of the request: each job finds what
-/// those before it took. Its status is 200 whatever the items say. Where others want the same, or
-/// jobs are delayed, no instant is called exact.
+/// The response to a batch dry run. Its status is 200 even if items failed.
+///
+/// Each job sees the capacity that earlier items would use. No time is marked exact if jobs compete
+/// or are delayed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DryRunAnswer {
-    /// The results.
+    /// One result per job, in request order.
     pub results: Vec<DryRunResult>,
 }
 
-/// What would become of one job of a batch. Exactly one of `why` and `problem` is there.
+/// The prediction for one batch item. Exactly one of `why` and `problem` is set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DryRunResult {
-    /// The HTTP status that the item alone would have got.
+    /// The HTTP status that the item would get as a single request.
     pub status: u16,
-    /// What would become of it.
+    /// The predicted outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<Box<WhyView>>,
-    /// What its launch would be refused with.
+    /// The error that the launch would return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<Problem>>,
 }

@@ -23,7 +23,7 @@ pub enum HistoryError {
         source: std::io::Error,
     },
     /// A line is no record.
-    #[error("line {line} is no record: {source}")]
+    #[error("line {line} is not a valid record: {source}")]
     Malformed {
         /// The line, from 1.
         line: u64,
@@ -44,13 +44,13 @@ pub enum HistoryError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Contradiction {
     /// A window of no length.
-    #[error("a window is at least 1 second long")]
+    #[error("a window must be at least 1 second long")]
     NoLength,
     /// Boundaries that bound nothing.
-    #[error("boundaries are at least two, and rise")]
+    #[error("expected at least two increasing boundaries")]
     NoBoundaries,
     /// Two different expectations of one pool.
-    #[error("the pool has another expectation already")]
+    #[error("the pool already has a different expectation")]
     OtherExpectation,
 }
 

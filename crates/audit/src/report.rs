@@ -143,13 +143,13 @@ impl fmt::Display for Invariant {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::WindowRate => "no window over its rate",
-            Self::Amount => "never more at once than the amount",
-            Self::RunOnce => "every job run to its end exactly once",
+            Self::Amount => "no pool over its concurrency limit",
+            Self::RunOnce => "every job completed exactly once",
             Self::OneExecution => "at most one execution per attempt",
-            Self::QueueOrder => "starts in the queue's order",
-            Self::LaunchesExist => "every answered launch exists",
-            Self::StampsRise => "stamps rise with the log",
-            Self::Linearizable => "one order explains all answers",
+            Self::QueueOrder => "jobs started in queue order",
+            Self::LaunchesExist => "every acknowledged launch exists",
+            Self::StampsRise => "timestamps increase with the log",
+            Self::Linearizable => "responses are linearizable",
         })
     }
 }
@@ -159,20 +159,20 @@ impl fmt::Display for Report {
         let counts = &self.counts;
         writeln!(
             formatter,
-            "checked {} launches ({} accepted), {} begins, {} ends, {} places in queues",
+            "checked {} launches ({} accepted), {} starts, {} completions, {} queue positions",
             counts.launches, counts.accepted, counts.begins, counts.ends, counts.ordered
         )?;
         if counts.lost + counts.torn_lines > 0 {
             writeln!(
                 formatter,
-                "        {} attempts ended without their executor, {} torn lines",
+                "        {} attempts ended without their executor, {} truncated lines",
                 counts.lost, counts.torn_lines
             )?;
         }
         if counts.operations > 0 {
             writeln!(
                 formatter,
-                "        {} operations in one order, {} pools undecided",
+                "        {} operations linearized, {} pools undecided",
                 counts.operations, counts.undecided
             )?;
         }
@@ -181,14 +181,14 @@ impl fmt::Display for Report {
             if let Some(amount) = counts.amount {
                 write!(
                     formatter,
-                    ", most at once {} of {amount}",
+                    ", peak concurrency {} of {amount}",
                     counts.at_once_max
                 )?;
             }
             if let Some(rate) = counts.rate {
                 write!(
                     formatter,
-                    ", most in one of {} windows {} of {rate}",
+                    ", busiest of {} windows {} of {rate}",
                     counts.windows, counts.in_window_max
                 )?;
             }
@@ -197,18 +197,18 @@ impl fmt::Display for Report {
         for invariant in Invariant::ALL {
             match self.violations_by_invariant.get(&invariant) {
                 None => writeln!(formatter, "ok      {invariant}")?,
-                Some(count) => writeln!(formatter, "BROKEN  {invariant}: {count} times")?,
+                Some(count) => writeln!(formatter, "FAILED  {invariant}: {count} times")?,
             }
         }
         for overlap in &self.overlaps {
             let excuse = if overlap.was_disturbed {
-                "its worker was paused or cut off"
+                "its worker was paused or partitioned"
             } else {
-                "its worker was left alone"
+                "its worker had no injected fault"
             };
             writeln!(
                 formatter,
-                "overlap {} attempt {} ran on in {} for {} ms; {excuse}",
+                "overlap {} attempt {} kept running in {} for {} ms; {excuse}",
                 overlap.job,
                 overlap.attempt,
                 overlap.pool,
@@ -224,7 +224,7 @@ impl fmt::Display for Report {
         }
         let breaches: u64 = self.violations_by_invariant.values().sum();
         match breaches {
-            0 => formatter.write_str("the audit holds"),
+            0 => formatter.write_str("the audit passed"),
             _ => write!(formatter, "the audit FAILED: {breaches} violations"),
         }
     }

@@ -1,7 +1,7 @@
-//! The rules of S24, for any list of offsets.
+//! Computes local boundaries from a list of UTC offsets (S24).
 //!
-//! Everything here is in whole seconds: offsets are, so boundaries are. "Later than t" for an
-//! instant t within a second is then "at least the next whole second".
+//! Offsets are whole seconds, so boundaries are too. "After t" therefore means "at or after the
+//! next whole second".
 
 use crate::offsets::Offsets;
 
@@ -10,8 +10,8 @@ const MINUTE_S: i64 = 60;
 const HOUR_S: i64 = 3_600;
 const DAY_S: i64 = 86_400;
 
-/// Where the local second, minute, hour and day that follow an instant begin: in microseconds
-/// of Unix time, each strictly later than the instant.
+/// The start of the next local second, minute, hour and day, in Unix microseconds. Each is strictly
+/// after the given instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boundaries {
     /// The next second.
@@ -20,7 +20,7 @@ pub struct Boundaries {
     pub minute_us: i64,
     /// The next hour: the clock reads :00:00, or jumps forward into another hour.
     pub hour_us: i64,
-    /// The next day: the local date is later than it was.
+    /// The next day: the local date advances.
     pub day_us: i64,
 }
 
@@ -36,10 +36,8 @@ pub(crate) fn after(offsets: &Offsets, at_us: i64) -> Boundaries {
     }
 }
 
-/// The first second after `at_s` at which the local clock reads a multiple of `unit_s`, or to
-/// which it jumps forward out of the unit in which it was.
-///
-/// A jump back is no boundary: the clock reads a multiple after it, or it does not.
+/// The first second after `at_s` at which local time is a multiple of `unit_s` or jumps forward
+/// into another unit. A backward jump is a boundary only if it lands on a multiple.
 fn next_reading(offsets: &Offsets, at_s: i64, unit_s: i64) -> i64 {
     let mut from_s = at_s + 1;
     let mut span = offsets.span_at(at_s);
@@ -61,10 +59,8 @@ fn next_reading(offsets: &Offsets, at_s: i64, unit_s: i64) -> i64 {
     }
 }
 
-/// The first second after `at_s` whose local date is later than that of `at_s`.
-///
-/// Later, not merely other: a clock that is set back over midnight returns to a date that has
-/// already begun.
+/// The first second after `at_s` with a later local date. Setting the clock back across midnight
+/// does not start a new day.
 fn next_day(offsets: &Offsets, at_s: i64) -> i64 {
     let mut from_s = at_s + 1;
     let mut span = offsets.span_at(at_s);

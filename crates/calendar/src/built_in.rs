@@ -1,9 +1,8 @@
-//! The zones that are built in.
+//! The built-in zones.
 //!
-//! The crate that carries them answers one question, the offset at an instant, and keeps its
-//! list of changes to itself. So the list is made by asking once a day and, where two days
-//! differ, halving the time between. Two changes within one day that cancel each other would
-//! go unseen; the shortest span that the database has lasted four days (Freetown, 1939).
+//! chrono-tz does not expose its transitions, so they are found by probing once a day and
+//! bisecting. Two that cancel out within a day would be missed, but the shortest span in the
+//! database is four days (Freetown, 1939).
 
 use chrono::{DateTime, Offset, TimeZone};
 use chrono_tz::{IANA_TZDB_VERSION, Tz};
@@ -11,13 +10,13 @@ use chrono_tz::{IANA_TZDB_VERSION, Tz};
 use crate::offsets::Offsets;
 use crate::{CalendarError, TzdbSource, Zone, system};
 
-/// The release of the time zone database that the zones built in were made from.
+/// The tzdb release of the built-in zones, such as `2025b`.
 pub(crate) const VERSION: &str = IANA_TZDB_VERSION;
 
-/// 1900-01-01T00:00:00Z. What was before is taken to be as it was then.
+/// 1900-01-01T00:00:00Z. Earlier instants use the offset at this one.
 const FIRST_S: i64 = -2_208_988_800;
 
-/// 2101-01-01T00:00:00Z. The zones built in have no change after 2099.
+/// 2101-01-01T00:00:00Z. The built-in zones have no transitions after 2099.
 const LAST_S: i64 = 4_133_980_800;
 
 const PROBE_EVERY_S: i64 = 86_400;
@@ -30,7 +29,7 @@ pub(crate) fn named(name: &str) -> Result<Zone, CalendarError> {
     })
 }
 
-/// `None` where no zone of this name is built in.
+/// Returns `None` for an unknown name.
 pub(crate) fn open(name: &str) -> Option<Zone> {
     let zone: Tz = name.parse().ok()?;
     Some(Zone::new(
@@ -55,7 +54,7 @@ fn offsets(zone: Tz) -> Offsets {
     offsets
 }
 
-/// The first second after `before_s`, up to `after_s`, with the offset of the latter.
+/// Bisects for the transition in `(before_s, after_s]`.
 fn first_with_other_offset(zone: Tz, mut before_s: i64, mut after_s: i64) -> i64 {
     let before = offset_at(zone, before_s);
     while after_s - before_s > 1 {
@@ -70,7 +69,7 @@ fn first_with_other_offset(zone: Tz, mut before_s: i64, mut after_s: i64) -> i64
 }
 
 fn offset_at(zone: Tz, at_s: i64) -> i64 {
-    // Instants between FIRST_S and LAST_S are all within what a DateTime holds.
+    // DateTime covers all of FIRST_S..=LAST_S.
     let at = DateTime::from_timestamp(at_s, 0).unwrap_or_default();
     i64::from(
         zone.offset_from_utc_datetime(&at.naive_utc())

@@ -4,51 +4,51 @@ use std::path::PathBuf;
 /// Why a zone could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum CalendarError {
-    /// Not a name that any zone can have.
+    /// The name is malformed.
     #[error(
-        "time zone {name:?}: not a zone name; allowed are IANA names like Europe/Berlin, up to \
-         64 bytes of letters, digits and . _ + - between single slashes"
+        "invalid time zone: got {name:?}, expected an IANA name like Europe/Berlin (up to 64 \
+         bytes of letters, digits and . _ + - between single slashes)"
     )]
     BadName {
-        /// What was given.
+        /// The requested name.
         name: String,
     },
     /// A zone whose file counts leap seconds, which Unix time does not.
-    #[error("time zone {name:?}: the zones below right/ count leap seconds; leave right/ out")]
+    #[error("invalid time zone: got {name:?}, which counts leap seconds; omit the right/ prefix")]
     CountsLeapSeconds {
-        /// What was given.
+        /// The requested name.
         name: String,
     },
-    /// A name that was not found.
-    #[error("time zone {name:?} is unknown, {}", looked_in(.directory.as_ref()))]
+    /// The zone was not found.
+    #[error("time zone {name:?} not found {}", looked_in(.directory.as_ref()))]
     Unknown {
-        /// What was given.
+        /// The requested name.
         name: String,
-        /// The folder of zone files in which it was looked for, beside the zones built in.
+        /// The directory that was searched in addition to the built-in zones.
         directory: Option<PathBuf>,
     },
-    /// A file that is there and cannot be read.
+    /// A file exists but is unreadable.
     #[error("cannot read {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file that is no zone file, or a damaged one.
-    #[error("{} is not a zone file, or is damaged", path.display())]
+    /// A file is not a valid zone file.
+    #[error("{} is not a valid zone file", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The underlying error.
         source: jiff::Error,
     },
-    /// A file that is larger than any zone file.
+    /// A file exceeds the size limit for zone files.
     #[error("{} is not a zone file: it has more than {bytes_max} bytes", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
-        /// The most that is read.
+        /// The limit in bytes.
         bytes_max: u64,
     },
 }
@@ -56,11 +56,8 @@ pub enum CalendarError {
 fn looked_in(directory: Option<&PathBuf>) -> String {
     match directory {
         Some(directory) => {
-            format!(
-                "both in {} and among the zones built in",
-                directory.display()
-            )
+            format!("in {} or the built-in zones", directory.display())
         }
-        None => "among the zones built in".to_owned(),
+        None => "in the built-in zones".to_owned(),
     }
 }

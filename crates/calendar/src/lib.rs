@@ -1,26 +1,20 @@
-//! When the next local second, minute, hour and day begin (S24).
+//! Computes when the next local second, minute, hour and day begin (S24).
 //!
-//! A zone is, in the end, a list of instants at which its offset from UTC changes. Both places
-//! that rules can come from, the system's zone files ([`Zone::named`]) and the zones that are
-//! built into the binary ([`Zone::built_in`]), are turned into that one list when a zone is
-//! opened; from then on a question costs a binary search and some integer arithmetic, takes no
-//! lock and reads no file. That matters because the leader asks for every log entry that it
-//! stamps.
+//! Opening a zone, from system files ([`Zone::named`]) or the built-in database
+//! ([`Zone::built_in`]), converts it to a list of UTC offset transitions. A lookup is then a binary
+//! search and some arithmetic, with no lock or IO, which matters because the leader does one per
+//! log entry.
 //!
-//! The rules themselves, stated once for lists of offsets, stand in `boundaries.rs`. Between two
-//! changes the local clock just runs, so a boundary is found by rounding up; the only instants
-//! that need thought are the changes, and there the question is always what the clock reads
-//! after the change, and whether it went forward to get there.
+//! Between transitions a boundary is found by rounding up. At a transition it depends on the new
+//! local time and the direction of the jump; `boundaries.rs` has the rules.
 //!
-//! This is the only crate that knows zones. It has no clock: the caller says which instant.
+//! This is the only crate that handles time zones. It never reads a clock.
 //!
-//! # Caveats
+//! # Limitations
 //!
-//! - A zone is read once. After the system's zone files are upgraded a process goes on with
-//!   what it read until it is restarted.
-//! - The zones that are built in have no rules beyond their last listed change, in the year
-//!   2099: after it the last offset stays. Zone files carry a rule that goes on for ever.
-//! - Offsets are whole seconds, as in every zone file, so the local second is the Unix second.
+//! - A zone is read once, so updated zone files take effect after a restart.
+//! - Built-in zones keep their last offset after 2099. The rules in zone files have no end.
+//! - Offsets are whole seconds, so local seconds coincide with Unix seconds.
 
 #![forbid(unsafe_code)]
 
@@ -39,7 +33,7 @@ pub use error::CalendarError;
 
 use offsets::Offsets;
 
-/// A time zone with its rules; cheap to clone, and the same for ever once it is opened.
+/// An immutable time zone; cheap to clone.
 #[derive(Clone)]
 pub struct Zone {
     rules: Arc<Rules>,
@@ -51,18 +45,18 @@ struct Rules {
     offsets: Offsets,
 }
 
-/// Which time zone database a zone's rules were taken from. Members of a cluster that differ
-/// here may see different boundaries.
+/// The database that a zone was loaded from. Nodes that differ here may compute different
+/// boundaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TzdbSource {
     /// The system's zone files.
     System {
-        /// The release that the files say they are, like `2025b`; `None` where they do not say.
+        /// The tzdb release, such as `2025b`, if the files state it.
         version: Option<String>,
     },
     /// The zones built into this binary.
     BuiltIn {
-        /// The release that they were made from, like `2025b`.
+        /// The tzdb release of the built-in zones, such as `2025b`.
         version: &'static str,
     },
 }
@@ -80,16 +74,13 @@ impl fmt::Display for TzdbSource {
 }
 
 impl Zone {
-    /// The zone with this IANA name, such as `Europe/Berlin`.
+    /// Opens a zone by IANA name, such as `Europe/Berlin`.
     ///
-    /// Its rules come from the system's zone files (`/usr/share/zoneinfo`) where they have it,
-    /// unless those say that they are of an older release than the zones that are built in;
-    /// otherwise from the latter.
+    /// Prefers `/usr/share/zoneinfo`, unless it lacks the zone or is an older release than the
+    /// built-in zones.
     ///
     /// # Errors
-    ///
-    /// A name that no zone can have, a name that neither source knows, and a zone file that
-    /// cannot be read or is damaged.
+    /// The name is malformed or unknown, or the zone file is unreadable or corrupt.
     pub fn named(name: &str) -> Result<Zone, CalendarError> {
         Zone::named_under(Path::new("/"), name)
     }
@@ -103,25 +94,21 @@ impl Zone {
         system::named(root, name)
     }
 
-    /// The zone with this IANA name as it is built into this binary, whatever the system has.
+    /// Opens a built-in zone by IANA name, ignoring system files.
     ///
     /// # Errors
-    ///
-    /// A name that no zone can have, and a name that is not built in.
+    /// The name is malformed or unknown.
     pub fn built_in(name: &str) -> Result<Zone, CalendarError> {
         built_in::named(name)
     }
 
-    /// The system's own zone: what the link `/etc/localtime` points to, else what
-    /// `/etc/timezone` names, else what the file `/etc/localtime` holds (a zone without a name,
-    /// shown as `localtime`), else UTC.
+    /// Opens the system's zone. Tries the target of the `/etc/localtime` link, the name in
+    /// `/etc/timezone`, the contents of `/etc/localtime` (named `localtime`), and finally UTC.
     ///
-    /// The variable `TZ` is not read here: whoever wants to obey it passes its value to
-    /// [`Zone::named`].
+    /// `TZ` is ignored; to honor it, pass its value to [`Zone::named`].
     ///
     /// # Errors
-    ///
-    /// As [`Zone::named`], and system files that cannot be read.
+    /// As [`Zone::named`], or a system file is unreadable.
     pub fn system() -> Result<Zone, CalendarError> {
         Zone::system_under(Path::new("/"))
     }
@@ -147,8 +134,8 @@ impl Zone {
 
     /// The next local second, minute, hour and day after an instant (S24).
     ///
-    /// `at_us` is in microseconds of Unix time, and any value is allowed. Where a boundary lies
-    /// beyond what an `i64` holds, in the year 294247, it is [`i64::MAX`].
+    /// `at_us` is any value in Unix microseconds. Boundaries saturate at [`i64::MAX`], in the year
+    /// 294247.
     pub fn boundaries_after(&self, at_us: i64) -> Boundaries {
         boundaries::after(&self.rules.offsets, at_us)
     }

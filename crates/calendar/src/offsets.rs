@@ -1,32 +1,30 @@
-//! A zone as the list of its offsets.
+//! A zone as a list of UTC offset transitions, up to the year 2500.
 //!
-//! The list reaches from the first change that is known to the year 2500. The Gregorian
-//! calendar repeats itself, weekdays included, every 400 years, and the changes that zone
-//! files still name one by one end long before 2100; so what a zone does from 2100 to 2500 it
-//! does for ever, and a later instant is looked up a whole number of cycles earlier.
+//! The Gregorian calendar repeats every 400 years, weekdays included, and explicit transitions end
+//! well before 2100. Later instants are therefore mapped into the cycle from 2100 to 2500.
 
 /// The length of the calendar's cycle: 400 years, 146,097 days, 20,871 weeks.
 const CYCLE_S: i64 = 146_097 * 86_400;
 
-/// 2500-01-01T00:00:00Z: from here on instants are looked up in the cycle before.
+/// 2500-01-01T00:00:00Z. Later instants map to an earlier cycle.
 const CYCLE_END_S: i64 = 16_725_225_600;
 
-/// Lists go on for a year more, so that what follows the last instant looked up is there.
+/// One extra year, so that the last lookup still finds its next boundary.
 pub(crate) const LIST_END_S: i64 = CYCLE_END_S + 366 * 86_400;
 
-/// Seconds of Unix time during which a zone keeps one offset.
+/// An interval with a constant offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
-    /// When it begins; it ends where the next begins.
+    /// Unix seconds. The span ends where the next starts.
     pub(crate) start_s: i64,
     /// Local time minus UTC.
     pub(crate) offset_s: i64,
     index: usize,
 }
 
-/// The spans of a zone, in order, without gaps.
+/// A zone's contiguous spans, in order.
 ///
-/// Invariant: the offset of each is another than that of the one before.
+/// Invariant: adjacent spans have different offsets.
 pub(crate) struct Offsets {
     /// The offset before the first change.
     first_offset_s: i64,
@@ -47,8 +45,7 @@ impl Offsets {
         }
     }
 
-    /// Appends a change; one that changes no offset (but a name, or what counts as summer time)
-    /// is left out. Changes are appended in order.
+    /// Appends a transition, in order. Skips one that changes only the name or the DST flag.
     pub(crate) fn push(&mut self, at_s: i64, offset_s: i64) {
         let last = self.changes.last();
         debug_assert!(last.is_none_or(|last| last.at_s < at_s), "changes in order");
@@ -57,7 +54,7 @@ impl Offsets {
         }
     }
 
-    /// Where in the list to look an instant up, and how far that is from it.
+    /// Maps an instant into the list's range. Returns it and the number of seconds subtracted.
     pub(crate) fn within_list(&self, at_s: i64) -> (i64, i64) {
         if at_s < CYCLE_END_S {
             return (at_s, 0);

@@ -1,4 +1,4 @@
-//! What the system knows of zones: its zone files, and which zone is its own.
+//! Reads the system's zone files and configured zone.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
@@ -10,23 +10,23 @@ use jiff::tz::TimeZone;
 use crate::offsets::{LIST_END_S, Offsets};
 use crate::{CalendarError, TzdbSource, Zone, built_in};
 
-/// The longest zone name that is looked up. The database's longest has 32.
+/// The longest real zone name has 32 bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// The most that is read of a zone file. The largest that exist have under 4 KiB.
+/// The largest real zone files are under 4 KiB.
 const ZONE_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// The most that is read of a file of which only the first line counts.
+/// Read limit when only a file's first line is needed.
 const LINE_BYTES_MAX: u64 = 256;
 
-/// Where zone files are, below the root of the file system.
+/// Relative to the file system root.
 const ZONE_FILES: &str = "usr/share/zoneinfo";
 
 pub(crate) fn named(root: &Path, name: &str) -> Result<Zone, CalendarError> {
     check_name(name)?;
     let directory = root.join(ZONE_FILES);
     let version = version(&directory)?;
-    // Releases are named by year and letter, so their names are in their order.
+    // Release names are a year and a letter, so they sort chronologically.
     let outdated = version
         .as_deref()
         .is_some_and(|version| version < built_in::VERSION);
@@ -62,7 +62,7 @@ pub(crate) fn own(root: &Path) -> Result<Zone, CalendarError> {
     }
 }
 
-/// Refuses what is no zone's name, before it becomes part of a path.
+/// Validates a zone name before it is used in a path.
 pub(crate) fn check_name(name: &str) -> Result<(), CalendarError> {
     let part_allowed = |part: &str| {
         !part.is_empty()
@@ -84,8 +84,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), CalendarError> {
     Ok(())
 }
 
-/// The release that a folder of zone files says it is. `tzdata.zi` is the database's own text
-/// form, which begins with it; some systems have a file with nothing else instead.
+/// Reads the tzdb release from the first line of `tzdata.zi`, or from `+VERSION` on some systems.
 fn version(directory: &Path) -> Result<Option<String>, CalendarError> {
     let source_text = first_line(&directory.join("tzdata.zi"))?;
     match source_text.and_then(|line| line.strip_prefix("# version ").map(str::to_owned)) {
@@ -94,7 +93,7 @@ fn version(directory: &Path) -> Result<Option<String>, CalendarError> {
     }
 }
 
-/// The offsets that a zone file lists; `None` where there is no such file.
+/// Returns `None` if the file does not exist.
 fn read_zone_file(path: &Path, name: &str) -> Result<Option<Offsets>, CalendarError> {
     let Some(bytes) = read_start(path, ZONE_FILE_BYTES_MAX + 1)? else {
         return Ok(None);
@@ -124,7 +123,7 @@ fn offsets(zone: &TimeZone) -> Offsets {
     offsets
 }
 
-/// The first line of a text file without the space around it; `None` where there is nothing.
+/// The trimmed first line; `None` if it is empty or the file does not exist.
 fn first_line(path: &Path) -> Result<Option<String>, CalendarError> {
     let bytes = read_start(path, LINE_BYTES_MAX)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
@@ -132,7 +131,7 @@ fn first_line(path: &Path) -> Result<Option<String>, CalendarError> {
     Ok(line.filter(|line| !line.is_empty()).map(str::to_owned))
 }
 
-/// The first bytes of a file, at most so many; `None` where there is no such file.
+/// Reads up to `bytes_max` bytes; `None` if the file does not exist.
 fn read_start(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>, CalendarError> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)) {

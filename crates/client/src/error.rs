@@ -1,4 +1,4 @@
-//! How a call can fail.
+//! Request errors.
 
 use std::fmt;
 use std::iter::successors;
@@ -7,14 +7,14 @@ use std::time::Duration;
 use fermata_api::problem::{ErrorCode, Problem};
 use thiserror::Error;
 
-/// Why a call has no result.
+/// Why a request failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// A node's URL is not `http://HOST:PORT`, or none was given.
-    #[error("{url:?} is no node of a cluster: {reason}, expected http://HOST:PORT")]
+    #[error("invalid node URL {url:?}: {reason}, expected http://HOST:PORT")]
     InvalidUrl {
-        /// What was given.
+        /// The invalid URL.
         url: String,
         /// What is wrong with it.
         reason: &'static str,
@@ -23,43 +23,45 @@ pub enum ClientError {
     /// client does not understand.
     #[error("the request cannot be sent: {0}")]
     InvalidRequest(String),
-    /// The cluster refused it.
+    /// The cluster rejected the request.
     #[error("{0}")]
     Refused(Box<Problem>),
-    /// No node could do it within the deadline; nothing was done.
-    #[error("no node could do it within {waited:.1?}; nothing was done; last, {cause}")]
+    /// No node could handle the request before the deadline. It was not applied.
+    #[error(
+        "cluster unavailable for {waited:.1?}; the request was not applied; last error: {cause}"
+    )]
     Unavailable {
-        /// How long it was tried.
+        /// The time spent trying.
         waited: Duration,
-        /// What the last attempt met.
+        /// The error of the last attempt.
         cause: Cause,
     },
-    /// It was sent, and no definite answer came within the deadline: it may have been done, or be
-    /// done yet.
-    #[error("the outcome is unknown after {waited:.1?}; last, {cause}")]
+    /// The request was sent but got no definite response before the deadline. It may have been
+    /// applied or may still be.
+    #[error("the outcome is unknown after {waited:.1?}; last error: {cause}")]
     Unknown {
-        /// Of a launch, the id of each job, whoever made it: the same launch with it can be sent
-        /// again without launching twice, or the job be looked for. Of other calls, none.
+        /// The job ids of a launch, including generated ones. Use them to look the jobs up or to
+        /// retry without duplicates. Empty for other requests.
         launched: Vec<String>,
-        /// How long it was tried.
+        /// The time spent trying.
         waited: Duration,
-        /// What the last attempt met.
+        /// The error of the last attempt.
         cause: Cause,
     },
-    /// A node answered what the contract does not allow.
-    #[error("{url} answered {status}, which was not understood: {detail}")]
+    /// A node sent a response that the client cannot decode.
+    #[error("unexpected {status} response from {url}: {detail}")]
     Unexpected {
         /// The node.
         url: String,
         /// The HTTP status.
         status: u16,
-        /// Why it was not understood.
+        /// The decoding error.
         detail: String,
     },
 }
 
 impl ClientError {
-    /// The code of a refusal.
+    /// Returns the error code if the cluster rejected the request.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
@@ -68,7 +70,7 @@ impl ClientError {
         }
     }
 
-    /// As the error of a launch of these jobs.
+    /// Attaches the job ids to an unknown outcome.
     pub(crate) fn of_launch(mut self, jobs: impl IntoIterator<Item = String>) -> Self {
         if let Self::Unknown { launched, .. } = &mut self {
             launched.extend(jobs);
@@ -76,7 +78,7 @@ impl ClientError {
         self
     }
 
-    /// What the last attempt met, of a call that no node settled.
+    /// Returns the last attempt's error if there was no definite response.
     #[must_use]
     pub fn cause(&self) -> Option<&Cause> {
         match self {
@@ -86,69 +88,69 @@ impl ClientError {
     }
 }
 
-/// What one attempt of a call met.
+/// Why one attempt of a request failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum Cause {
-    /// No connection to the node.
+    /// The client could not connect.
     #[error("{url} could not be reached: {}", causes(source.as_ref()))]
     Connect {
         /// The node.
         url: String,
-        /// Why.
+        /// The underlying error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The connection broke after the request was sent.
-    #[error("{url} broke off: {}", causes(source.as_ref()))]
+    /// The connection was lost after the request was sent.
+    #[error("connection to {url} lost: {}", causes(source.as_ref()))]
     Broken {
         /// The node.
         url: String,
-        /// Why.
+        /// The underlying error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The node did not answer in time.
-    #[error("{url} did not answer within {timeout:.1?}")]
+    /// The node did not respond in time.
+    #[error("{url} did not respond within {timeout:.1?}")]
     Timeout {
         /// The node.
         url: String,
-        /// How long it had.
+        /// The timeout that expired.
         timeout: Duration,
     },
-    /// The node could not do it.
-    #[error("{url} answered {status}: {detail}")]
+    /// The node returned a server error.
+    #[error("{url} returned {status}: {detail}")]
     Answered {
         /// The node.
         url: String,
         /// The HTTP status.
         status: u16,
-        /// The code of the problem; none: it was not understood.
+        /// The error code, if recognized.
         code: Option<ErrorCode>,
         /// The problem, as text.
         detail: String,
     },
-    /// What answers there does not belong to the cluster that answered this client first, with which it
-    /// stays. Where that was asked in vain for a minute, the call is refused instead (`wrong_cluster`).
+    /// The node is not in the cluster that this client first reached. Once that cluster has been
+    /// unreachable for a minute, requests fail with `wrong_cluster` instead.
     #[error("{url} belongs to another cluster")]
     OtherCluster {
         /// The node.
         url: String,
     },
-    /// It was not sent: as many calls of this client as may be on their way
-    /// ([`crate::ClientOptions::connections_max`]) were so until the deadline. That says nothing
-    /// about the cluster.
-    #[error("no connection of this client became free")]
+    /// The request was not sent, because all connections
+    /// ([`crate::ClientOptions::connections_max`]) stayed busy until the deadline. The cluster may
+    /// be healthy.
+    #[error("timed out waiting for a free client connection")]
     Busy,
 }
 
 impl Cause {
-    /// Whether a confirmation came to nothing because the attempt's start action was not over.
+    /// Whether a confirmation failed because the start action had not finished.
     pub(crate) fn is_start_action_pending(&self) -> bool {
         let pending = Some(ErrorCode::StartActionPending);
         matches!(self, Self::Answered { code, .. } if *code == pending)
     }
 }
 
-/// An error with all that caused it: hyper's own message does not name the refused connection.
+/// Formats the whole error chain, since hyper's own message omits the cause.
 fn causes(error: &(dyn std::error::Error + 'static)) -> impl fmt::Display {
     let causes = successors(Some(error), |&error| error.source());
     let causes: Vec<String> = causes.map(ToString::to_string).collect();

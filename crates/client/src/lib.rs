@@ -1,4 +1,4 @@
-//! Talking to a fermata cluster: calls that survive a change of leader, permits, and workers.
+//! The Rust client for fermata: requests with leader failover, permits and workers.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -7,11 +7,11 @@
 //! use fermata_client::{Client, LaunchRequest};
 //!
 //! # async fn example() -> Result<(), fermata_client::ClientError> {
-//! // One that answers is enough: the leader and the other nodes are learned from it.
+//! // One reachable node is enough: the client discovers the others.
 //! let client = Client::connect(["http://n1:7400", "http://n2:7400", "http://n3:7400"])?;
 //! let launch = LaunchRequest {
 //!     event: Some("sync".to_owned()),
-//!     id: Some("sync-2026-03-02".to_owned()), // harmless to repeat
+//!     id: Some("sync-2026-03-02".to_owned()), // makes retries safe
 //!     ..LaunchRequest::default()
 //! };
 //! let job = client.launch_and_wait(launch, Wait::End, Duration::from_secs(60)).await?;
@@ -19,32 +19,26 @@
 //! # Ok(()) }
 //! ```
 //!
-//! There are three ways to use a cluster, and an example of each in `examples/`, which runs beside
+//! There are three ways to use a cluster. Each has an example in `examples/` that runs against
 //! `fermata dev`:
 //!
-//! - *launch* jobs that workers execute: [`Client::launch`], and the other calls of a [`Client`];
-//! - hold a *permit* while this program does something itself: [`Client::permit`], a guard that
-//!   renews itself ([`permit`]);
-//! - be a *worker*, which executes jobs with an async function: [`Client::worker`] ([`worker`]).
+//! - Launch jobs for workers to execute: [`Client::launch`].
+//! - Hold a self-renewing [`permit`] while your own code runs: [`Client::permit`].
+//! - Run a [`worker`] that executes jobs with an async function: [`Client::worker`].
 //!
-//! All of them need a Tokio runtime. The types of the HTTP contract are in [`api`].
+//! All need a Tokio runtime. The request and response types are in [`api`].
 //!
-//! # What a call does
+//! # Failover and retries
 //!
-//! A [`Client`] is told of some nodes, and learns the others from the headers of the answers. It sends
-//! every call to the node that it believes to lead, and goes round the nodes it knows when one does not
-//! answer. Each call has one deadline; within it, whatever is harmless to repeat is
-//! repeated, with pauses that grow and vary.
+//! A [`Client`] starts with some node URLs and discovers the rest from response headers. It sends
+//! each request to the presumed leader and tries other nodes on failure. Idempotent requests are
+//! retried with backoff and jitter until the deadline. Launches are idempotent because they always
+//! have an id, and confirmations and completions because they name their attempt (S40).
 //!
-//! What makes a repetition harmless is the identity of the request (S40): a launch always carries
-//! an id, given by the caller or made here, and confirmations and completions name their attempt.
-//! So there are three ways in which a call can fail, and they are three variants of
-//! [`ClientError`]: it was *refused*, with a problem that says why; it was certainly not done,
-//! because no node could do it (*unavailable*); or it may have been done (*unknown*), because an
-//! answer was lost and none came since.
+//! A failed request was either rejected ([`ClientError::Refused`]), certainly not applied
+//! ([`ClientError::Unavailable`]), or possibly applied ([`ClientError::Unknown`]).
 //!
-//! Numbers such as S40 name the rules of fermata: `crates/pool/SEMANTICS.md` in its repository. The words
-//! before them say what matters here.
+//! Numbers such as S40 refer to the rules in the repository's `crates/pool/SEMANTICS.md`.
 //!
 //! # Newer servers
 //!
@@ -53,36 +47,33 @@
 //!
 //! # Caveats
 //!
-//! - No TLS and no keys yet: plain `http://` only.
-//! - A client stays with the cluster that answered it first. One that is founded anew in its place refuses
-//!   the calls (`wrong_cluster`), and wants a new client.
-//! - Calls that are not harmless to repeat (resets, changes of members, hand-overs) are not
-//!   repeated once their outcome is unknown.
-//! - A call that was repeated after a lost answer can meet its own effect: a conditional `PUT` is
-//!   then answered `revision_conflict`, a delete that there is nothing to delete (`event_missing`,
-//!   `unknown_category`, `unknown_server`), and the end of an attempt that is followed by another
-//!   `stale_attempt`.
+//! - There is no TLS or authentication yet; only `http://` is supported.
+//! - A client is bound to the first cluster that responds. If that cluster is recreated, requests
+//!   fail with `wrong_cluster` and you need a new client.
+//! - Resets, membership changes and leadership transfers are not retried after an unknown outcome.
+//! - A retry after a lost response can conflict with its own first attempt. A conditional `PUT`
+//!   then returns `revision_conflict`; a delete returns `event_missing`, `unknown_category` or
+//!   `unknown_server`; and a completion returns `stale_attempt` if another attempt follows.
 
 #![forbid(unsafe_code)]
 
 mod batches;
-mod calls;
-mod client;
 mod description;
+mod endpoints;
 mod error;
-mod nodes;
+mod notify;
 pub mod permit;
-mod replace;
 mod response;
 mod size;
-mod told;
+mod transport;
 pub mod worker;
 
 pub use batches::batches;
-pub use client::{Client, ClientOptions};
 pub use error::{Cause, ClientError};
 pub use permit::{Permit, PermitError, PermitLease, PermitOptions, PermitStop};
+pub use transport::Client;
+pub use transport::options::ClientOptions;
 
-/// The HTTP contract: what is sent and answered.
+/// The request and response types of the HTTP API.
 pub use fermata_api as api;
 pub use fermata_api::jobs::LaunchRequest;

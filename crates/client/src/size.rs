@@ -1,22 +1,21 @@
-//! How many bytes something takes in a request: a body has a most
-//! ([`fermata_api::bounds::BODY_BYTES_MAX`]), so what is sent in lists is split by it.
+//! Splits lists by their JSON size, to stay within [`fermata_api::bounds::BODY_BYTES_MAX`].
 
 use std::io::{self, Write};
 use std::iter::Peekable;
 
 use serde::Serialize;
 
-/// The bytes of an item of a list as JSON, its comma included.
+/// Returns the JSON size of a list item, including its comma.
 pub(crate) fn json_bytes<T: Serialize>(item: &T) -> usize {
-    let mut counted = Counted(1);
-    // Counting does not fail; what cannot be written as JSON is told when it is sent.
+    let mut counted = ByteCounter(1);
+    // A serialization error is reported when the request is sent.
     let _ = serde_json::to_writer(&mut counted, item);
     counted.0
 }
 
-/// Takes the next of these that go together, by number and by bytes. One that is too large by itself
-/// goes alone: it is for the cluster to refuse. Empty when nothing is left.
-pub(crate) fn fitting<T: Serialize>(
+/// Takes as many items as fit both limits. An oversized item is returned alone, for the cluster to
+/// reject. The result is empty only if no items remain.
+pub(crate) fn take_batch<T: Serialize>(
     left: &mut Peekable<impl Iterator<Item = T>>,
     count_max: usize,
     bytes_max: usize,
@@ -36,9 +35,9 @@ pub(crate) fn fitting<T: Serialize>(
     fitting
 }
 
-struct Counted(usize);
+struct ByteCounter(usize);
 
-impl Write for Counted {
+impl Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 += bytes.len();
         Ok(bytes.len())

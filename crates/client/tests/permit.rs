@@ -558,7 +558,7 @@ async fn a_job_that_was_ended_by_others_gives_no_permit() {
     launch.answer(201, &done);
     let refused = bench.outcome().await.expect_err("it has ended");
     let told = refused.to_string();
-    assert!(told.ends_with("has ended already, with code 0"), "{told}");
+    assert!(told.ends_with("has already ended with code 0"), "{told}");
 }
 
 #[tokio::test]

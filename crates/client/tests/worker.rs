@@ -837,7 +837,7 @@ async fn what_is_confirmed_while_all_is_killed_does_not_begin() {
     report.answer(200, &answer(&active));
     bench.told().await;
     let report = bench.report().await;
-    let why = "it was told to stop before it began";
+    let why = "a stop was requested before the job began";
     let end = json!([{"job": "j", "attempt": 1, "code": CODE_KILLED, "description": why}]);
     assert_eq!(report.body["completed"], end);
     assert!(bench.nothing_runs());

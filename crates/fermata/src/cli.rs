@@ -1,25 +1,26 @@
-//! The command line: which commands there are, and what their result means for the process.
+//! Parses the command line, runs the subcommand and sets the exit code.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum as _};
+use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 
-use crate::error::{CommandError, EXIT_CODES};
-use crate::screen::{Format, Screen};
-use crate::{
-    audit, cluster, completions, demo, dev, event, exec, hidden, inspect, job, overrides, pool,
-    serve, server, signals, worker,
+use crate::commands::{
+    audit, cluster, completions, demo, dev, event, exec, inspect, internal, job, overrides, pool,
+    serve, server, worker,
 };
+use crate::error::CommandError;
+use crate::error::exit_code::EXIT_CODES;
+use crate::output::logging;
+use crate::output::printer::{Format, Printer};
 
-/// What names the format where the command line does not.
 const FORMAT_VARIABLE: &str = "FERMATA_OUTPUT";
 
-/// Decides when a job may start: a cluster of conductors with limits, queues and rate windows
+/// A Raft-replicated limiter for job starts, with concurrency limits, rate limits and queues
 #[derive(Debug, Parser)]
 #[command(name = "fermata", version, after_help = EXIT_CODES, max_term_width = 100)]
 pub(crate) struct Cli {
-    /// How answers are written: json is one value, or one a line where they come one by one
+    /// Output format; with json, streamed results are printed one per line
     #[arg(
         long,
         global = true,
@@ -36,71 +37,70 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show it all on this machine in about a minute: three nodes, a killed leader, an audit
+    /// Run a one-minute local demo: three nodes, a leader failure and an audit
     Demo(demo::DemoArgs),
-    /// A conductor and a worker on this machine, to try things with
+    /// Run a single node and a worker for local development
     Dev(dev::DevArgs),
-    /// One node of a cluster
+    /// Run a cluster node
     Serve(serve::ServeArgs),
-    /// Execute jobs: one process each
+    /// Run a worker that executes each job as a process
     Worker(worker::WorkerArgs),
-    /// Run a command under a limit: at most so many at once, and so many starts per window
+    /// Run a command under a concurrency or rate limit
     Exec(exec::ExecArgs),
-    /// Events: the definitions from which jobs are launched
+    /// Manage events, the templates that jobs are launched from
     Event(event::EventArgs),
-    /// Jobs: launch, list, watch and cancel them
+    /// Submit, list, watch and cancel jobs
     Job(job::JobArgs),
-    /// Pools: what runs and waits together, and its rate window
+    /// Inspect pools and reset their rate windows
     Pool(pool::PoolArgs),
-    /// Overrides: limits set from above, in an incident
+    /// Override limits, for example during an incident
     Override(overrides::OverrideArgs),
-    /// Servers: where jobs are executed
+    /// Manage the servers that execute jobs
     Server(server::ServerArgs),
-    /// The nodes of the cluster, and changes of them
+    /// Show cluster status and manage membership
     Cluster(cluster::ClusterArgs),
-    /// Who changed what, and when
+    /// Show the audit log of configuration changes
     Audit(audit::AuditArgs),
-    /// What lies in the folder of a node that does not run, and whether it is whole
+    /// Verify and summarize the data directory of a stopped node
     Inspect(inspect::InspectArgs),
-    /// Print completions for a shell
+    /// Print a shell completion script
     Completions(completions::CompletionsArgs),
 }
 
-/// Reads the command line and does what it says.
 pub(crate) fn main() -> ExitCode {
     abort_on_panic();
-    signals::hear_all();
-    let words: Vec<OsString> = std::env::args_os().skip(1).collect();
-    if let Some(done) = hidden::run(&words) {
-        return ended(done, format_of_environment);
+    fermata_supervisor::reset_signals();
+    let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
+    if let Some(done) = internal::run(&arguments) {
+        return finish(done, format_of_environment);
     }
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            // Help that nobody reads to its end is no failure.
+            // A closed pipe while printing help is not an error.
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
     let format = cli.output;
-    ended(run(cli.command, format), || format)
+    finish(run(cli.command, format), || format)
 }
 
-/// What the result of a command means for the process; an error is shown in that format.
-fn ended(done: Result<ExitCode, CommandError>, format: impl FnOnce() -> Format) -> ExitCode {
+/// Prints the error, if any, and returns the exit code.
+fn finish(done: Result<ExitCode, CommandError>, format: impl FnOnce() -> Format) -> ExitCode {
     match done {
         Ok(code) => code,
         Err(error) => {
             let code = error.exit_code();
             if code != 0 {
-                error.tell(format());
+                error.print(format());
             }
             ExitCode::from(code)
         }
     }
 }
 
-/// The format of what has no command line for people.
+/// The output format for internal subcommands, which have no `--output` flag.
 fn format_of_environment() -> Format {
     let named = std::env::var(FORMAT_VARIABLE).ok();
     named
@@ -109,7 +109,7 @@ fn format_of_environment() -> Format {
 }
 
 fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
-    let screen = Screen::output(format);
+    let printer = Printer::output(format);
     let _log = match command {
         Command::Event(_)
         | Command::Job(_)
@@ -117,31 +117,30 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Override(_)
         | Command::Server(_)
         | Command::Cluster(_)
-        | Command::Audit(_) => Some(crate::logging::start_response_warnings(format)?),
+        | Command::Audit(_) => Some(logging::start_response_warnings(format)?),
         _ => None,
     };
     let done = match command {
         Command::Exec(args) => return exec::run(&args),
-        Command::Demo(args) => demo::run(&args, screen),
-        Command::Dev(args) => dev::run(args, screen),
-        Command::Serve(args) => serve::run(args, screen),
+        Command::Demo(args) => demo::run(&args, printer),
+        Command::Dev(args) => dev::run(args, printer),
+        Command::Serve(args) => serve::run(args, printer),
         Command::Worker(args) => worker::run(args),
-        Command::Event(args) => event::run(&args, screen),
-        Command::Job(args) => job::run(&args, screen),
-        Command::Pool(args) => pool::run(&args, screen),
-        Command::Override(args) => overrides::run(&args, screen),
-        Command::Server(args) => server::run(&args, screen),
-        Command::Cluster(args) => cluster::run(&args, screen),
-        Command::Audit(args) => audit::run(&args, screen),
-        Command::Inspect(args) => inspect::run(&args, screen),
-        Command::Completions(args) => completions::run(&args),
+        Command::Event(args) => event::run(&args, printer),
+        Command::Job(args) => job::run(&args, printer),
+        Command::Pool(args) => pool::run(&args, printer),
+        Command::Override(args) => overrides::run(&args, printer),
+        Command::Server(args) => server::run(&args, printer),
+        Command::Cluster(args) => cluster::run(&args, printer),
+        Command::Audit(args) => audit::run(&args, printer),
+        Command::Inspect(args) => inspect::run(&args, printer),
+        Command::Completions(args) => completions::run(&args, Cli::command()),
     };
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// A panicked Raft core goes on looking like a leader, and a worker's executor must not vanish
-/// without its process: after the message, the process goes. Release builds abort anyway; this
-/// makes the others alike.
+/// Aborts after the panic message, as release builds do. Otherwise a node whose Raft core panicked
+/// would still look like a leader, and a worker could outlive its executor.
 fn abort_on_panic() {
     let message = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

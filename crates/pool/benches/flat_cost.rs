@@ -1,11 +1,8 @@
-//! What commands and questions take of time in a small cluster and in a large one.
+//! Times the operations of `tests/flat_cost.rs` in a small and a large cluster.
 //!
-//! `scripts/bench/pool` runs it, with a folder for what criterion measures: then the ratios are
-//! printed, and one above [`RATIO_MAX`] is a failure. The operations are those whose steps
-//! `tests/flat_cost.rs` counts.
-//!
-//! Caveat: of a large state less lies in the processor's caches. That is part of what is measured,
-//! and differs from machine to machine.
+//! `scripts/bench/pool` supplies criterion's output directory. The benchmark then prints the
+//! ratios, and fails if one exceeds [`RATIO_MAX`]. The ratios include CPU cache effects, so they
+//! vary between machines.
 
 #[path = "../tests/scale/mod.rs"]
 mod scale;
@@ -16,7 +13,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Most time in the large cluster for the same in the small one.
+/// Maximum slowdown in the large cluster.
 const RATIO_MAX: f64 = 4.0;
 
 fn measure(criterion: &mut Criterion, name: &str, size: Size) {
@@ -37,7 +34,7 @@ fn measure(criterion: &mut Criterion, name: &str, size: Size) {
     group.finish();
 }
 
-/// The median in nanoseconds that criterion has written down.
+/// Reads criterion's median, in nanoseconds.
 fn median(folder: &Path, size: &str, name: &str) -> Option<f64> {
     let file = folder.join(size).join(name).join("new/estimates.json");
     let text = std::fs::read_to_string(file).ok()?;
@@ -45,7 +42,7 @@ fn median(folder: &Path, size: &str, name: &str) -> Option<f64> {
     estimates["median"]["point_estimate"].as_f64()
 }
 
-/// Prints the ratios; true where none is too high.
+/// Prints the ratios and returns whether all are acceptable.
 fn compare(folder: &Path) -> bool {
     let mut good = true;
     println!(

@@ -1,17 +1,13 @@
-//! What the pool costs: memory per waiting job, commands per second, and how long a snapshot keeps
-//! entries waiting.
+//! Measures memory per waiting job, command throughput and snapshot pauses on one core.
 //!
-//! `cargo run --release -p fermata-pool --example weigh -- [JOBS]` runs on one core. First it has
-//! jobs live whole lives in an otherwise empty pool: launched under a limit of their number and
-//! their rate, started at once on one of a hundred servers, confirmed by its worker, completed, and
-//! forgotten once [`FINISHED_MAX`] later ones have ended. It prints how many launches with their
-//! starts go into a second, and how many whole lives. Then it launches JOBS (1,000,000) jobs into
-//! one queue, prints bytes per waiting job, launches into that queue and completions with releases
-//! out of it per second, the same whole lives beside it, and the longest time that one step of a
-//! walk took while launches went on.
+//! Run `cargo run --release -p fermata-pool --example weigh -- [JOBS]`. It first measures starts
+//! and full lifecycles in an empty pool: launch under a concurrency and rate limit, start on one of
+//! 100 servers, confirm, complete, and evict after [`FINISHED_MAX`] later jobs. It then queues JOBS
+//! jobs (default 1,000,000) and reports bytes per job, enqueue and dequeue rates, lifecycle
+//! throughput with that backlog, and the longest snapshot step during launches.
 //!
-//! Caveats: memory is the growth of the process's resident set, so it holds the allocator's rests;
-//! on a busy machine the best of the rounds says most.
+//! Memory is the growth of the resident set, including allocator overhead. On a busy machine, use
+//! the best round.
 
 use fermata_pool::Pool;
 use fermata_pool::command::{
@@ -23,17 +19,17 @@ use fermata_pool::time::{Instant, Stamp};
 use std::sync::Arc;
 use std::time::{Duration, Instant as Clock};
 
-/// Commands of one entry, as a busy leader gathers them.
+/// Commands per entry, typical of a busy leader.
 const BATCH: usize = 256;
 /// Finished jobs that are kept.
 const FINISHED_MAX: u32 = 100_000;
 /// Servers, each with a worker.
 const SERVERS: usize = 100;
-/// Lives of one round.
+/// Job lifecycles per round.
 const LIVES: usize = 20_000;
-/// Rounds of lives, of which the best and the middle one are printed.
+/// The best and median of these rounds are printed.
 const ROUNDS: usize = 25;
-/// Rows of one step of a walk.
+/// Rows per snapshot step.
 const WALK_ROWS: usize = 500;
 
 struct Bench {
@@ -208,7 +204,7 @@ fn starts_of(applied: &Applied) -> Vec<(Arc<str>, Arc<str>)> {
     starts
 }
 
-/// One round of whole lives: the time that launches with their starts took, and that all took.
+/// Runs one round. Returns the time for launches and starts, and the total time.
 fn lives(bench: &mut Bench, round: &str) -> (Duration, Duration) {
     let (mut launching, mut living) = (Duration::ZERO, Duration::ZERO);
     for first in (0..LIVES).step_by(BATCH) {
@@ -236,7 +232,7 @@ fn lives(bench: &mut Bench, round: &str) -> (Duration, Duration) {
     (launching, living)
 }
 
-/// Runs and prints rounds of lives; `name` tells their ids from those of others.
+/// Runs and prints all rounds. `name` keeps the job ids unique.
 fn live(bench: &mut Bench, name: char, beside: &str) {
     let rounds = (0..ROUNDS).map(|round| lives(bench, &format!("0189{name}a5d-{round:03}")));
     let (mut launching, mut living): (Vec<_>, Vec<_>) = rounds.unzip();
@@ -289,7 +285,7 @@ fn main() {
     walk(&mut bench);
 }
 
-/// Walks the whole state while launches go on.
+/// Takes a snapshot while launches continue.
 fn walk(bench: &mut Bench) {
     assert!(bench.pool.begin_walk().is_ok(), "another walk is under way");
     let (mut rows, mut steps, mut longest) = (0_u64, 0_usize, Duration::ZERO);

@@ -1,84 +1,74 @@
-//! The rules: when may a job start?
+//! The state machine that decides when a job may start.
 //!
-//! A [`Pool`] is a state machine. It holds events, servers, jobs, queues and windows of a whole
-//! cluster; [`Pool::apply`] takes the next entry of the replicated log and changes the state by the
-//! rules, which `SEMANTICS.md` beside this crate's manifest numbers (S12). It decides, and does nothing
-//! else: no IO, no clock, no time zone, no randomness, no threads, no logging. The crate is
-//! `no_std`, so the compiler keeps it so. Every replica that applies the same log has the same
-//! state, byte for byte (S37).
+//! A [`Pool`] holds the events, servers, jobs, queues and rate windows of a whole cluster.
+//! [`Pool::apply`] applies the next entry of the replicated log. Comments cite the rules of this
+//! crate's `SEMANTICS.md` by number, such as S12.
 //!
-//! # The map
+//! The crate is `no_std`, so it has no IO, clock, time zone, randomness, threads or logging.
+//! Replicas that apply the same log have byte-identical states (S37).
 //!
-//! - [`command`] is what may be asked, [`outcome`] what is answered; [`apply`] lets time pass and
-//!   carries commands out.
-//! - [`launch`] makes jobs, [`consideration`] looks at them first; [`admission`] looks at gates and starts,
-//!   [`heads`] knows who is considered next, [`kinds`] which of them are alike;
-//!   [`ends`] frees what was taken; [`rates`] and [`window`] count starts; [`fleet`] picks servers;
-//!   [`definitions`] keeps events, categories, servers, settings and overrides.
-//! - [`state`] is the tables and the indexes made of them, [`table`] the one type that all rows lie
-//!   in, [`snapshot`] how they leave and come back, [`digest`] how replicas compare them. Indexes
-//!   are [`sorted`], [`ranked`] or hashed ([`ids`]).
-//! - [`audit`] keeps who changed what.
-//! - [`query`] is for looking, [`outlook`] sees what time alone will bring, [`why`] says what a job
-//!   waits for, [`invariants`] for checking.
+//! # Layers
 //!
-//! # What costs what
+//! Each directory uses only those listed below it. The public modules re-export from them.
 //!
-//! With n jobs, pools or servers a command costs a few ordered-map steps of log n each, however
-//! many jobs wait: only the head of a queue is looked at, only when the one gate that it waits for
-//! opens, and of those that find the same only one. Builds with debug assertions count these
-//! [`steps`]. A snapshot walks the tables in steps of its own, between entries.
+//! | Directory | Contents |
+//! |---|---|
+//! | `explain` | Predictions: why a job waits, forecasts, dry runs |
+//! | `query` | Read-only views |
+//! | `engine` | State transitions |
+//! | `state` | Tables, indexes and snapshots |
+//! | `model` | Data types, validation and rate windows |
+//! | `collections` | Generic containers and hashing |
 //!
-//! # Caveats
+//! # Terminology
 //!
-//! - A panic on a committed entry would repeat on every replica. Asserts guard our own invariants;
-//!   nothing that an entry can hold reaches one.
-//! - A takeover visits every starting job, every server and every caller's lease.
+//! - A *scope* is a pool of jobs or a rate bucket.
+//! - A *gate* is a condition for starting: a concurrency slot, a rate, or a server with capacity.
+//! - A *head* is the first job in a pool's queue.
+//! - A *waiter class* is a set of heads that buckets and servers treat identically.
+//! - A *job spec* ([`terms::Terms`]) is the resolved definition that a job was launched with.
+//!
+//! # Complexity
+//!
+//! A command costs a few O(log n) map operations for n jobs, pools or servers. The scheduler
+//! evaluates only heads, only when their gate opens, and only one per waiter class. Debug builds
+//! count these [`steps`]. Snapshots scan the tables incrementally between entries. A takeover
+//! visits every starting job, server and caller lease.
+//!
+//! # Panics
+//!
+//! A panic on a committed entry would repeat on every replica. Assertions therefore guard only
+//! internal invariants, and no input can trigger one.
 
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
-mod admission;
-mod apply;
-pub mod audit;
-pub mod command;
-mod consideration;
-mod definitions;
-mod digest;
-mod ends;
-mod fleet;
-pub mod format;
-mod heads;
-pub mod id;
-mod ids;
-mod invariants;
-pub mod job;
-mod kinds;
-mod launch;
-pub mod limits;
-mod members;
-pub mod outcome;
-mod outlook;
+mod collections;
+mod engine;
+mod explain;
+mod model;
 pub mod query;
-mod queue;
-mod ranked;
-mod rates;
-pub mod rehearsal;
-pub mod scope;
-pub mod server;
-pub mod snapshot;
-mod sorted;
 pub mod state;
-pub mod steps;
-mod table;
-pub mod terms;
-pub mod time;
-mod wanted;
-pub mod why;
-pub mod window;
 
-pub use apply::MOVES_PER_ENTRY_MAX;
-pub use launch::{PRIORITY_MAX, PRIORITY_MIN};
+pub use collections::steps;
+pub use engine::context::MOVES_PER_ENTRY_MAX;
+pub use explain::{batch_dry_run as rehearsal, report as why};
+pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
+pub use model::{
+    audit, format, id, job, job_spec as terms, limits, outcome, scope, server, time, window,
+};
 pub use state::Pool;
+
+/// Log entries, their commands, and the definitions that commands carry.
+pub mod command {
+    pub use crate::model::command::*;
+    pub use crate::model::definitions::*;
+}
+
+/// Writes the state as rows and restores it from them.
+pub mod snapshot {
+    pub use crate::engine::restore::{Restore, RestoreError};
+    pub use crate::state::snapshot::{Row, WalkUnderWay};
+}

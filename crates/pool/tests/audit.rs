@@ -1,5 +1,4 @@
-//! Who changed what: one record for each command of an operator that was done, bounded, and part
-//! of the state.
+//! The audit log is bounded, replicated, and has one record per successful operator command.
 
 #![expect(
     clippy::expect_used,
@@ -70,7 +69,7 @@ fn put_event(title: &str, enabled: bool) -> Command {
     }
 }
 
-/// As the event `b` that is disabled, with a start action.
+/// Adds a start action to the disabled event `b`.
 fn put_start_action() -> Command {
     let Command::PutEvent { mut event, .. } = put_event("b", false) else {
         panic!("it puts an event");
@@ -103,7 +102,7 @@ fn scope() -> Box<str> {
     "cap:k".into()
 }
 
-/// A command of an operator: what it is, to what, its revision, and what is said about it.
+/// A command with its expected action, target, revision and description.
 type Change = (Command, Action, &'static str, Option<u64>, &'static str);
 
 fn every_change() -> Vec<Change> {
@@ -159,7 +158,7 @@ fn of_definitions() -> Vec<Change> {
             },
             Action::PutCategory,
             "c",
-            // Above those of what was deleted.
+            // Above all deleted revisions.
             Some(5),
             "new",
         ),

@@ -1,7 +1,7 @@
-//! What the rules give, as data: every file in `tests/cases`, replayed as the leader would log it.
+//! Replays every file in `tests/cases`.
 
-#[path = "../examples/run_cases/story.rs"]
-mod story;
+#[path = "../examples/run_cases/scenario.rs"]
+mod scenario;
 
 #[test]
 fn every_case_gives_what_it_expects() {
@@ -13,7 +13,7 @@ fn every_case_gives_what_it_expects() {
             continue;
         }
         let text = std::fs::read_to_string(&path).expect("a readable case");
-        let outcome = story::replay(&text);
+        let outcome = scenario::replay(&text);
         assert!(outcome.is_ok(), "{}: {outcome:#?}", path.display());
         replayed += 1;
     }
@@ -25,5 +25,5 @@ fn a_case_that_expects_something_else_fails() {
     let text = include_str!("cases/rate-zero-is-no-rate.json");
     let wrong = text.replace("starting#1@s1", "queued");
     assert_ne!(text, wrong);
-    assert!(story::replay(&wrong).is_err());
+    assert!(scenario::replay(&wrong).is_err());
 }

@@ -1,4 +1,4 @@
-//! What an entry tells about the rates in it: on request, and bounded (S44).
+//! Rate check reporting is opt-in and bounded (S44).
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
@@ -6,7 +6,7 @@ use fermata_pool::limits::{Limit, LimitKind, RateLimit};
 use fermata_pool::outcome::{Applied, RATE_CHECKS_PER_ENTRY_MAX, RateOutcome};
 use fermata_pool::time::{Instant, Stamp};
 
-/// Rates that each job of the test takes a start from.
+/// Rate limits per job.
 const RATES: usize = 16;
 
 fn launch(number: usize) -> Command {
@@ -29,7 +29,7 @@ fn launch(number: usize) -> Command {
     }))
 }
 
-/// Applies so many launches in one entry to a new pool.
+/// Applies the launches to a new pool in one entry.
 fn apply(launches: usize, recorded: bool) -> (Pool, Applied) {
     let mut pool = Pool::new();
     pool.record_rate_checks(recorded);

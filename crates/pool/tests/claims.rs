@@ -1,4 +1,4 @@
-//! Entries of another claim than the one in force change nothing (S39).
+//! Entries from another leader term change nothing (S39).
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Launch};
@@ -31,7 +31,7 @@ fn what_a_deposed_leader_proposed_changes_nothing() {
     );
     let (digest, stamp) = (pool.digest(), pool.stamp());
     let others = [
-        // Deposed, with a takeover of its own that comes too late, and one that took nothing over.
+        // A deposed leader, its late takeover, and a leader without a takeover.
         entry(2, 1, vec![launch()]),
         entry(2, 2, vec![Command::Takeover, launch()]),
         entry(3 + 1, 3, vec![launch()]),

@@ -1,6 +1,6 @@
-//! What is allowed at the very ends of its range works there, and one beyond is refused by name:
-//! keys, priorities, rates, windows (S3, S5, S11, S19), and a sliding window of the greatest length
-//! with the most starts (S27).
+//! Boundary tests for keys, priorities, rates and windows (S3, S5, S11, S19), including the largest
+//! sliding window (S27). Values at a limit work; values beyond it are rejected with the field's
+//! name.
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, Settings};
@@ -13,21 +13,21 @@ const WEEK_S: u64 = 604_800;
 /// The beginning of a week of UTC, in milliseconds.
 const BEGIN_MS: i64 = 2_943 * 604_800_000;
 
-struct Story {
+struct Scenario {
     pool: Pool,
     index: u64,
     now: Instant,
 }
 
-impl Story {
-    fn begin() -> Story {
-        let mut story = Story {
+impl Scenario {
+    fn begin() -> Scenario {
+        let mut scenario = Scenario {
             pool: Pool::new(),
             index: 0,
             now: Instant::from_ms(BEGIN_MS),
         };
-        story.apply(Command::Takeover);
-        story
+        scenario.apply(Command::Takeover);
+        scenario
     }
 
     fn apply(&mut self, command: Command) -> Outcome {
@@ -46,7 +46,7 @@ impl Story {
         outcomes.remove(0)
     }
 
-    /// A launch by a caller, so that no server is in the way.
+    /// Launches a caller-executed job, which needs no server.
     fn launch(&mut self, id: &str, priority: i8, limits: Vec<Limit>) -> Outcome {
         self.apply(Command::Launch(Box::new(Launch {
             id: id.into(),
@@ -57,7 +57,7 @@ impl Story {
         })))
     }
 
-    /// Confirms and ends a job that starts, so that only its start is left of it.
+    /// Confirms and completes a job, leaving only its rate usage.
     fn end(&mut self, id: &str) {
         for command in [
             Command::Started {
@@ -131,15 +131,15 @@ fn keys_of_any_text_name_buckets_and_pools_of_their_own() {
         "x".repeat(128),
         "é".repeat(64),
         "🎼".repeat(32),
-        // The same to the eye, but not byte for byte.
+        // Looks the same, but has different bytes.
         "e\u{301}".to_string(),
         "\u{e9}".to_string(),
-        // From right to left, invisible, and the last character of all.
+        // Right-to-left text, invisible characters and the highest code point.
         "מפתח\u{200f}".to_string(),
         "a\u{200b}".to_string(),
         "\u{10ffff}".to_string(),
     ];
-    let mut story = Story::begin();
+    let mut scenario = Scenario::begin();
     for (number, key) in keys.iter().enumerate() {
         let mut limits = bucket(key, 1, WEEK_S, Style::Fixed);
         limits.extend(limit(LimitKind::Job(JobLimit {
@@ -147,15 +147,15 @@ fn keys_of_any_text_name_buckets_and_pools_of_their_own() {
             cap_key: Some(key.as_str().into()),
             ..JobLimit::default()
         })));
-        let outcome = story.launch(&format!("job-{number}"), 0, limits);
+        let outcome = scenario.launch(&format!("job-{number}"), 0, limits);
         assert!(starts(&outcome), "{key:?}: {outcome:?}");
     }
     let mut names: Vec<String> = keys.iter().map(|key| format!("cap:{key}")).collect();
     names.sort_unstable();
-    let pools = story.pool.pools("", story.now).map(|pool| pool.name);
+    let pools = scenario.pool.pools("", scenario.now).map(|pool| pool.name);
     assert!(pools.eq(names.iter().map(String::as_str)));
     for key in &keys {
-        let window = story.pool.window(&format!("rate:{key}"), story.now);
+        let window = scenario.pool.window(&format!("rate:{key}"), scenario.now);
         assert_eq!(window.map(|window| window.count), Some(1), "{key:?}");
     }
 }
@@ -172,9 +172,9 @@ fn what_is_no_key_is_refused() {
         "a\u{85}b".to_string(),
         "\n".to_string(),
     ];
-    let mut story = Story::begin();
+    let mut scenario = Scenario::begin();
     for key in &beyond {
-        let outcome = story.launch("job", 0, bucket(key, 1, 60, Style::Fixed));
+        let outcome = scenario.launch("job", 0, bucket(key, 1, 60, Style::Fixed));
         let field = refused_for(&outcome).unwrap_or_default();
         assert!(field.ends_with("key"), "{key:?}: {outcome:?}");
     }
@@ -182,7 +182,7 @@ fn what_is_no_key_is_refused() {
 
 #[test]
 fn every_priority_has_its_place() {
-    let mut story = Story::begin();
+    let mut scenario = Scenario::begin();
     let limits = || {
         let mut limits = limit(LimitKind::Job(JobLimit {
             amount: 1,
@@ -192,17 +192,17 @@ fn every_priority_has_its_place() {
         limits.extend(limit(LimitKind::Queue(QueueLimit { amount: 1_000 })));
         limits
     };
-    assert!(starts(&story.launch("runs", 0, limits())));
+    assert!(starts(&scenario.launch("runs", 0, limits())));
     // 89 has no factor in common with 201: each priority once, in no order.
     for step in 0..201_i32 {
         let priority = i8::try_from(step * 89 % 201 - 100).unwrap_or_default();
-        let outcome = story.launch(&format!("p{priority}"), priority, limits());
+        let outcome = scenario.launch(&format!("p{priority}"), priority, limits());
         assert!(waits(&outcome), "{priority}: {outcome:?}");
     }
     let expected = (-100..=100).rev().map(|priority| format!("p{priority}"));
-    assert!(story.pool.queue("cap:one").eq(expected));
+    assert!(scenario.pool.queue("cap:one").eq(expected));
     for priority in [-101, 101, i8::MIN, i8::MAX] {
-        let outcome = story.launch("beyond", priority, limits());
+        let outcome = scenario.launch("beyond", priority, limits());
         assert_eq!(refused_for(&outcome), Some("priority"), "{priority}");
     }
 }
@@ -226,26 +226,27 @@ fn rates_and_windows_at_their_ends_open_when_they_should() {
     ];
     for (style, count, seconds, at_once, next_us) in cases {
         let what = format!("{style:?}, {count} per {seconds} s");
-        let mut story = Story::begin();
+        let mut scenario = Scenario::begin();
         for job in 0..at_once {
-            let outcome = story.launch(&format!("j{job}"), 0, bucket("k", count, seconds, style));
+            let outcome =
+                scenario.launch(&format!("j{job}"), 0, bucket("k", count, seconds, style));
             assert!(starts(&outcome), "{what}: {outcome:?}");
-            story.end(&format!("j{job}"));
+            scenario.end(&format!("j{job}"));
         }
         if next_us == 0 {
             continue;
         }
-        let late = story.launch("late", 0, bucket("k", count, seconds, style));
+        let late = scenario.launch("late", 0, bucket("k", count, seconds, style));
         assert!(waits(&late), "{what}: {late:?}");
-        let opens = story.now.plus_us(next_us);
-        let why = story.pool.why("late", story.now, &Boundaries::utc);
+        let opens = scenario.now.plus_us(next_us);
+        let why = scenario.pool.why("late", scenario.now, &Boundaries::utc);
         assert_eq!(why.and_then(|why| why.earliest), Some(opens), "{what}");
         for (at, has_started) in [(opens.plus_us(-1), false), (opens, true)] {
-            story.now = at;
-            story.apply(Command::DeleteOverride {
+            scenario.now = at;
+            scenario.apply(Command::DeleteOverride {
                 scope: "cap:none".into(),
             });
-            let starting = story
+            let starting = scenario
                 .pool
                 .standing("late")
                 .is_some_and(|it| it != Standing::Queued);
@@ -279,9 +280,9 @@ fn one_beyond_is_refused() {
         (bucket("k", 1, WEEK_S + 1, Style::Fixed), "per_seconds"),
         (bucket("k", 1, u64::MAX, Style::Fixed), "per_seconds"),
     ];
-    let mut story = Story::begin();
+    let mut scenario = Scenario::begin();
     for (limits, field) in cases {
-        let outcome = story.launch("job", 0, limits.clone());
+        let outcome = scenario.launch("job", 0, limits.clone());
         let named = refused_for(&outcome).unwrap_or_default();
         assert!(named.ends_with(field), "{limits:?}: {outcome:?}");
     }
@@ -290,76 +291,89 @@ fn one_beyond_is_refused() {
 #[test]
 fn a_sliding_week_of_100_000_starts_is_exact_and_bounded() {
     const STARTS: usize = 100_000;
-    // So far apart that 100,000 of them take the week and no two share an instant.
+    // Spreads 100,000 starts evenly over a week.
     const APART_US: i64 = 6_048_000;
     let limits = || bucket("week", STARTS as u64, WEEK_S, Style::Sliding);
-    let mut story = Story::begin();
-    let begin = story.now;
+    let mut scenario = Scenario::begin();
+    let begin = scenario.now;
     for job in 0..STARTS {
-        story.now = begin.plus_us(job as i64 * APART_US);
+        scenario.now = begin.plus_us(job as i64 * APART_US);
         let id = format!("j{job}");
-        assert!(starts(&story.launch(&id, 0, limits())), "{id}");
-        story.end(&id);
+        assert!(starts(&scenario.launch(&id, 0, limits())), "{id}");
+        scenario.end(&id);
     }
-    // The week is full until its first start leaves: a week after it, and not a microsecond sooner.
+    // The window opens exactly one week after its first start.
     let second_week = begin.plus_s(WEEK_S);
-    story.now = second_week.plus_us(-1);
-    let count = |story: &Story| story.pool.window("rate:week", story.now).map(|it| it.count);
-    assert_eq!(count(&story), Some(100_000));
-    assert!(waits(&story.launch("j100000", 0, limits())));
-    assert_eq!(story.pool.next_deadline(), Some(second_week));
-    story.now = second_week;
-    assert!(starts(&story.apply(Command::CallerSeen {
+    scenario.now = second_week.plus_us(-1);
+    let count = |scenario: &Scenario| {
+        scenario
+            .pool
+            .window("rate:week", scenario.now)
+            .map(|it| it.count)
+    };
+    assert_eq!(count(&scenario), Some(100_000));
+    assert!(waits(&scenario.launch("j100000", 0, limits())));
+    assert_eq!(scenario.pool.next_deadline(), Some(second_week));
+    scenario.now = second_week;
+    assert!(starts(&scenario.apply(Command::CallerSeen {
         job: "j100000".into()
     })));
-    story.end("j100000");
-    // From now on each start takes the place of one that has left, and its row.
-    let mut most_runs = story.runs();
+    scenario.end("j100000");
+    // Each new start now replaces an expired one and its row.
+    let mut most_runs = scenario.runs();
     for job in STARTS + 1..STARTS + STARTS / 2 {
-        story.now = begin.plus_us(job as i64 * APART_US);
+        scenario.now = begin.plus_us(job as i64 * APART_US);
         let id = format!("j{job}");
-        assert!(starts(&story.launch(&id, 0, limits())), "{id}");
-        story.end(&id);
+        assert!(starts(&scenario.launch(&id, 0, limits())), "{id}");
+        scenario.end(&id);
         if job % 10_000 == 0 {
-            assert_eq!(count(&story), Some(100_000), "after {id}");
-            assert!(waits(&story.launch(&format!("above-{job}"), 0, limits())));
-            most_runs = most_runs.max(story.runs());
+            assert_eq!(count(&scenario), Some(100_000), "after {id}");
+            assert!(waits(&scenario.launch(
+                &format!("above-{job}"),
+                0,
+                limits()
+            )));
+            most_runs = most_runs.max(scenario.runs());
             let above = format!("above-{job}").into();
-            story.apply(Command::Cancel { job: above });
+            scenario.apply(Command::Cancel { job: above });
         }
     }
     assert!(most_runs <= STARTS + 1, "{most_runs} rows are kept");
 }
 
-/// Lowering `finished_max` is one entry, which must not hold the node up however many jobs go by it.
+/// Lowering `finished_max` must not stall the node, however many jobs it evicts.
 #[test]
 fn far_fewer_finished_jobs_are_kept_after_a_few_entries() {
     const JOBS: u64 = 25_000;
-    let mut story = Story::begin();
+    let mut scenario = Scenario::begin();
     for number in 0..JOBS {
         let id = format!("j{number}");
-        story.launch(&id, 0, Vec::new());
-        story.apply(Command::Cancel {
+        scenario.launch(&id, 0, Vec::new());
+        scenario.apply(Command::Cancel {
             job: id.as_str().into(),
         });
     }
-    let finished = |story: &Story| story.pool.job_counts().finished;
-    assert_eq!(finished(&story), JOBS);
+    let finished = |scenario: &Scenario| scenario.pool.job_counts().finished;
+    assert_eq!(finished(&scenario), JOBS);
     let settings = Settings {
         finished_max: 1,
         ..Settings::default()
     };
-    story.apply(Command::PutSettings {
+    scenario.apply(Command::PutSettings {
         settings: Box::new(settings),
         if_revision: None,
     });
     assert_eq!(
-        finished(&story),
+        finished(&scenario),
         5_000,
         "10,000 with the settings, and after them"
     );
-    assert_eq!(story.pool.next_deadline(), Some(story.now), "more is owed");
-    story.apply(Command::ResetStats);
-    assert_eq!(finished(&story), 1);
-    assert_eq!(story.pool.next_deadline(), None);
+    assert_eq!(
+        scenario.pool.next_deadline(),
+        Some(scenario.now),
+        "more is owed"
+    );
+    scenario.apply(Command::ResetStats);
+    assert_eq!(finished(&scenario), 1);
+    assert_eq!(scenario.pool.next_deadline(), None);
 }

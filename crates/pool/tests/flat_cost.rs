@@ -1,16 +1,14 @@
-//! What one command or question costs does not grow with what waits, with the pools or with the
-//! servers: steps in tables are counted (`fermata_pool::steps`). `scripts/bench/pool` measures the
-//! time of the same.
+//! Checks by counting steps that operations stay cheap as jobs, pools and servers grow.
+//! `scripts/bench/pool` times the same operations.
 //!
-//! One test: the count is the process's.
+//! This file has one test because the step counter is global.
 
 mod scale;
 
 use fermata_pool::steps;
 use scale::{Cluster, LARGE, OPERATIONS, SMALL};
 
-/// Most steps in the large cluster for one in the small one: a thousand times as many jobs may
-/// double the height of a tree.
+/// Maximum ratio of steps. A thousand times as many jobs may double the height of a tree.
 const RATIO_MAX: f64 = 2.5;
 /// How often each operation is done.
 const TIMES: u64 = 8;

@@ -1,5 +1,5 @@
-//! Heads that cannot move are not visited: 100,000 of them wait for one bucket and one scarce
-//! server, and what a completion or the turn of a window looks at is counted (S20).
+//! Counts scheduler visits while 100,000 heads wait for one bucket and a scarce server. Heads that
+//! cannot move must not be visited (S20).
 
 #![expect(clippy::expect_used, reason = "a test says what it expects")]
 
@@ -11,11 +11,10 @@ use fermata_pool::time::{Boundaries, Instant, SECOND_US, Stamp};
 use fermata_pool::why::{SHOWN_MAX, What};
 use std::sync::Arc;
 
-/// Most visits of an entry beside one for each job that starts, per kind of heads: its first head
-/// is looked at, looked at again after a start, and all of it is moved.
+/// Visits per class and entry, beyond one per start: evaluate, recheck and move.
 const VISITS_PER_KIND_MAX: u64 = 3;
 
-/// A pool, and where its log has come to.
+/// A pool and its log position.
 struct World {
     pool: Pool,
     index: u64,
@@ -61,7 +60,7 @@ impl World {
         self.pool.apply(self.index, &entry)
     }
 
-    /// Applies an entry after which nothing may be left over for another one.
+    /// Applies an entry and asserts that it leaves no work over.
     fn whole(&mut self, commands: Vec<Command>) -> Did {
         let before = self.pool.heads_visited();
         let applied = self.apply(commands);
@@ -99,7 +98,7 @@ impl World {
         ]);
     }
 
-    /// Fills the world with heads of pools of their own, whose weights go round.
+    /// Adds heads in separate pools, cycling through the weights.
     fn add_heads(&mut self, count: u64, weights: u64, buckets: &[(&str, u64)]) {
         let launches = (0..count).map(|number| {
             let mut limits = vec![job_limit(number, 1 + number % weights), queue()];
@@ -107,7 +106,7 @@ impl World {
             let launch = Launch {
                 id: format!("j{number}").into(),
                 limits,
-                // Heads of a kind do not stand side by side, and later ones come before earlier.
+                // Interleave the classes, and make queue order differ from launch order.
                 priority: Some(i8::try_from(number * 7 % 13).expect("less than 13")),
                 ..Launch::default()
             };
@@ -172,8 +171,8 @@ fn bucket(key: &str, count: u64) -> Limit {
     }
 }
 
-/// Lets jobs end and windows turn, and holds every entry against the bound. Gives the most visits
-/// of one entry, and how many jobs started.
+/// Completes jobs and advances windows, checking each entry against the bound. Returns the maximum
+/// visits per entry and the number of starts.
 fn run(world: &mut World, kinds: u64, rounds: u64, running: Vec<Arc<str>>) -> (u64, usize) {
     let mut running = std::collections::VecDeque::from(running);
     let (mut most, mut starts) = (0, 0);
@@ -216,12 +215,12 @@ fn a_completion_visits_kinds_and_not_heads() {
     let (most, starts) = run(&mut world, 10, 1_200, running);
     println!("at most {most} visits, {starts} starts");
     assert!(starts > 1_000, "{starts} starts");
-    // All of them have found a gate shut again and again, as if each had been looked at.
+    // Throttling is counted as if each head had been evaluated.
     assert!(world.pool.stats().throttled > 1_000_000);
     world.pool.check_invariants().expect("a whole state");
 }
 
-/// Kinds are merged in the order in which their heads are considered.
+/// Classes are merged in queue order.
 #[test]
 fn why_the_last_of_all_heads_waits_names_the_first_of_them() {
     let mut world = World::new();

@@ -2,8 +2,8 @@
 
 #![expect(clippy::expect_used, reason = "a test says what it expects")]
 
-#[path = "../examples/run_cases/story.rs"]
-mod story;
+#[path = "../examples/run_cases/scenario.rs"]
+mod scenario;
 
 use fermata_pool::Pool;
 use fermata_pool::command::Entry;
@@ -19,7 +19,7 @@ fn logs() -> Vec<(String, Vec<Entry>)> {
         let path = file.expect("a file").path();
         if path.extension().is_some_and(|it| it == "json") {
             let text = std::fs::read_to_string(&path).expect("a readable case");
-            let log = story::replay(&text).expect("a case that passes");
+            let log = scenario::replay(&text).expect("a case that passes");
             logs.push((path.display().to_string(), log));
         }
     }
@@ -27,8 +27,8 @@ fn logs() -> Vec<(String, Vec<Entry>)> {
     logs
 }
 
-/// A row as it comes back from a disk: written, and read again.
-fn over_the_disk(row: &Row<'_>) -> Row<'static> {
+/// Serializes and deserializes a row.
+fn round_trip(row: &Row<'_>) -> Row<'static> {
     fn same<'a, T: Serialize + Deserialize<'a>>(value: &T, text: &'a mut String) -> T {
         *text = serde_json::to_string(value).expect("rows can be written");
         serde_json::from_str(text).expect("rows can be read")
@@ -53,8 +53,8 @@ fn over_the_disk(row: &Row<'_>) -> Row<'static> {
     }
 }
 
-/// Applies a log from its start, and walks the state as it was after `snapshot_at` entries while
-/// the later ones are applied, `rows_max` rows between two entries.
+/// Applies a log and starts a snapshot after `snapshot_at` entries, scanning `rows_max` rows
+/// between later entries.
 fn walk_while_applying(
     log: &[Entry],
     snapshot_at: usize,
@@ -69,12 +69,12 @@ fn walk_while_applying(
             walking = true;
         }
         if walking {
-            walking = pool.walk(rows_max, &mut |row| rows.push(over_the_disk(row)));
+            walking = pool.walk(rows_max, &mut |row| rows.push(round_trip(row)));
         }
         pool.apply(at as u64 + 1, entry);
     }
     while walking {
-        walking = pool.walk(rows_max, &mut |row| rows.push(over_the_disk(row)));
+        walking = pool.walk(rows_max, &mut |row| rows.push(round_trip(row)));
     }
     (pool, rows)
 }
@@ -171,9 +171,8 @@ fn one_walk_at_a_time_and_a_walk_can_be_given_up() {
 /// Names the file with the logs that a child process applies.
 const LOGS_VARIABLE: &str = "FERMATA_REPLAY_LOGS";
 
-/// What the logs come to, a line each: the digest of the state, and the hash of the bytes of its
-/// snapshot.
-fn come_to(logs: &[(String, Vec<Entry>)]) -> Vec<String> {
+/// One line per log, with the state digest and the hash of the snapshot bytes.
+fn checksums(logs: &[(String, Vec<Entry>)]) -> Vec<String> {
     let line = |(name, log): &(String, Vec<Entry>)| {
         let mut pool = Pool::new();
         for (at, entry) in log.iter().enumerate() {
@@ -191,10 +190,10 @@ fn come_to(logs: &[(String, Vec<Entry>)]) -> Vec<String> {
     logs.iter().map(line).collect()
 }
 
-/// How lines begin that tell what a log comes to.
+/// The prefix of those lines.
 const LINE: &str = "log ";
 
-/// Alone, a process agrees with itself; told of a file, it prints what that comes to.
+/// Checks determinism within a process. As a child process, prints the results for the given file.
 #[test]
 fn logs_come_to_the_same_again() {
     let logs = match std::env::var_os(LOGS_VARIABLE) {
@@ -204,8 +203,8 @@ fn logs_come_to_the_same_again() {
             serde_json::from_str(&text).expect("logs")
         }
     };
-    let once = come_to(&logs);
-    assert_eq!(once, come_to(&logs));
+    let once = checksums(&logs);
+    assert_eq!(once, checksums(&logs));
     for line in once {
         println!("{line}");
     }
@@ -214,7 +213,7 @@ fn logs_come_to_the_same_again() {
 #[test]
 fn another_process_in_another_zone_comes_to_the_same() {
     let logs = logs();
-    let expected = come_to(&logs);
+    let expected = checksums(&logs);
     let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/replay-logs.json");
     let text = serde_json::to_string(&logs).expect("entries can be written");
     std::fs::write(file, text).expect("a place for the logs");

@@ -1,4 +1,5 @@
-//! Rates as whoever is protected by them counts: in any rolling window, and over a million starts.
+//! Checks rates as the protected service sees them: in any rolling window, and over a million
+//! starts.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,7 @@ const BEGIN_MS: i64 = 2_943 * 604_800_000;
 const KEY: &str = "mail";
 
 /// A pool with one bucket, and jobs that end as soon as they have started.
-struct Story {
+struct Scenario {
     pool: Pool,
     index: u64,
     now: Instant,
@@ -22,8 +23,8 @@ struct Story {
     random: u64,
 }
 
-impl Story {
-    fn begin(count: u64, per_seconds: u64, style: Style, burst: Option<u64>) -> Story {
+impl Scenario {
+    fn begin(count: u64, per_seconds: u64, style: Style, burst: Option<u64>) -> Scenario {
         let rate = RateLimit {
             key: KEY.into(),
             count,
@@ -36,7 +37,7 @@ impl Story {
             enabled: true,
             kind: LimitKind::Rate(rate),
         };
-        let mut story = Story {
+        let mut scenario = Scenario {
             pool: Pool::new(),
             index: 0,
             now: Instant::from_ms(BEGIN_MS),
@@ -44,17 +45,17 @@ impl Story {
             limits: vec![limit],
             random: 1,
         };
-        // What has ended is forgotten at once: a million jobs are not kept.
+        // Evict finished jobs immediately to save memory.
         let settings = Settings {
             finished_max: 1,
             ..Settings::default()
         };
-        story.apply(vec![Command::Takeover]);
-        story.apply(vec![Command::PutSettings {
+        scenario.apply(vec![Command::Takeover]);
+        scenario.apply(vec![Command::PutSettings {
             settings: Box::new(settings),
             if_revision: None,
         }]);
-        story
+        scenario
     }
 
     fn apply(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
@@ -68,7 +69,7 @@ impl Story {
         applied.outcomes.unwrap_or_default()
     }
 
-    /// Launches so many jobs at once; answers how many started, and ends those.
+    /// Launches jobs together, completes those that started, and returns their number.
     fn launch(&mut self, jobs: u64) -> u64 {
         let first = self.launched;
         self.launched += jobs;
@@ -107,7 +108,7 @@ impl Story {
         started
     }
 
-    /// A number below `bound`, always the same ones.
+    /// A deterministic pseudo-random number below `bound`.
     fn below(&mut self, bound: i64) -> i64 {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005);
         self.random = self.random.wrapping_add(1_442_695_040_888_963_407);
@@ -118,62 +119,61 @@ impl Story {
 
 /// F21: sliding windows let bursts through.
 ///
-/// However the launches come, in any rolling window there are at most so many starts; and nobody is
-/// dropped while there are fewer. The gaps lead often to the very ends of windows.
+/// No rolling window exceeds the rate, and no job is dropped below it. The gaps often land on
+/// window edges.
 #[test]
 fn f21_no_rolling_window_has_more_starts_than_a_sliding_one_allows() {
     const COUNT: u64 = 7;
     const WINDOW_S: u64 = 13;
     const WINDOW_US: i64 = 13_000_000;
-    let mut story = Story::begin(COUNT, WINDOW_S, Style::Sliding, None);
+    let mut scenario = Scenario::begin(COUNT, WINDOW_S, Style::Sliding, None);
     let mut starts: VecDeque<Instant> = VecDeque::new();
     for round in 0..100_000 {
         let oldest_leaves = starts.front().map(|at| at.plus_us(WINDOW_US));
-        let to_oldest = oldest_leaves.map_or(0, |at| at.since_us(story.now));
-        let gap = match story.below(6) {
+        let to_oldest = oldest_leaves.map_or(0, |at| at.since_us(scenario.now));
+        let gap = match scenario.below(6) {
             0 => 0,
             1 => to_oldest,
             2 => to_oldest - 1,
             3 => to_oldest + 1,
-            4 => story.below(100_000),
-            _ => story.below(WINDOW_US),
+            4 => scenario.below(100_000),
+            _ => scenario.below(WINDOW_US),
         };
-        story.now = story.now.plus_us(gap.max(0));
-        let jobs = 1 + story.below(4);
-        let started = story.launch(jobs.unsigned_abs());
+        scenario.now = scenario.now.plus_us(gap.max(0));
+        let jobs = 1 + scenario.below(4);
+        let started = scenario.launch(jobs.unsigned_abs());
         while starts
             .front()
-            .is_some_and(|at| story.now.since_us(*at) >= WINDOW_US)
+            .is_some_and(|at| scenario.now.since_us(*at) >= WINDOW_US)
         {
             starts.pop_front();
         }
         let free = COUNT - starts.len() as u64;
         assert_eq!(started, free.min(jobs.unsigned_abs()), "round {round}");
-        starts.extend((0..started).map(|_| story.now));
+        starts.extend((0..started).map(|_| scenario.now));
     }
 }
 
 /// F21: token buckets drifted.
 ///
-/// Over a million starts, at instants that are no whole number of tokens apart, there is never one
-/// token more or less than time has brought.
+/// The token count stays exact over a million starts at fractional token intervals.
 #[test]
 fn f21_a_million_starts_take_no_token_more_or_less() {
     const RATE: i64 = 3_000;
     const WINDOW_US: i64 = 7_000_000;
     const BURST: u64 = 5_000;
     const STARTS: u64 = 1_000_000;
-    let mut story = Story::begin(3_000, 7, Style::TokenBucket, Some(BURST));
-    let begin = story.now;
-    let mut taken = story.launch(BURST + 1);
+    let mut scenario = Scenario::begin(3_000, 7, Style::TokenBucket, Some(BURST));
+    let begin = scenario.now;
+    let mut taken = scenario.launch(BURST + 1);
     assert_eq!(taken, BURST, "a new bucket is full, and not more than that");
     while taken < STARTS {
-        // Never so long that the bucket is full again: then tokens would be lost, and rightly.
-        let gap = 1 + story.below(2_000_000);
-        story.now = story.now.plus_us(gap);
-        let brought = story.now.since_us(begin) * RATE / WINDOW_US;
+        // Keep the bucket from filling, which would correctly discard tokens.
+        let gap = 1 + scenario.below(2_000_000);
+        scenario.now = scenario.now.plus_us(gap);
+        let brought = scenario.now.since_us(begin) * RATE / WINDOW_US;
         let there = BURST + brought.unsigned_abs() - taken;
-        taken += story.launch(there + 1);
+        taken += scenario.launch(there + 1);
         assert_eq!(taken, BURST + brought.unsigned_abs());
     }
 }

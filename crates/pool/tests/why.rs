@@ -1,5 +1,5 @@
-//! What is foretold where heads at different gates want the same bucket or server: each may take it
-//! first when time moves it, so nothing is called exact and nobody is told when to come again.
+//! Predictions when heads at different gates compete for a bucket or server. Either may get it
+//! first, so times are inexact and there is no retry time.
 
 #![expect(clippy::expect_used, reason = "a test says what it expects")]
 
@@ -29,7 +29,7 @@ fn limit(kind: LimitKind) -> Limit {
     }
 }
 
-/// One start per so many seconds.
+/// One start per `per_seconds`.
 fn bucket(key: &str, per_seconds: u64, mode: Mode) -> Limit {
     limit(LimitKind::Rate(RateLimit {
         key: key.into(),
@@ -41,7 +41,7 @@ fn bucket(key: &str, per_seconds: u64, mode: Mode) -> Limit {
     }))
 }
 
-/// A pool with a rate of one start per so many seconds, or none.
+/// A shared pool, optionally limited to one start per `per_seconds`.
 fn shared(key: &str, per_seconds: Option<u64>) -> Limit {
     limit(LimitKind::Job(JobLimit {
         amount: 0,
@@ -125,12 +125,12 @@ impl World {
         self.apply(vec![Command::Launch(Box::new(later))]);
     }
 
-    /// So many seconds after the begin.
+    /// A time relative to the start of the test.
     fn second(&self, second: i64) -> Instant {
         self.begin.plus_us(second * SECOND_US)
     }
 
-    /// Time passes to a second, through every instant at which a tick is owed.
+    /// Advances time, with a tick at every deadline.
     fn pass_to(&mut self, second: i64) {
         let until = self.second(second);
         while let Some(next) = self.pool.next_deadline().filter(|next| *next <= until) {
@@ -156,7 +156,7 @@ impl World {
     }
 }
 
-/// Who is named at a bucket.
+/// The jobs listed as ahead at a bucket.
 fn ahead<'a>(why: &'a Why<'_>, bucket: &str) -> &'a [&'a str] {
     let found = why.gates.iter().find_map(|gate| match &gate.what {
         What::Rate { name, ahead, .. } if name == bucket => Some(&ahead[..]),
@@ -274,7 +274,7 @@ fn a_slot_that_shuts_before_a_bucket_lets_a_job_wait_that_the_bucket_would_end()
         world.pool.standing("a1"),
         Some(Standing::Aborted { reason })
     );
-    // The bucket opens at second 5; from second 2 on the slot is shut before it.
+    // The bucket opens at second 5, but the slot blocks first from second 2.
     let admits = world.pool.admits_at("a1", world.now, &Boundaries::utc);
     assert_eq!(admits, Some(expires_at));
     world.pass_to(2);
@@ -350,7 +350,7 @@ fn a_dry_run_before_the_tick_that_is_owed_judges_nothing_by_half() {
     let no_queue = launch("n", vec![shared("p", Some(3))]);
     let before = world.would(&no_queue).standing;
     world.now = world.second(3);
-    // The rate is open and the head has not gone: it is as it was.
+    // The rate is open but the head has not started yet, so the result is unchanged.
     assert_eq!(world.would(&no_queue).standing, before);
     let mut held = World::new();
     let sizes = Override {
@@ -372,7 +372,7 @@ fn who_falls_due_before_an_instant_may_take_what_comes_then() {
     world.launch("a1", own.clone());
     let exact = |world: &World, id| (world.why(id).earliest, world.why(id).is_exact);
     assert_eq!(exact(&world, "a1"), (Some(world.second(10)), true));
-    // One of another pool that shares nothing with it changes nothing.
+    // An unrelated job in another pool has no effect.
     world.launch_later("other", 3, 0, vec![shared("b", Some(5))]);
     assert_eq!(exact(&world, "a1"), (Some(world.second(10)), true));
     // Nor does one that will wait behind it.
@@ -415,7 +415,7 @@ fn delayed_jobs_are_gone_through_up_to_a_bound() {
     assert!(!world.why("a1").is_exact, "the rest may want the same");
 }
 
-/// A server that is heard, with room for so many units.
+/// An online server with the given capacity.
 fn server(id: &str, groups: &[&str], max_jobs: Option<u32>) -> Vec<Command> {
     let definition = ServerDefinition {
         id: id.into(),
@@ -572,7 +572,7 @@ fn who_waits_is_considered_when_an_override_ends() {
     }
 }
 
-/// A head that others may leave without its bucket goes, too, when the end of an override has it considered.
+/// An expiring override also wakes a head that a contended bucket may abort.
 #[test]
 fn a_head_that_may_be_aborted_leaves_when_an_override_ends() {
     let of_pool = |amount| {
@@ -694,7 +694,7 @@ fn between_the_launches_of_a_batch_no_time_passes() {
         duration: 0,
         backoff: None,
     }));
-    // Nobody takes it: it is tried again at once, which is in the next entry.
+    // No server takes the job, so it is retried in the next entry.
     let event = Event {
         id: "e".into(),
         enabled: true,

@@ -1,9 +1,8 @@
-//! How many commands a cluster of three members in this process commits per second.
+//! Measures the commit throughput of an in-process three-node cluster.
 //!
-//! `cargo run --release -p fermata-replica --example proposals [SECONDS]` prints a line per number
-//! of proposers that wait for their outcome one after another, with the latency that they see,
-//! and then how long it takes until another member leads and has accepted a command when the
-//! leader is let go of.
+//! `cargo run --release -p fermata-replica --example proposals [SECONDS]` prints throughput and
+//! latency for several numbers of closed-loop proposers, then the time from dropping the leader
+//! until its successor accepts a command.
 
 use fermata_calendar::Zone;
 use fermata_pool::command::{Command, Launch};

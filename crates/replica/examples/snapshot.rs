@@ -1,20 +1,14 @@
-//! Whether a snapshot stops the world: the longest gap between two applied entries while a large
-//! one is built, and how long launches take while it is built and sent.
+//! Measures how much building and sending a large snapshot delays launches.
 //!
-//! `cargo run --release -p fermata-replica --example snapshot [JOBS [MEMBERS]]` fills a cluster of
-//! so many members in this process (default 1) with so many waiting jobs (default 1,000,000), then
-//! launches on without a pause while *every* member builds a snapshot at the same time, and while one
-//! member more joins, which is sent it. It prints the gaps and the launches before, during and after,
-//! what the snapshot took, and fails if the longest gap while it is built is above [`GAP_MS_MAX`], if
-//! the 99th percentile of the launches is [`SLOWER_MAX`] times what it was before, or if a leader was
-//! elected.
+//! `cargo run --release -p fermata-replica --example snapshot [JOBS [MEMBERS]]` fills an in-process
+//! cluster (default 1 node) with waiting jobs (default 1,000,000). It launches continuously while
+//! every node builds a snapshot, and while a new node joins and receives it. It prints apply gaps
+//! and launch latency before, during and after, and the snapshot's duration. It fails if a gap
+//! during the build exceeds [`GAP_MS_MAX`], if p99 latency grows [`SLOWER_MAX`] times, or if there
+//! is an election.
 //!
-//! # Caveats
-//!
-//! - An entry counts as applied when a thread that waits for it wakes up: on a machine that has
-//!   other work the gaps are longer than those of the member. The line `before` says how long they
-//!   are without a snapshot.
-//! - Several members share this machine's processors and disk, which real ones do not.
+//! Gaps include the observer thread's wake-up delay, so a busy machine inflates them; the `before`
+//! line is the baseline. Unlike real nodes, these share CPUs and a disk.
 
 use fermata_calendar::Zone;
 use fermata_pool::command::{Command, Event, Launch};

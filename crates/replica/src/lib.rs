@@ -1,59 +1,58 @@
-//! One member of a cluster: the pool, its log and snapshots on disk, and its peers.
+//! One node of a cluster: the pool, its log and snapshots, and its peer connections.
 //!
-//! # The map
+//! [`Replica`] is the entry point. Each layer imports only from those listed after it:
 //!
-//! - [`Replica`] is what the edge calls, `core` what all parts share, `open` puts them together.
-//! - `driver` is what only a leader does: it gathers commands into entries, lets time pass, and ends
-//!   `leases`. `confirm` asks whether it still leads, `standing` how the others are; `clock` makes the only
-//!   stamp.
-//! - [`state_machine`] stands between openraft and the pool, [`store`] is the disk, [`mod@format`] its bytes,
-//!   `peer` the network.
-//! - `membership` lets members in and out, `digests` stops one whose state differs.
+//! - `node`: startup and the public handle.
+//! - `rpc`: handlers for incoming peer requests.
+//! - `leader`: proposals, lease expiry and read index rounds.
+//! - `cluster`: membership, peer status, divergence detection and format upgrades.
+//! - `core`: shared state, such as the clock, lease table and queues.
+//! - `peer`: connections, outgoing requests and leader forwarding.
+//! - [`store`]: the log, snapshots and state machine.
+//! - `model`: configuration, status and error types.
+//! - [`mod@format`]: Raft types, and their disk and wire encodings.
+//! - `platform`: network, time and randomness.
 //!
-//! # Caveats
+//! # Limitations
 //!
 //! - Peers are not authenticated.
-//! - What a member reads of its own copy is old where it does not lead ([`Replica::copy_age`]).
+//! - Reads on a follower may be stale ([`Replica::copy_age`]).
 
 #![forbid(unsafe_code)]
 
-mod clock;
-mod config;
-mod confirm;
-mod copy_age;
-mod core;
-mod digests;
-mod driver;
-pub mod environment;
-pub mod error;
 pub mod format;
-mod leases;
-mod membership;
-mod open;
-mod peer;
-pub mod raft;
-mod refused;
-mod replica;
-pub mod runtime;
-mod spans;
-mod standing;
-pub mod state_machine;
-mod status;
 pub mod store;
-mod upgrade;
 
-pub use config::{Config, Member, NodeId, Start, Timing};
-pub use driver::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
-pub use error::ReplicaError;
-// Whoever opens a member names its zone, and needs no other of the calendar.
+mod cluster;
+mod core;
+mod leader;
+mod model;
+mod node;
+mod peer;
+mod platform;
+mod rpc;
+
+pub use crate::format::raft;
+pub use crate::model::error;
+pub use crate::platform::{environment, runtime};
+pub use crate::store::state_machine;
+
+pub use crate::cluster::membership::{ADDRESS_BYTES_MAX, MEMBERS_MAX};
+pub use crate::cluster::upgrade::FormatBlocker;
+pub use crate::cluster::warnings::{CLOCK_SKEW_MS_MAX, Warning, WarningKind};
+pub use crate::core::leases::ServerLease;
+pub use crate::core::proposal_queue::{Proposed, QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
+pub use crate::format::raft::NodeId;
+pub use crate::format::wire::FORWARDED_BYTES_MAX;
+pub use crate::model::config::{Config, Member, Start, Timing, UpgradePolicy};
+pub use crate::model::error::ReplicaError;
+pub use crate::model::request_error::{ForwardError, HeardError, MembershipError, ProposeError};
+pub use crate::model::status::{Leadership, MemberStatus, Report, Role, Status};
+pub use crate::node::renewals::Arrival;
+pub use crate::node::replica::{Replica, SnapshotTaken};
+pub use crate::peer::forward::ForwardedHandler;
+pub use crate::store::state_machine::CopyEvent;
+pub use crate::store::state_machine::spans::RATE_SPANS_TARGET;
+// Lets callers fill in `Config` without depending on the calendar crate.
 pub use fermata_calendar::Zone;
 pub use fermata_pool::state::FORMAT_LATEST;
-pub use format::wire::FORWARDED_BYTES_MAX;
-pub use membership::{ADDRESS_BYTES_MAX, MEMBERS_MAX};
-pub use refused::{ForwardError, HeardError, MembershipError, ProposeError};
-pub use replica::{Arrival, ForwardedHandler, Proposed, Replica, ServerLease, SnapshotTaken};
-pub use spans::RATE_SPANS_TARGET;
-pub use standing::{CLOCK_SKEW_MS_MAX, Report, Warning, WarningKind};
-pub use state_machine::CopyEvent;
-pub use status::{Leadership, MemberStatus, Role, Status};
-pub use upgrade::{FormatBlocker, UpgradePolicy};

@@ -1,45 +1,38 @@
-//! The edge of a node: HTTP in front of one member of the cluster.
+//! The HTTP server of a fermata node.
 //!
-//! A call passes, from the outside in: a connection ([`serve`]), a bounded place and a deadline
-//! (`admission`), the decision where it is done (`steer`: here, at the leader, nowhere), and the
-//! call itself (`calls`), which turns HTTP's types into the pool's and back (`convert`). The edge
-//! decides nothing about jobs: it asks the replica, and shows what the pool said.
+//! The server makes no decisions about jobs. It converts requests to commands for the replica, and
+//! outcomes to responses. Each module imports only from those listed after it:
 //!
-//! Two things wait here, and each watches the state, not a request. A held answer (`held`)
-//! watches its job in the node's own copy. A poll (`calls::poll`) watches its server on the leader.
-//! Both are woken by hints (`hints`), and look at the state again. And the leader makes the start
-//! actions (`start_actions`), which an attempt waits for before it is offered.
+//! - `listener`, `routes`: connections and routing.
+//! - `middleware`: load shedding, long polls, format checks and leader forwarding.
+//! - `handlers`, `telemetry`: the endpoints.
+//! - `start_actions`: HTTP requests that the leader sends before it offers an attempt.
+//! - `state`: the replica handle, capacity limits, notifications and the leader's bookkeeping.
+//! - `protocol`, `idempotency`: extractors, responses, job ids and request fingerprints.
+//! - `convert`, `config`: conversion between stored and HTTP types; resource limits.
 //!
-//! Runtime: the edge spawns onto the runtime that calls [`serve`]; the binary gives it one of its
-//! own, so that no flood of calls takes threads from Raft.
+//! Tasks run on the runtime that calls [`serve`]. The binary uses a dedicated one, so that HTTP
+//! load cannot starve Raft.
 //!
 //! # Caveats
 //!
-//! - Anybody who reaches the socket may do everything: keys and roles are not here yet. The binary
-//!   listens on loopback unless told otherwise.
-//! - Parameters that are written differently are different to the pool, although they may mean the
-//!   same: a retry must repeat the bytes (S40).
+//! - There is no authentication: anyone who can connect can do everything. The binary listens on
+//!   loopback by default.
+//! - A retry must spell its numbers the same way: `1` and `1.0` are different requests (S40).
 
 #![forbid(unsafe_code)]
 
-mod actor;
-mod admission;
-mod calls;
+mod config;
 mod convert;
-mod edge;
-mod format_gate;
-mod held;
-mod hints;
-mod ids;
-mod input;
-mod later;
-mod listen;
-mod refused;
+mod handlers;
+mod idempotency;
+mod listener;
+mod middleware;
+mod protocol;
 mod routes;
-mod sameness;
 mod start_actions;
-mod steer;
-mod wire;
+mod state;
+mod telemetry;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -51,11 +44,17 @@ use fermata_api::problem::{ErrorCode, Problem};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use edge::Edge;
-use refused::Refused;
+use crate::member::Replica;
+use crate::middleware::leader_forwarding;
+use crate::middleware::leader_forwarding::wire;
+use crate::protocol::actor::Actor;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
 
-/// The member of the cluster that stands behind an edge, and what opening it takes: whoever serves
-/// opens it, and hands it to [`serve`].
+pub use config::Config;
+pub use listener::ServeError;
+
+/// The types needed to open the replica that [`serve`] takes.
 pub mod member {
     pub use fermata_replica::{
         Config, FORMAT_LATEST, Member, NodeId, Replica, ReplicaError, Start, Timing, UpgradePolicy,
@@ -63,47 +62,13 @@ pub mod member {
     };
 }
 
-use member::Replica;
-
-/// How much the edge takes on at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Config {
-    /// Most connections; beyond it, new ones wait to be accepted.
-    pub connections_max: usize,
-    /// Most calls that are being worked on; beyond it: 503, `overloaded`.
-    pub calls_max: usize,
-    /// Most polls and held answers that wait.
-    pub held_max: usize,
-    /// Most bytes of bodies in memory, of all calls together.
-    pub body_bytes_max: usize,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            connections_max: 20_000,
-            calls_max: 2_048,
-            held_max: 20_000,
-            body_bytes_max: 128 * 1024 * 1024,
-        }
-    }
-}
-
-/// Why the edge cannot go on.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// The socket fails.
-    #[error("the socket for clients fails")]
-    Accept(#[source] std::io::Error),
-}
-
-/// Serves clients on `listener` until `shutdown` resolves, and answers what other nodes forward.
+/// Serves clients on `listener`, and requests forwarded by other nodes, until `shutdown` resolves.
 ///
-/// After that no connection is accepted, what is held is answered at once, and the calls at hand
-/// have a bounded time to end. The replica stays open: it is the caller's.
+/// At shutdown the server stops accepting connections, ends long polls and gives other requests a
+/// limited time to finish. The caller remains responsible for closing the replica.
 ///
 /// # Errors
-/// The socket fails for good.
+/// The listening socket failed permanently.
 pub async fn serve(
     listener: TcpListener,
     replica: Replica,
@@ -111,42 +76,44 @@ pub async fn serve(
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), ServeError> {
     let (close, closing) = watch::channel(false);
-    let edge = Edge::new(replica.clone(), &config, closing);
-    let router = routes::router(&edge);
-    let hints = tokio::spawn(edge.hints.clone().follow(replica.clone()));
-    let actions = tokio::spawn(start_actions::run(edge));
+    let app = AppState::new(replica.clone(), &config, closing);
+    let router = routes::router(&app);
+    let notifications = tokio::spawn(app.notifications.clone().follow(replica.clone()));
+    let actions = tokio::spawn(start_actions::run(app));
     let forwarded = router.clone();
-    // The replica calls from threads of its own; the work is done on the edge's.
+    // The replica invokes this on its own threads, so move the work to the server's runtime.
     let runtime = tokio::runtime::Handle::current();
     replica.answer_forwarded(Arc::new(move |call| {
         let answer = runtime.spawn(answer_forwarded(forwarded.clone(), call));
         Box::pin(async move { answer.await.unwrap_or_default() })
     }));
-    let served = listen::listen(listener, router, config.connections_max, shutdown, close).await;
-    hints.abort();
+    let served = listener::listen(listener, router, config.connections_max, shutdown, close).await;
+    notifications.abort();
     actions.abort();
     served
 }
 
-/// Does another node's call as if it had come here.
+/// Handles a request forwarded by another node.
 async fn answer_forwarded(router: axum::Router, call: Vec<u8>) -> Vec<u8> {
-    let response = match wire::Call::decode(&call) {
+    let response = match wire::ForwardedRequest::decode(&call) {
         Ok(mut call) => {
             let mut request = Request::new(Body::from(call.body));
-            if let Some(actor) = actor::Actor::take(&mut call.headers) {
+            if let Some(actor) = Actor::take(&mut call.headers) {
                 request.extensions_mut().insert(actor);
             }
             *request.method_mut() = call.method;
             *request.uri_mut() = call.uri;
             *request.headers_mut() = call.headers;
-            request.extensions_mut().insert(steer::Forwarded);
-            routes::answer(router, request).await
+            request
+                .extensions_mut()
+                .insert(leader_forwarding::Forwarded);
+            routes::handle(router, request).await
         }
         Err(error) => {
-            tracing::error!(%error, "another node's call is malformed");
-            let detail = format!("the forwarded call: {error}");
-            Refused::from(Problem::new(ErrorCode::Internal, detail)).into_response()
+            tracing::error!(%error, "malformed forwarded request");
+            let detail = format!("malformed forwarded request: {error}");
+            ApiError::from(Problem::new(ErrorCode::Internal, detail)).into_response()
         }
     };
-    steer::carried_answer(response).await
+    leader_forwarding::encode_response(response).await
 }

@@ -1,7 +1,7 @@
-//! Which path is which call, and what is wrapped around it.
+//! Maps paths to handlers and middleware.
 //!
-//! From the outside in: admission (every call, known or not), holding (launches and looks that
-//! wait), steering (whatever is the leader's to do), the call. Probes have none of them.
+//! From the outside in: load shedding (also for unknown paths), long polls or the format check,
+//! leader forwarding, and the handler. Probes and metrics have no middleware.
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
@@ -14,71 +14,85 @@ use fermata_pool::format::FORMAT_LATEST;
 use tokio::time::Instant;
 use tower::Service;
 
-use crate::admission::admit;
-use crate::calls::{
-    attempts, audit, cluster, definitions, jobs, poll, pools, probes, servers, upgrade, why,
+use crate::handlers::{
+    attempts, audit, cluster, definitions, jobs, poll, pools, servers, upgrade, why,
 };
-use crate::edge::Edge;
-use crate::format_gate::{FormatNeeded, reject_if_unsupported};
-use crate::held::hold;
-use crate::later::Later;
-use crate::refused::Refused;
-use crate::steer::{Conditions, Manner, steer};
+use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
+use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
+use crate::middleware::load_shedding::admit;
+use crate::middleware::long_poll::long_poll;
+use crate::protocol::deferred::Deferred;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+use crate::telemetry::{health, metrics};
 
-/// The router of a node.
-pub(crate) fn router(edge: &Edge) -> Router {
-    let calls = Router::new()
-        .merge(definitions(edge))
-        .merge(jobs_and_servers(edge))
-        .merge(rates(edge))
-        .merge(members(edge))
+pub(crate) fn router(app: &AppState) -> Router {
+    let handlers = Router::new()
+        .merge(definitions(app))
+        .merge(jobs_and_servers(app))
+        .merge(rates(app))
+        .merge(members(app))
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        // The bound of the contract is kept where the body is read.
+        // Load shedding enforces the body limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(from_fn_with_state(edge.clone(), admit));
+        .layer(from_fn_with_state(app.clone(), admit));
     let probes = Router::new()
-        .route(routes::LIVEZ, get(probes::livez))
-        .route(routes::READYZ, get(probes::readyz))
-        .route(routes::METRICS, get(probes::metrics))
+        .route(routes::LIVEZ, get(health::livez))
+        .route(routes::READYZ, get(health::readyz))
+        .route(routes::METRICS, get(metrics::metrics))
         .method_not_allowed_fallback(method_not_allowed);
-    calls.merge(probes).with_state(edge.clone())
+    handlers.merge(probes).with_state(app.clone())
 }
 
-/// Calls that are the leader's to do.
-fn led(edge: &Edge, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
-    steered(edge, calls, Manner::Prompt, Conditions::Refused)
+/// Requests that the leader handles.
+fn on_leader(app: &AppState, handlers: MethodRouter<AppState>) -> MethodRouter<AppState> {
+    routed(
+        app,
+        handlers,
+        ResponseMode::Immediate,
+        Preconditions::Unsupported,
+    )
 }
 
-/// The same, about what has a revision.
-fn revised(edge: &Edge, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
-    steered(edge, calls, Manner::Prompt, Conditions::Kept)
+/// Leader requests that accept revision preconditions.
+fn with_revision(app: &AppState, handlers: MethodRouter<AppState>) -> MethodRouter<AppState> {
+    routed(
+        app,
+        handlers,
+        ResponseMode::Immediate,
+        Preconditions::Supported,
+    )
 }
 
-/// The same, where the answer may be held for a job.
-fn held(edge: &Edge, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
-    led(edge, calls).route_layer(from_fn_with_state(edge.clone(), hold))
+/// Leader requests that can wait for a job.
+fn with_long_poll(app: &AppState, handlers: MethodRouter<AppState>) -> MethodRouter<AppState> {
+    on_leader(app, handlers).route_layer(from_fn_with_state(app.clone(), long_poll))
 }
 
 /// Leader requests that a leader with an older binary would not understand.
-fn gated(edge: &Edge, needed: FormatNeeded, calls: MethodRouter<Edge>) -> MethodRouter<Edge> {
-    let gate = from_fn_with_state((edge.clone(), needed), reject_if_unsupported);
-    led(edge, calls).route_layer(gate)
+fn gated(
+    app: &AppState,
+    needed: FormatNeeded,
+    handlers: MethodRouter<AppState>,
+) -> MethodRouter<AppState> {
+    let gate = from_fn_with_state((app.clone(), needed), reject_if_unsupported);
+    on_leader(app, handlers).route_layer(gate)
 }
 
-fn steered(
-    edge: &Edge,
-    calls: MethodRouter<Edge>,
-    manner: Manner,
-    conditions: Conditions,
-) -> MethodRouter<Edge> {
-    calls.route_layer(from_fn_with_state(
-        (edge.clone(), manner, conditions),
-        steer,
+fn routed(
+    app: &AppState,
+    handlers: MethodRouter<AppState>,
+    mode: ResponseMode,
+    conditions: Preconditions,
+) -> MethodRouter<AppState> {
+    handlers.route_layer(from_fn_with_state(
+        (app.clone(), mode, conditions),
+        route_to_leader,
     ))
 }
 
-fn definitions(edge: &Edge) -> Router<Edge> {
+fn definitions(app: &AppState) -> Router<AppState> {
     let event = put(definitions::put_event)
         .get(definitions::get_event)
         .delete(definitions::delete_event);
@@ -87,36 +101,50 @@ fn definitions(edge: &Edge) -> Router<Edge> {
         .delete(definitions::delete_category);
     let settings = get(definitions::get_settings).put(definitions::put_settings);
     Router::new()
-        .route(routes::EVENT, revised(edge, event))
-        .route(routes::EVENTS, revised(edge, get(definitions::list_events)))
-        .route(routes::CATEGORY, revised(edge, category))
+        .route(routes::EVENT, with_revision(app, event))
+        .route(
+            routes::EVENTS,
+            with_revision(app, get(definitions::list_events)),
+        )
+        .route(routes::CATEGORY, with_revision(app, category))
         .route(
             routes::CATEGORIES,
-            revised(edge, get(definitions::list_categories)),
+            with_revision(app, get(definitions::list_categories)),
         )
-        .route(routes::SETTINGS, revised(edge, settings))
+        .route(routes::SETTINGS, with_revision(app, settings))
 }
 
-fn jobs_and_servers(edge: &Edge) -> Router<Edge> {
-    let jobs = held(edge, post(jobs::launch)).merge(led(edge, get(jobs::list)));
+fn jobs_and_servers(app: &AppState) -> Router<AppState> {
+    let jobs = with_long_poll(app, post(jobs::launch)).merge(on_leader(app, get(jobs::list)));
     let server = put(servers::put).get(servers::get).delete(servers::delete);
-    let poll = steered(edge, post(poll::poll), Manner::Held, Conditions::Refused);
+    let poll = routed(
+        app,
+        post(poll::poll),
+        ResponseMode::LongPoll,
+        Preconditions::Unsupported,
+    );
     Router::new()
         .route(routes::JOBS, jobs)
-        .route(routes::JOB, held(edge, get(jobs::get)))
-        .route(routes::JOB_WHY, led(edge, get(why::get)))
-        .route(routes::JOB_CANCEL, led(edge, post(attempts::cancel)))
-        .route(routes::JOB_STARTED, led(edge, post(attempts::started)))
-        .route(routes::JOB_HEARTBEAT, led(edge, post(attempts::heartbeat)))
-        .route(routes::JOB_COMPLETED, led(edge, post(attempts::completed)))
-        .route(routes::SERVER, revised(edge, server))
-        .route(routes::SERVERS, led(edge, get(servers::list)))
-        .route(routes::SERVER_DRAIN, led(edge, post(servers::drain)))
-        .route(routes::SERVER_LEAVE, led(edge, post(servers::leave)))
+        .route(routes::JOB, with_long_poll(app, get(jobs::get)))
+        .route(routes::JOB_WHY, on_leader(app, get(why::get)))
+        .route(routes::JOB_CANCEL, on_leader(app, post(attempts::cancel)))
+        .route(routes::JOB_STARTED, on_leader(app, post(attempts::started)))
+        .route(
+            routes::JOB_HEARTBEAT,
+            on_leader(app, post(attempts::heartbeat)),
+        )
+        .route(
+            routes::JOB_COMPLETED,
+            on_leader(app, post(attempts::completed)),
+        )
+        .route(routes::SERVER, with_revision(app, server))
+        .route(routes::SERVERS, on_leader(app, get(servers::list)))
+        .route(routes::SERVER_DRAIN, on_leader(app, post(servers::drain)))
+        .route(routes::SERVER_LEAVE, on_leader(app, post(servers::leave)))
         .route(routes::SERVER_POLL, poll)
 }
 
-fn rates(edge: &Edge) -> Router<Edge> {
+fn rates(app: &AppState) -> Router<AppState> {
     let windows = get(pools::list_windows).delete(pools::reset_windows);
     let window = get(pools::get_window).delete(pools::reset_window);
     let overriding = put(pools::put_override)
@@ -124,35 +152,41 @@ fn rates(edge: &Edge) -> Router<Edge> {
         .delete(pools::delete_override);
     let stats = get(pools::stats).delete(pools::reset_stats);
     Router::new()
-        .route(routes::POOL, led(edge, get(pools::get)))
-        .route(routes::POOLS, led(edge, get(pools::list)))
-        .route(routes::WINDOW, led(edge, window))
-        .route(routes::WINDOWS, led(edge, windows))
-        .route(routes::OVERRIDE, led(edge, overriding))
-        .route(routes::OVERRIDES, led(edge, get(pools::list_overrides)))
-        .route(routes::STATS, led(edge, stats))
+        .route(routes::POOL, on_leader(app, get(pools::get)))
+        .route(routes::POOLS, on_leader(app, get(pools::list)))
+        .route(routes::WINDOW, on_leader(app, window))
+        .route(routes::WINDOWS, on_leader(app, windows))
+        .route(routes::OVERRIDE, on_leader(app, overriding))
+        .route(
+            routes::OVERRIDES,
+            on_leader(app, get(pools::list_overrides)),
+        )
+        .route(routes::STATS, on_leader(app, stats))
         .route(
             routes::AUDIT,
-            gated(edge, audit::format_needed, get(audit::list)),
+            gated(app, audit::format_needed, get(audit::list)),
         )
 }
 
-fn members(edge: &Edge) -> Router<Edge> {
+fn members(app: &AppState) -> Router<AppState> {
     Router::new()
-        // Every node says how it sees the cluster, also where there is no leader.
+        // Each node reports its own view, even without a leader.
         .route(routes::CLUSTER, get(cluster::get))
         .route(routes::FORMAT, get(upgrade::format))
         .route(
             routes::UPGRADE,
-            gated(edge, |_| FORMAT_LATEST, post(upgrade::upgrade)),
+            gated(app, |_| FORMAT_LATEST, post(upgrade::upgrade)),
         )
-        .route(routes::MEMBERS, led(edge, post(cluster::add_member)))
-        .route(routes::MEMBER, led(edge, delete(cluster::remove_member)))
-        .route(routes::TRANSFER, led(edge, post(cluster::transfer)))
+        .route(routes::MEMBERS, on_leader(app, post(cluster::add_member)))
+        .route(
+            routes::MEMBER,
+            on_leader(app, delete(cluster::remove_member)),
+        )
+        .route(routes::TRANSFER, on_leader(app, post(cluster::transfer)))
 }
 
-/// Does a call, and logs it once: what it was and how it was answered, never what it carried (F39).
-pub(crate) fn answer(
+/// Handles a request and logs its method, path and status, but never its content (F39).
+pub(crate) fn handle(
     mut router: Router,
     request: Request,
 ) -> impl Future<Output = Response> + Send + 'static {
@@ -163,28 +197,28 @@ pub(crate) fn answer(
     let answered = Service::<Request>::call(&mut router, request);
     async move {
         let response = match answered.await {
-            Ok(response) => Later::of(response).await,
+            Ok(response) => Deferred::of(response).await,
             Err(never) => match never {},
         };
         if let Some((method, path, begun)) = logged {
             let status = response.status().as_u16();
             let took_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-            tracing::debug!(%method, path, status, took_ms, "answered");
+            tracing::debug!(%method, path, status, took_ms, "request completed");
         }
         response
     }
 }
 
 async fn not_found(request: Request) -> Response {
-    let detail = format!("there is no {}", request.uri().path());
-    Refused::from(Problem::new(ErrorCode::NotFound, detail)).into_response()
+    let detail = format!("path \"{}\" not found", request.uri().path());
+    ApiError::from(Problem::new(ErrorCode::NotFound, detail)).into_response()
 }
 
 async fn method_not_allowed(request: Request) -> Response {
     let detail = format!(
-        "{} does not know the method {}; the header Allow names those that it knows",
+        "{} does not support {}; see the Allow header",
         request.uri().path(),
         request.method()
     );
-    Refused::from(Problem::new(ErrorCode::MethodNotAllowed, detail)).into_response()
+    ApiError::from(Problem::new(ErrorCode::MethodNotAllowed, detail)).into_response()
 }

@@ -81,7 +81,10 @@ const VALID: &[(&str, &str)] = &[
     ),
     ("crates/pool/src/lib.rs", "//! The rules.\n#![no_std]\n"),
     ("crates/pool/SEMANTICS.md", "S1. A rule.\nS20. Another.\n"),
-    ("crates/replica/src/store/recovery.rs", "use sled::Db;\n"),
+    (
+        "crates/replica/src/store/database/mod.rs",
+        "use sled::Db;\n",
+    ),
     ("target/debug/util.rs", "fn sled() {}\n"),
     (".tool/common.rs", "fn sled() {}\n"),
 ];
@@ -280,12 +283,12 @@ fn restricted_names_are_reported() {
         ":2: only crates/replica",
     );
     assert_found(
-        "crates/fermata/src/serve.rs",
+        "crates/fermata/src/commands/serve.rs",
         "use fermata_replica::Replica;\n",
         "only crates/fermata",
     );
     assert_passes(
-        "crates/fermata/src/inspect.rs",
+        "crates/fermata/src/commands/inspect.rs",
         "use fermata_replica::Replica;\n",
     );
     assert_passes(
@@ -520,4 +523,84 @@ fn a_tree_with_end_to_end_tests_has_the_table() {
     }]);
     let found = found.expect_err("there is none");
     assert!(found.contains("tests/FIELD.md: No such file"), "{found}");
+}
+
+const STATE_FILE: &str = "crates/pool/src/state/tables.rs";
+
+#[test]
+fn layers_may_import_themselves_and_lower_layers() {
+    for text in [
+        "use crate::{model::{self, engine as other}, state::Pool,};",
+        "use super::{engine, super::collections::*};",
+        "mod tests { use super::super::engine; }",
+        "pub(crate) struct A(pub(super) u8);",
+        "/// [`crate::engine`]\nconst A: &str = \"crate::engine\";",
+    ] {
+        assert_passes(STATE_FILE, text);
+    }
+}
+
+#[test]
+fn upward_imports_are_found_in_every_spelling() {
+    let expected = ":2: state must not import the higher layer engine";
+    for text in [
+        "\nuse crate::engine::{A, B};",
+        "use crate::{model::{A, B as C},\nengine::D};",
+        "use {alloc::vec,\ncrate::engine as other};",
+        "\npub use super::super::engine::*;",
+        "use super::{index,\nsuper::engine};",
+        "\nuse self::super::super::engine;",
+        "fn a() {\ncrate::model::b::<crate::engine::C>(); }",
+        "mod tests {\nuse super::super::super::engine; }",
+        "mod inner { use super::{A}; }\nuse super::super::engine;",
+    ] {
+        assert_found(STATE_FILE, text, expected);
+    }
+    for path in ["crates/pool/src/state/mod.rs", "crates/pool/src/state.rs"] {
+        assert_found(path, "\nuse super::engine;", expected);
+    }
+}
+
+#[test]
+fn layers_must_not_import_through_the_crate_root() {
+    for (text, name) in [
+        ("use crate::why::Why;", "why"),
+        ("use crate::{model, Pool};", "Pool"),
+        ("use super::super::*;", "*"),
+        ("use crate as root;", "self"),
+        ("use crate::{self as root};", "self"),
+    ] {
+        assert_found(STATE_FILE, text, &format!("crate::{name} is not a layer"));
+    }
+}
+
+#[test]
+fn every_directory_of_a_layered_crate_needs_a_rank() {
+    let path = "crates/pool/src/extra/mod.rs";
+    assert_found(path, "", "extra is not in the layer table");
+}
+
+#[test]
+fn layers_must_not_call_methods_of_higher_layers() {
+    let check = |path, text: &str| {
+        let engine = File {
+            path: "crates/pool/src/engine/apply.rs",
+            text: "impl Pool { fn apply(&self) {} }".into(),
+        };
+        let text = text.into();
+        tidy(&[engine, File { path, text }])
+    };
+    for text in [
+        "impl Pool { fn a(&self) { self\n.apply(); } }",
+        "impl Pool { fn a(&self) { Self::apply(self); } }",
+        "fn a(pool: &Pool) { pool.apply(); }",
+        "fn a() { b(Pool::apply); }",
+    ] {
+        let found = check(STATE_FILE, text).expect_err(text);
+        let expected = ":1: state must not call Pool::apply of the higher layer engine";
+        assert!(found.contains(expected), "{found}");
+        assert_eq!(check("crates/pool/src/query/a.rs", text), Ok(String::new()));
+    }
+    let other_type = "impl Table { fn a(&self) { self.apply(); } }";
+    assert_eq!(check(STATE_FILE, other_type), Ok(String::new()));
 }

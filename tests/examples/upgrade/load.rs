@@ -110,6 +110,7 @@ impl Load {
             self.progress.execs.load(Relaxed)
         );
         assert!(report.holds(), "the history check failed");
+        assert!(report.counts.ends >= self.progress.jobs.load(Relaxed));
     }
 }
 

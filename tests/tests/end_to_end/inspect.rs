@@ -42,8 +42,8 @@ async fn refused(data: &Path, file: &Path, remedy: &str) {
     assert_eq!(said.answer, Value::Null);
 }
 
-const DAMAGED: &str = "restore the folder from a backup";
-const NOT_WHOLE: &str = "with an empty folder under a new node id";
+const DAMAGED: &str = "Remove the node from the cluster";
+const NOT_WHOLE: &str = "with an empty data directory and a new node id";
 
 /// A node that has held a job and launched some.
 async fn used() -> Cluster {
@@ -78,7 +78,7 @@ async fn a_stopped_or_killed_node_is_told_and_a_running_one_refused() {
     let running = running.expect("the binary runs");
     let error = String::from_utf8_lossy(&running.stderr);
     assert_eq!(running.status.code(), Some(2), "{error}");
-    assert!(error.contains("its node runs"), "{error}");
+    assert!(error.contains("its node is running"), "{error}");
 
     let cluster_id = cluster.view(1).await.expect("it runs").cluster_id;
     cluster.stop(1).await;

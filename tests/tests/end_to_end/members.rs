@@ -115,13 +115,13 @@ async fn a_dead_node_is_replaced_and_does_not_come_back() {
     cluster.start_node(3).await;
     wait_for("the removed node says so", DEADLINE, async || {
         let log = cluster.node(3).process().output();
-        log.contains("it was removed").then_some(())
+        log.contains("was removed from this cluster").then_some(())
     })
     .await;
     let answer = cluster.http().get(&cluster.url(3, "/v1/jobs")).await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
     let detail = answer.json["detail"].to_string();
-    assert!(detail.contains("it was removed"), "{detail}");
+    assert!(detail.contains("was removed from this cluster"), "{detail}");
     let view = cluster.view(3).await.expect("it answers");
     assert_eq!(view.warnings[0].code, WarningCode::KeptOut, "{view:?}");
 
@@ -131,7 +131,7 @@ async fn a_dead_node_is_replaced_and_does_not_come_back() {
     let empty = Process::start("empty", cluster.join_command(3), cluster.folder());
     let exit = empty.ended(DEADLINE).await;
     let said = exit.output;
-    assert!(said.contains("ids are not used again"), "{said}");
+    assert!(said.contains("its id cannot be reused"), "{said}");
     let audit = cluster.http().get(&cluster.url(4, "/v1/audit")).await;
     let audit = audit.json["items"].to_string();
     for change in ["add_member", "remove_member"] {

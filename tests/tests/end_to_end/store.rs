@@ -269,15 +269,19 @@ async fn an_old_backup_of_a_follower_is_refused_and_costs_nothing_that_was_answe
         let exit = process.ended(DEADLINE).await;
         assert_eq!(exit.status.code(), Some(1), "{}", exit.output);
         let folder = data.display().to_string();
-        for part in [&*folder, "was put back", "with an empty folder under a new"] {
+        for part in [
+            &*folder,
+            "was rolled back",
+            "with an empty data directory and a new",
+        ] {
             assert!(exit.output.contains(part), "no {part}: {}", exit.output);
         }
     };
     must_be_refused(&cluster).await;
     let said = cluster.node(leader).process().output();
     assert!(
-        said.contains(&format!("node {follower} lacks entry"))
-            && said.contains("with an empty folder under a new node id"),
+        said.contains(&format!("node {follower} is missing entry"))
+            && said.contains("with an empty data directory and a new node id"),
         "{said}"
     );
     launch_one(&cluster, "after-0").await;

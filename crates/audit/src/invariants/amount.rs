@@ -95,8 +95,8 @@ fn overlap(
         report.breach(
             Invariant::Amount,
             format!(
-                "{}: {} attempt {} ran on for {length_us} µs while its slot was in other hands, \
-                 and worker {} was left alone",
+                "{}: {} attempt {} kept running for {length_us} µs after its slot was reassigned, \
+                 and worker {} had no injected fault",
                 begin.pool, begin.job, begin.attempt, begin.worker
             ),
         );

@@ -21,7 +21,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
         if must_exist && !was_seen {
             report.breach(
                 Invariant::LaunchesExist,
-                format!("{job} was answered, and is nowhere"),
+                format!("{job} was acknowledged but does not exist"),
             );
         }
     }
@@ -30,7 +30,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
         if last != Some(&attempt.job) && !history.launches.contains_key(&attempt.job) {
             report.breach(
                 Invariant::LaunchesExist,
-                format!("{} ran, and nobody launched it", attempt.job),
+                format!("{} ran without a recorded launch", attempt.job),
             );
         }
         last = Some(&attempt.job);

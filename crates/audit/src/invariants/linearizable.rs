@@ -20,21 +20,21 @@ pub(super) fn check(history: &History, report: &mut Report) {
         report.counts.operations += operations.len() as u64;
         for (operation, highest) in linear::index_goes_back(&operations) {
             breaches.push(format!(
-                "{pool}: {:?} at {} was answered by less of the log than the entry {highest}, which \
+                "{pool}: {:?} at {} saw a state older than entry {highest}, which \
                  was seen before",
                 operation.ask, operation.sent_us
             ));
         }
         let Some(ration) = history.rations.get(pool) else {
-            breaches.push(format!("{pool}: nobody recorded its rate"));
+            breaches.push(format!("{pool}: no rate was recorded"));
             continue;
         };
         match linear::search(ration.rate, &operations) {
             Verdict::Explained => {}
             Verdict::Undecided => report.counts.undecided += 1,
             Verdict::Unexplained { ordered, stuck } => breaches.push(format!(
-                "{pool}: no order explains the answers to {} operations: after {ordered} of them, \
-                 not to {:?} of {}, answered {:?}",
+                "{pool}: {} operations are not linearizable: after {ordered} of them, \
+                 no order fits {:?} of {} with response {:?}",
                 operations.len(),
                 stuck.ask,
                 stuck.sent_us,

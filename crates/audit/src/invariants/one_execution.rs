@@ -40,7 +40,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
             report.breach(
                 Invariant::OneExecution,
                 format!(
-                    "{} attempt {} and {} attempt {} have one start, {:?}",
+                    "{} attempt {} and {} attempt {} share the start {:?}",
                     first.0, first.1, attempt.0, attempt.1, begin.start_index
                 ),
             );
@@ -50,7 +50,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
         report.breach(
             Invariant::OneExecution,
             format!(
-                "{} attempt {} ended on {} without a begin",
+                "{} attempt {} ended on {} without starting",
                 end.job, end.attempt, end.worker
             ),
         );

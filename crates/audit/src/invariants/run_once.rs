@@ -26,7 +26,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
             if !executions.is_empty() {
                 report.breach(
                     Invariant::RunOnce,
-                    format!("{job} was answered as aborted, and ran"),
+                    format!("{job} was reported as aborted but ran"),
                 );
             }
             continue;
@@ -81,15 +81,12 @@ fn check_job(
         }
     }
     if ends > 1 {
-        report.breach(
-            Invariant::RunOnce,
-            format!("{job} was run to its end {ends} times"),
-        );
+        report.breach(Invariant::RunOnce, format!("{job} completed {ends} times"));
     }
     if ends == 0 && must_run && !is_open {
         report.breach(
             Invariant::RunOnce,
-            format!("{job} was accepted and never run to its end"),
+            format!("{job} was accepted but never completed"),
         );
     }
 }

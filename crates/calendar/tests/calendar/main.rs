@@ -1,8 +1,7 @@
-//! The calendar through its public surface.
+//! Tests of the calendar's public API.
 //!
-//! `data/boundaries_sample.csv` holds right values; `data/root` is a small file system with
-//! zone files of the same release as the zones that are built in, so that what is tested does
-//! not hang on the machine's own.
+//! `data/boundaries_sample.csv` holds expected values. `data/root` has zone files of the same
+//! release as the built-in zones, so the tests do not depend on the host's.
 
 #![expect(
     clippy::expect_used,

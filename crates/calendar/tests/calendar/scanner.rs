@@ -1,8 +1,7 @@
-//! S24 read word by word, second by second, against what the calendar computes.
+//! Compares the calendar with a brute-force implementation of S24.
 //!
-//! The scanner knows no list of changes and does no arithmetic on offsets: it asks a date-time
-//! library what the clock on the wall shows in each second of a stretch of time around a change,
-//! and looks for the first second that fits the words of the rule.
+//! The oracle uses no transition list or offset arithmetic. It asks a date-time library for the
+//! local time at each second around a transition, and picks the first that satisfies the rule.
 
 use std::env;
 

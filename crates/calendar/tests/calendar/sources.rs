@@ -1,4 +1,4 @@
-//! Where zones come from: names, zone files, the system's own zone, the zones built in.
+//! Zone sources: names, zone files, the system zone and the built-in zones.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -73,7 +73,7 @@ fn unknown_names_are_refused_with_where_they_were_looked_for() {
         );
         let error = Zone::built_in(name).expect_err(name).to_string();
         assert!(
-            error.contains(name) && error.contains("built in"),
+            error.contains(name) && error.contains("built-in zones"),
             "{error}"
         );
     }

@@ -1,4 +1,4 @@
-//! The heartbeats that keep a job (S41, S46).
+//! Renews a permit's lease with heartbeats (S41, S46).
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
 
-use crate::client::{ANSWER_TIMEOUT_MIN, Client, longer, varied};
 use crate::error::ClientError;
+use crate::transport::backoff::{jitter, next_backoff};
+use crate::transport::{Client, RESPONSE_TIMEOUT_MIN};
 
-/// How many renewals fit into a lease, so that several can fail before it ends.
+/// Renewing early leaves time for several failures.
 const RENEWALS_PER_LEASE: u32 = 3;
 
-/// What is known of a lease.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Standing {
-    /// When the last renewal that was answered was sent: what the lease counts from.
+pub(super) struct LeaseStatus {
+    /// When the last successful renewal was sent. The lease counts from here.
     pub(super) sent: Instant,
-    /// Whether the job was told to stop.
+    /// Whether the job has been asked to stop.
     pub(super) is_cancelled: bool,
 }
 
@@ -27,13 +27,13 @@ pub(super) struct Renewal {
     client: Client,
     job: String,
     lease: Duration,
-    standing: watch::Sender<Standing>,
+    status: watch::Sender<LeaseStatus>,
 }
 
 impl Renewal {
-    /// For a job whose launch, the first renewal, was sent at this instant.
+    /// `sent` is when the launch was sent, which starts the lease.
     pub(super) fn new(client: Client, job: String, lease: Duration, sent: Instant) -> Self {
-        let (standing, _) = watch::channel(Standing {
+        let (status, _) = watch::channel(LeaseStatus {
             sent,
             is_cancelled: false,
         });
@@ -41,24 +41,24 @@ impl Renewal {
             client,
             job,
             lease,
-            standing,
+            status,
         }
     }
 
-    pub(super) fn standing(&self) -> watch::Receiver<Standing> {
-        self.standing.subscribe()
+    pub(super) fn status(&self) -> watch::Receiver<LeaseStatus> {
+        self.status.subscribe()
     }
 
-    /// Renews the lease until that is refused, and answers the refusal.
+    /// Renews the lease until the cluster rejects a renewal, and returns that error.
     pub(super) async fn run(&self, attempt: Option<u32>) -> Box<Problem> {
         let answer_timeout = self.client.options().answer_timeout;
         let answer_timeout = answer_timeout
             .min(self.lease / (2 * RENEWALS_PER_LEASE))
-            .max(ANSWER_TIMEOUT_MIN);
+            .max(RESPONSE_TIMEOUT_MIN);
         let mut pause = Duration::ZERO;
-        let mut is_told = false;
+        let mut has_warned = false;
         loop {
-            let last = self.standing.borrow().sent;
+            let last = self.status.borrow().sent;
             sleep_until(last + self.lease / RENEWALS_PER_LEASE).await;
             let sent = Instant::now();
             let beat = self
@@ -67,29 +67,29 @@ impl Renewal {
             match beat.await {
                 Ok(answer) => {
                     pause = Duration::ZERO;
-                    is_told = false;
-                    self.standing.send_modify(|standing| {
-                        standing.sent = sent;
-                        standing.is_cancelled |= answer.cancel;
+                    has_warned = false;
+                    self.status.send_modify(|status| {
+                        status.sent = sent;
+                        status.is_cancelled |= answer.cancel;
                     });
                 }
-                // Another cluster has no say in it, though it stands where this one's was.
+                // Another cluster at the same address cannot revoke the lease.
                 Err(ClientError::Refused(problem)) if problem.code != ErrorCode::WrongCluster => {
                     return problem;
                 }
                 Err(error) => {
-                    // A change of leader is over by then, and is nothing to tell.
-                    if !is_told && last.elapsed() >= self.lease / 2 {
-                        is_told = true;
+                    // Warn only if the failure outlasts a normal failover.
+                    if !has_warned && last.elapsed() >= self.lease / 2 {
+                        has_warned = true;
                         let cause = error.cause().map(tracing::field::display);
                         warn!(
                             cause,
                             job = self.job,
-                            "half of a lease is over, and it is not renewed; trying on"
+                            "half of the lease has elapsed without a renewal; retrying"
                         );
                     }
-                    pause = longer(pause);
-                    sleep(varied(pause)).await;
+                    pause = next_backoff(pause);
+                    sleep(jitter(pause)).await;
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! A worker as its program sees it: before it runs, what there is in hand while it does, and how it ended.
+//! The worker's public interface: options, control handle and results.
 
 use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,40 +8,39 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::client::Client;
-use crate::error::ClientError;
-use crate::told;
-
-use super::Loop;
+use super::event_loop::EventLoop;
 use super::lease::LeaseEnd;
 use super::run::{Ending, Run};
 use super::shutdown::Phase;
+use crate::error::ClientError;
+use crate::notify;
+use crate::transport::Client;
 
-/// Who the worker is.
+/// Worker configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerOptions {
-    /// The server whose jobs it executes; it must be known to the cluster.
+    /// The id of a registered server whose jobs the worker executes.
     pub server: String,
-    /// This start of the worker: another number than that of every start before.
+    /// Identifies this worker process. It must differ from all earlier incarnations.
     pub incarnation: u64,
-    /// How long before the end of the lease the executors are told to stop at once. At most a
-    /// quarter of the lease is taken for it, and none of them has more than [`STOP_TIME_MAX`](super::STOP_TIME_MAX).
+    /// How long before the lease expires executors must stop. Capped at a quarter of the lease.
+    /// Executors never get more than [`STOP_TIME_MAX`](super::STOP_TIME_MAX).
     pub kill_margin: Duration,
-    /// How long a drain lasts at most: what still runs then is told to stop ([`Stop::DrainEnded`](super::Stop::DrainEnded)).
-    /// None: until everything has ended.
+    /// The maximum duration of a drain, after which running jobs get
+    /// [`Stop::DrainEnded`](super::Stop::DrainEnded). `None` waits for all jobs.
     pub drain_timeout: Option<Duration>,
-    /// How long what was told to stop has for it: then it is told to at once ([`Stop::Shutdown`](super::Stop::Shutdown)), and
-    /// dropped after [`STOP_TIME_MAX`](super::STOP_TIME_MAX). None: until it has ended.
+    /// The grace period of that stop. Jobs then get [`Stop::Shutdown`](super::Stop::Shutdown) and
+    /// are dropped after [`STOP_TIME_MAX`](super::STOP_TIME_MAX). `None` waits indefinitely.
     pub stop_timeout: Option<Duration>,
 }
 
 impl WorkerOptions {
-    /// A worker of this server, whose incarnation is the present instant in microseconds.
+    /// Returns the default options, with the current time in microseconds as the incarnation.
     #[must_use]
     pub fn new(server: impl Into<String>) -> Self {
         #[expect(
             clippy::disallowed_methods,
-            reason = "an incarnation only has to be another than those before; no decision hangs on it"
+            reason = "an incarnation only has to be unique; no decision depends on the time"
         )]
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let micros = since.unwrap_or_default().as_micros();
@@ -55,33 +54,34 @@ impl WorkerOptions {
     }
 }
 
-/// How a worker ended that was told to.
+/// The summary of a worker's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// Executions that were stopped for it.
+    /// The number of executors that the shutdown stopped.
     pub stopped: usize,
-    /// Ends that no node took in time: the cluster finds them out when the lease is over.
+    /// The number of results that could not be reported. The cluster ends these attempts when the
+    /// lease expires.
     pub unreported: usize,
 }
 
-/// Why a worker gave up. What it ran has been stopped.
+/// A fatal worker error. All executors have been stopped.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum WorkerError {
     /// A newer incarnation of the worker has taken over.
     #[error("a newer incarnation of this worker has taken over: {0}")]
     Superseded(Box<Problem>),
-    /// The cluster refuses its polls: its server is unknown, for instance.
-    #[error("the polls are refused: {0}")]
+    /// The cluster rejected a poll, for example because the server is unknown.
+    #[error("the cluster rejected the poll: {0}")]
     Refused(Box<Problem>),
     /// The polls cannot be sent.
-    #[error("the polls cannot be sent: {0}")]
+    #[error("cannot send the poll: {0}")]
     Invalid(ClientError),
 }
 
-/// The worker of a server: [`Client::worker`] makes it, [`Worker::run`] has it work.
+/// A server's worker. Create it with [`Client::worker`] and start it with [`Worker::run`].
 #[derive(Debug)]
-#[must_use = "it works once it is run"]
+#[must_use = "a worker does nothing until it is run"]
 pub struct Worker {
     client: Client,
     options: WorkerOptions,
@@ -89,8 +89,8 @@ pub struct Worker {
     lease: watch::Sender<Option<LeaseEnd>>,
 }
 
-/// Ends a worker from elsewhere, and tells of its lease. What was told first stays so unless what
-/// comes after is more urgent. To drop it changes nothing.
+/// Shuts a worker down and observes its lease. A shutdown can only become more urgent. Dropping the
+/// handle has no effect.
 #[derive(Clone, Debug)]
 pub struct WorkerHandle {
     phase: watch::Sender<Phase>,
@@ -98,8 +98,8 @@ pub struct WorkerHandle {
 }
 
 impl Client {
-    /// A worker of a server, which [`Client::register_server`] makes known. Nothing is sent before it
-    /// is run.
+    /// Creates a worker for a server; see [`Client::register_server`]. It sends nothing until it is
+    /// run.
     pub fn worker(&self, options: WorkerOptions) -> Worker {
         Worker {
             client: self.clone(),
@@ -111,7 +111,7 @@ impl Client {
 }
 
 impl Worker {
-    /// What ends it, for a task that waits for a signal, say.
+    /// Returns a handle for shutting the worker down, for example on a signal.
     #[must_use]
     pub fn handle(&self) -> WorkerHandle {
         WorkerHandle {
@@ -120,18 +120,18 @@ impl Worker {
         }
     }
 
-    /// Executes the jobs of its server with an async function until a [`WorkerHandle`] or the cluster
-    /// tells it to end, and nothing is in hand any more. Needs a Tokio runtime.
+    /// Executes the server's jobs until a [`WorkerHandle`] or the cluster requests a shutdown and
+    /// all attempts are reported. Needs a Tokio runtime.
     ///
-    /// At last it says that it leaves. Where no node answers any more, it does not wait for one longer
-    /// than [`REPORT_TIME_MAX`](super::REPORT_TIME_MAX) after the last executor ended, and 3 s more to
-    /// say so, if it was to be quick; a drain goes on trying until its timeout.
+    /// If the cluster is unreachable, a drain keeps trying until its timeout. A stop or kill waits
+    /// at most [`REPORT_TIME_MAX`](super::REPORT_TIME_MAX) after the last executor ends, plus 3 s
+    /// for the leave request.
     ///
     /// Dropping the future drops the executors.
     ///
     /// # Errors
-    /// A newer incarnation took over, or the cluster refuses the polls. That no node answers is no
-    /// error: the worker goes on trying.
+    /// A newer incarnation took over, or the cluster rejected a poll. An unreachable cluster is not
+    /// an error; the worker keeps retrying.
     pub async fn run<F, E>(self, execute: F) -> Result<Departure, WorkerError>
     where
         F: Fn(Run) -> E + Send + Sync + 'static,
@@ -142,9 +142,9 @@ impl Worker {
             incarnation,
             ..
         } = &self.options;
-        info!(server, incarnation, "working");
+        info!(server, incarnation, "worker started");
         let phases = self.phase.subscribe();
-        let mut worker = Loop::new(self.client, self.options, execute, self.lease);
+        let mut worker = EventLoop::new(self.client, self.options, execute, self.lease);
         let result = worker.work(phases).await;
         if result.is_err() {
             worker.dismiss().await;
@@ -154,39 +154,39 @@ impl Worker {
 }
 
 impl WorkerHandle {
-    /// Has the worker take nothing new, execute what is confirmed to its end, within
-    /// [`WorkerOptions::drain_timeout`], and leave. What it was only offered goes back to the cluster.
+    /// Stops accepting jobs, finishes the confirmed ones within [`WorkerOptions::drain_timeout`],
+    /// and leaves. Unconfirmed offers are requeued.
     pub fn drain(&self) {
         self.enter(Phase::Draining);
     }
 
-    /// Has the worker take nothing new, end soon what it runs
-    /// ([`Stop::DrainEnded`](super::Stop::DrainEnded)), within [`WorkerOptions::stop_timeout`], report
-    /// it, and leave. The end of a drain's timeout comes to the same.
+    /// Stops running jobs gracefully ([`Stop::DrainEnded`](super::Stop::DrainEnded)) within
+    /// [`WorkerOptions::stop_timeout`], reports them and leaves. A drain timeout has the same
+    /// effect.
     pub fn stop(&self) {
         self.enter(Phase::Stopping);
     }
 
-    /// Has the worker stop at once what it runs ([`Stop::Shutdown`](super::Stop::Shutdown)), report it,
-    /// and leave. What does not stop within [`STOP_TIME_MAX`](super::STOP_TIME_MAX) is dropped.
+    /// Stops running jobs immediately ([`Stop::Shutdown`](super::Stop::Shutdown)), reports them and
+    /// leaves. Executors are dropped after [`STOP_TIME_MAX`](super::STOP_TIME_MAX).
     pub fn kill(&self) {
         self.enter(Phase::Killing);
     }
 
-    /// Ready once a handle has told the worker to end, before it runs as well. Cancel safe.
+    /// Resolves once a handle has requested a shutdown, even before the worker runs. Cancel safe.
     pub async fn told_to_end(&self) {
         let mut phases = self.phase.subscribe();
-        // Its sender is borrowed, so it is there.
+        // The sender is borrowed, so the channel cannot close.
         let _ = phases.wait_for(|phase| *phase > Phase::Working).await;
     }
 
-    /// The end of the lease, when it was renewed since this handle was made, or since this was last
-    /// ready; never once the worker is gone. Cancel safe.
+    /// Returns the lease's end after the next renewal that this handle has not seen. Never resolves
+    /// once the worker is gone. Cancel safe.
     pub async fn lease_renewed(&mut self) -> LeaseEnd {
-        told::next(&mut self.lease).await
+        notify::next(&mut self.lease).await
     }
 
     fn enter(&self, phase: Phase) {
-        told::raise(&self.phase, phase);
+        notify::raise(&self.phase, phase);
     }
 }

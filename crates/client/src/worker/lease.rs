@@ -1,38 +1,36 @@
-//! The worker's lease (S41, S42), and what its end demands.
+//! The worker's lease and the stages of its expiry (S41, S42).
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// When a worker's lease ends unless it is renewed, for whatever has to see to it that what runs has
-/// stopped by then though the worker itself cannot: it was paused, say.
+/// When a worker's lease expires unless renewed. A watchdog can use it to stop jobs if the worker
+/// itself is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseEnd {
-    /// When the worker tells its executors to stop at once.
+    /// When executors are asked to stop immediately.
     pub kills: Instant,
-    /// When the cluster may give away what they hold.
+    /// When the cluster may reassign their slots.
     pub ends: Instant,
 }
 
-/// The lease of the last answered poll.
+/// The lease from the last successful poll.
 #[derive(Clone, Copy)]
 pub(super) struct Lease {
-    /// When that poll was sent: what the lease counts from (S41).
+    /// When that poll was sent. The lease counts from here (S41).
     pub(super) sent: Instant,
-    /// When executors are told to stop at once.
+    /// When executors are asked to stop immediately.
     pub(super) kills: Instant,
     pub(super) ends: Instant,
-    /// How far the lapse has been acted upon.
     pub(super) stage: Stage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It has not lapsed.
     Running,
-    /// The executors were told to stop at once.
-    Told,
-    /// What did not obey was dropped.
+    /// Executors have been asked to stop immediately.
+    Signalled,
+    /// The remaining executors have been dropped.
     Dropped,
 }
 
@@ -47,11 +45,11 @@ impl Lease {
         }
     }
 
-    /// The next instant at which something must be done about it.
+    /// Returns when the next stage begins.
     pub(super) fn next(&self) -> Option<Instant> {
         match self.stage {
             Stage::Running => Some(self.kills),
-            Stage::Told => Some(self.ends),
+            Stage::Signalled => Some(self.ends),
             Stage::Dropped => None,
         }
     }

@@ -1,4 +1,4 @@
-//! Making a server known, so that its worker's polls are answered.
+//! Registers a worker's server.
 
 use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
@@ -6,15 +6,16 @@ use fermata_api::servers::{ServerBody, ServerView};
 use http::Method;
 use tracing::warn;
 
-use crate::client::{Call, Client};
 use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
 
 impl Client {
-    /// Makes a server known as it is to be, whatever its revision, and tries for as long as no node can
-    /// be reached. One that was disabled stays so: that is for those to decide who run the cluster.
+    /// Creates or updates a server regardless of its revision, retrying while the cluster is
+    /// unreachable. A server that an operator has disabled stays disabled.
     ///
     /// # Errors
-    /// The cluster refuses it: among others `invalid_request`.
+    /// The cluster rejected the definition, for example with `invalid_request`.
     pub async fn register_server(
         &self,
         server: &str,
@@ -22,8 +23,9 @@ impl Client {
     ) -> Result<ServerView, ClientError> {
         let mut body = body.clone();
         loop {
-            // Who has started a worker looks at what it says first.
-            let call = Call::new(Method::GET, routes::path(routes::SERVER, server)).watched();
+            // Warn immediately, since users watch a worker's first log lines.
+            let call = ApiRequest::new(Method::GET, routes::path(routes::SERVER, server))
+                .warn_on_failure();
             let known = self.send(&call).await;
             let known = known.and_then(|answer| answer.value::<ServerView>());
             let registered = match known {
@@ -38,10 +40,10 @@ impl Client {
                 Err(error) => Err(error),
             };
             match registered {
-                // Somebody has changed it since, and may have disabled it.
+                // A concurrent edit may have disabled the server, so read it again.
                 Err(error) if error.code() == Some(ErrorCode::RevisionConflict) => {}
                 Err(error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. })) => {
-                    warn!(%error, "not registered yet");
+                    warn!(%error, "server not registered yet; retrying");
                 }
                 registered => return registered,
             }

@@ -1,4 +1,4 @@
-//! What an executor gets, and what it answers.
+//! The input and output of an executor.
 
 use std::time::Duration;
 
@@ -9,36 +9,33 @@ use fermata_api::time::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::told;
-
 use super::lease::LeaseEnd;
+use crate::notify;
 
-/// The code of an attempt whose executor gave none: it panicked, or was dropped because it did not
-/// stop.
+/// The exit code of an attempt whose executor panicked or was dropped.
 pub const CODE_KILLED: i32 = -1;
-/// How long an executor has to end once it was told to stop without grace ([`Stop::has_grace`]). Then,
-/// or at the end of the lease where that comes first, it is dropped.
+/// How long an executor may run after a stop without grace ([`Stop::has_grace`]). It is dropped
+/// then, or earlier if the lease expires.
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The default lease of a worker (S51).
 const TEST_LEASE: Duration = Duration::from_secs(150);
 
-/// One attempt to execute. It is confirmed: it runs now, and nowhere else.
+/// A confirmed attempt, which no other worker executes.
 #[derive(Debug)]
 pub struct Run {
     /// The attempt, with its committed start and its parameters.
     pub offer: Offer,
     /// The worker's incarnation.
     pub incarnation: u64,
-    /// Tells when to stop. Who does not heed it is dropped: at the end of the lease, or
+    /// Signals when to stop. An executor that ignores it is dropped when the lease expires, or
     /// [`STOP_TIME_MAX`] after a stop without grace.
     pub stop: StopSignal,
-    /// That of the worker, which has one before anything is confirmed.
+    /// The worker's lease, which is set before any attempt is confirmed.
     pub(super) lease: watch::Receiver<Option<LeaseEnd>>,
 }
 
-/// Tells a [`Run`] that a test has made what a worker would: see [`Run::for_test`]. Once it is dropped,
-/// nothing more is told.
+/// Controls a [`Run`] created by [`Run::for_test`]. Dropping it sends no signal.
 #[derive(Debug)]
 pub struct RunControl {
     stop: watch::Sender<Option<Stop>>,
@@ -46,9 +43,8 @@ pub struct RunControl {
 }
 
 impl Run {
-    /// The first attempt of a job named `test` that has these parameters, without a cluster or a
-    /// worker: for the tests of an executor. Its lease is over in 150 s; whatever else a job has can be
-    /// set in `offer`.
+    /// Creates a run for testing an executor without a cluster. It is attempt 1 of job `test`, with
+    /// a 150 s lease. Edit `offer` to change other properties.
     ///
     /// ```
     /// use fermata_client::worker::{Ending, Run, Stop};
@@ -93,16 +89,14 @@ impl Run {
         (run, control)
     }
 
-    /// When the worker's lease ends unless it is renewed, as it is while a node of a majority answers.
-    /// By then whatever the run has started has stopped, or it may overlap with the job's next attempt;
-    /// [`Stop::LeaseExpired`] is told shortly before.
+    /// Returns when the worker's lease expires unless renewed. Work that continues past it may
+    /// overlap with the job's next attempt. [`Stop::LeaseExpired`] is signalled shortly before.
     #[must_use]
     pub fn lease_ends(&self) -> Instant {
         self.lease().ends
     }
 
-    /// The same, with the instant at which the run is told. For whoever has to see to it that what runs
-    /// has stopped by then though the worker itself cannot.
+    /// Like [`Run::lease_ends`], with the time of the stop signal, for use by a watchdog.
     #[must_use]
     pub fn lease(&self) -> LeaseEnd {
         let none = || {
@@ -115,37 +109,37 @@ impl Run {
         self.lease.borrow().unwrap_or_else(none)
     }
 
-    /// Why it is not to begin any more; none: it may.
-    pub(super) fn why_futile(&self) -> Option<&'static str> {
-        // This process may have been stopped since the confirmation: the slot is another's by now.
+    /// Returns why the attempt must not begin, if there is a reason.
+    pub(super) fn skip_reason(&self) -> Option<&'static str> {
+        // The process may have been paused since the confirmation, and the slot reassigned.
         if Instant::now() >= self.lease_ends() {
-            return Some("the lease of the worker was over before it began");
+            return Some("the worker's lease expired before the job began");
         }
         let told = self.stop.signal.borrow().is_some();
-        told.then_some("it was told to stop before it began")
+        told.then_some("a stop was requested before the job began")
     }
 }
 
 impl RunControl {
-    /// Has it stop, by what [`Run::stop`] tells.
+    /// Sends a stop request to [`Run::stop`].
     pub fn stop(&self, stop: Stop) {
-        tell(&self.stop, stop);
+        request_stop(&self.stop, stop);
     }
 
-    /// Has its lease end then: see [`Run::lease_ends`].
+    /// Sets the time that [`Run::lease_ends`] returns.
     pub fn set_lease_end(&self, ends: Instant) {
         self.lease
             .send_replace(Some(LeaseEnd { kills: ends, ends }));
     }
 }
 
-/// The end of an execution.
+/// The result of an execution.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ending {
     /// The exit code; 0 is success.
     pub code: i32,
-    /// What there is to say; only the last
-    /// [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`] bytes are kept.
+    /// A description of the result. Only its last [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`]
+    /// bytes are kept.
     pub description: Option<String>,
 }
 
@@ -158,28 +152,28 @@ impl Ending {
     }
 }
 
-/// Why an execution must stop. After those without grace ([`Stop::has_grace`]) it is dropped if it has
-/// not ended within [`STOP_TIME_MAX`], and its end is reported as [`CODE_KILLED`].
+/// Why an execution must stop. Without grace ([`Stop::has_grace`]), the executor is dropped after
+/// [`STOP_TIME_MAX`] and the attempt ends with [`CODE_KILLED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The job was cancelled (S48).
     Cancelled,
-    /// The job was active for too long (S50).
+    /// The job exceeded its time limit (S50).
     TimeLimit,
-    /// The attempt belongs to nobody any more (S14); its slot may be in other hands.
+    /// The attempt is no longer current (S14). Its slot may already be reassigned.
     Stale,
     /// The worker's lease is about to end (S41).
     LeaseExpired,
     /// The worker was superseded, or its server is unknown.
     Dismissed,
-    /// The worker drains, and has waited long enough. The end is reported.
+    /// The drain timed out or the worker is stopping. The result is reported.
     DrainEnded,
-    /// The worker must end at once. The end is reported.
+    /// The worker must exit immediately. The result is reported.
     Shutdown,
 }
 
 impl Stop {
-    /// Whether the execution may take its time to end in order. Else it must be gone at once.
+    /// Whether the executor may stop gracefully instead of immediately.
     #[must_use]
     pub fn has_grace(self) -> bool {
         matches!(self, Self::Cancelled | Self::TimeLimit | Self::DrainEnded)
@@ -197,31 +191,30 @@ impl StopSignal {
         Self { signal }
     }
 
-    /// Ready when there is a reason to stop; called again, when there is a further, more urgent
-    /// one. Cancel safe.
+    /// Resolves when the work must stop. Later calls resolve if a more urgent reason arises. Cancel
+    /// safe.
     pub async fn requested(&mut self) -> Stop {
-        // A worker that is gone drops this executor with it.
-        told::next(&mut self.signal).await
+        // If the worker is gone, this executor is about to be dropped.
+        notify::next(&mut self.signal).await
     }
 }
 
-/// Tells a reason to stop; false where it is no news. What must stop at once is not told again to take
-/// its time.
-pub(super) fn tell(signal: &watch::Sender<Option<Stop>>, stop: Stop) -> bool {
+/// Publishes a stop reason and returns whether it changed. An urgent reason is never replaced.
+pub(super) fn request_stop(signal: &watch::Sender<Option<Stop>>, stop: Stop) -> bool {
     signal.send_if_modified(|told| {
-        let is_news = told.is_none_or(|told| told.has_grace() && told != stop);
-        if is_news {
+        let is_new = told.is_none_or(|told| told.has_grace() && told != stop);
+        if is_new {
             *told = Some(stop);
         }
-        is_news
+        is_new
     })
 }
 
-/// Ready when an execution should have ended long ago.
+/// Resolves [`STOP_TIME_MAX`] after an urgent stop.
 pub(super) async fn overdue(mut signal: watch::Receiver<Option<Stop>>) {
     let is_urgent = |stop: &Option<Stop>| stop.is_some_and(|stop| !stop.has_grace());
     if signal.wait_for(is_urgent).await.is_err() {
-        // The worker is gone, and drops this executor with it.
+        // If the worker is gone, this executor is about to be dropped.
         std::future::pending::<()>().await;
     }
     sleep(STOP_TIME_MAX).await;

@@ -1,12 +1,12 @@
-//! How far a worker is on its way out.
+//! The phases of a worker's shutdown.
 //!
 //! ```text
-//! working ──► draining: nothing new, what runs ends ──► leaves
-//!    └──► stopping, killing: what runs is stopped ──────► leaves
+//! working ──► draining: running jobs finish ──────────► leaves
+//!    └──► stopping, killing: jobs are stopped ──────────► leaves
 //! ```
 //!
-//! A drain becomes a stop when its timeout is over, and a stop kills when its own is. Once what was
-//! stopped has ended, its end is reported for a bounded time.
+//! A drain that times out becomes a stop, and a stop that times out becomes a kill. Once the
+//! stopped jobs have ended, the worker has a limited time to report them.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use super::Stop;
 
-/// How long a worker that must be quick tries to report the ends of what it stopped.
+/// How long a worker tries to report results after a stop or kill.
 pub const REPORT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How urgently a worker ends. It only becomes more so.
+/// The shutdown phase, which only advances.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     #[default]
@@ -31,13 +31,13 @@ pub(super) enum Phase {
 #[derive(Default)]
 pub(super) struct Shutdown {
     phase: Phase,
-    /// Whether a node has heard that nothing new is taken.
-    pub(super) is_told: bool,
-    /// Executions that were stopped for it.
+    /// Whether the cluster has acknowledged the drain.
+    pub(super) is_drain_reported: bool,
+    /// The number of executors that the shutdown stopped.
     pub(super) stopped: usize,
-    /// When the next phase comes by itself.
+    /// When the current phase times out.
     phase_ends: Option<Instant>,
-    /// When nobody is waited for any more.
+    /// When the worker stops trying to report.
     ends: Option<Instant>,
 }
 
@@ -50,7 +50,7 @@ impl Shutdown {
         self.phase > Phase::Working
     }
 
-    /// What executors are told, if they are to stop.
+    /// Returns the stop reason for executors in this phase, if any.
     pub(super) fn stop(&self) -> Option<Stop> {
         match self.phase {
             Phase::Working | Phase::Draining => None,
@@ -59,7 +59,7 @@ impl Shutdown {
         }
     }
 
-    /// Enters a phase that lasts so long at most; false where it has come so far already.
+    /// Enters a phase with an optional timeout. Returns false if it was already reached.
     pub(super) fn enter(&mut self, phase: Phase, timeout: Option<Duration>) -> bool {
         if phase <= self.phase {
             return false;
@@ -69,8 +69,8 @@ impl Shutdown {
         true
     }
 
-    /// While nothing runs that was to be stopped, the time for reports goes by. Something may begin even
-    /// then: its confirmation was on its way.
+    /// Starts the report timeout once nothing runs. Clears it if a confirmation that was in flight
+    /// starts another executor.
     pub(super) fn ends_after(&mut self, nothing_runs: bool) {
         if !nothing_runs {
             self.ends = None;
@@ -79,16 +79,16 @@ impl Shutdown {
         }
     }
 
-    /// The next instant at which something changes by itself.
+    /// Returns the next timeout.
     pub(super) fn next(&self) -> Option<Instant> {
         [self.phase_ends, self.ends].into_iter().flatten().min()
     }
 
-    /// The phase that comes because this one has lasted long enough, and what is over then.
-    pub(super) fn run_out(&self, now: Instant) -> Option<(Phase, &'static str)> {
+    /// Returns the next phase and a log message if the current phase has timed out.
+    pub(super) fn timed_out(&self, now: Instant) -> Option<(Phase, &'static str)> {
         let next = match self.phase {
-            Phase::Working | Phase::Draining => (Phase::Stopping, "the drain timeout is over"),
-            Phase::Stopping | Phase::Killing => (Phase::Killing, "the stop timeout is over"),
+            Phase::Working | Phase::Draining => (Phase::Stopping, "the drain timeout expired"),
+            Phase::Stopping | Phase::Killing => (Phase::Killing, "the stop timeout expired"),
         };
         self.phase_ends.filter(|ends| now >= *ends).map(|_| next)
     }
@@ -98,7 +98,8 @@ impl Shutdown {
     }
 }
 
-/// The next phase after this one that is asked for; never, where nobody is left to ask. Cancel safe.
+/// Waits for a request to advance beyond `phase`. Never resolves once all senders are gone. Cancel
+/// safe.
 pub(super) async fn after(phases: &mut watch::Receiver<Phase>, phase: Phase) -> Phase {
     let next = phases
         .wait_for(|next| *next > phase)

@@ -1,4 +1,4 @@
-//! `fermata exec`: exit codes, signals, what a command gets, and what becomes of it.
+//! `fermata exec`: exit codes, signals, environment and process cleanup.
 
 use std::io::Write;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::harness::{
     say, wait_for,
 };
 
-/// The arguments of one at once under the key `k`.
+/// Arguments for a concurrency limit of 1 on the key `k`.
 const ONE: [&str; 5] = ["exec", "--key", "k", "--max", "1"];
 
 /// Runs a shell script as the only one under its key.
@@ -23,7 +23,7 @@ fn exec(cluster: &Cluster, more: &[&str], script: &str) -> Said {
     cluster.run(&[&ONE[..], more, &["--", "sh", "-c", script]].concat())
 }
 
-/// Starts it, and waits until the script has called `ready`, which writes its process id.
+/// Starts the script and waits until it calls `ready`, which writes its pid.
 fn start(cluster: &Cluster, name: &str, more: &[&str], script: &str) -> (Running, String) {
     let pids = cluster.path(&format!("{name}.pid"));
     let script = format!("ready() {{ echo $$ > {}; }}; {script}", pids.display());
@@ -81,11 +81,11 @@ fn exit_codes_are_those_of_its_help() {
     exec(&cluster, &[], "kill -9 $$").ends(137, "");
     let of = |argv: &[&str]| cluster.run(&[&ONE[..], &["--"], argv].concat());
     of(&["/nowhere/program"]).ends(127, "/nowhere/program");
-    of(&["nocmd"]).ends(127, "\"nocmd\": there is no such command in PATH");
+    of(&["nocmd"]).ends(127, "\"nocmd\": command not found in PATH");
     of(&[&file]).ends(126, "plain");
     let refused = ["exec", "--key", "k", "--rate", "5/7", "--align", "local"];
     let said = cluster.run(&[&refused[..], &["--", "echo", "ran"]].concat());
-    let said = said.ends(125, "limits[0].window is 7");
+    let said = said.ends(125, "invalid limits[0].window: got 7");
     assert_eq!(said.out, "");
     run(&["exec", "--key", "k", "--", "true"]).ends(2, "--max");
     run(&["exec", "--max", "1", "--", "true"]).ends(2, "--key");
@@ -94,7 +94,7 @@ fn exit_codes_are_those_of_its_help() {
     run(&["exec", "--key", "k", "--rate", "5", "--", "true"]).ends(2, "100/60");
 }
 
-/// Where nothing can be opened any more, libraries panic, and the cluster seems to be out of reach.
+/// Without file descriptors, libraries panic and the cluster appears unreachable.
 #[test]
 fn what_has_too_few_files_says_so_and_runs_nothing() {
     let cluster = Cluster::start();
@@ -198,7 +198,8 @@ fn what_this_program_gives_itself_is_nobody_elses() {
     ] {
         run(words).ends(2, words[0]);
     }
-    run(&["keep-command", "1", "--own-group", "--at-once", "1", "true"]).ends(1, "is gone");
+    run(&["keep-command", "1", "--own-group", "--at-once", "1", "true"])
+        .ends(1, "parent process has exited");
 }
 
 #[test]
@@ -208,17 +209,17 @@ fn who_may_not_run_does_not() {
     let ran = cluster.path("ran");
     let script = format!("touch {}", ran.display());
     exec(&cluster, &["--skip"], &script).ends(75, "concurrency_limited");
-    // Nor does it wait where the cluster gives every pool a queue.
+    // It also does not wait if the cluster has a default queue.
     let mut settings = Settings::default();
     settings.universal_limits.default = vec![QueueLimit::new(9).into()];
     cluster.put_settings(&settings);
     exec(&cluster, &["--skip"], &script).ends(
         75,
-        "at once: it would wait for a slot of cap:k, where 1 of 1 run",
+        "immediately: it would wait for a slot in cap:k (1 of 1 running)",
     );
     exec(&cluster, &["--wait", "1s"], &script).ends(
         75,
-        "within 1s: it waited for a slot of cap:k, where 1 of 1 run",
+        "within 1s: it waited for a slot in cap:k (1 of 1 running)",
     );
     let mut full = cluster.client();
     full.args(ONE).args(["--queue", "1", "--", "true"]);
@@ -250,7 +251,7 @@ fn who_may_not_run_does_not() {
     cluster.run(&close).ends(0, "");
     exec(&cluster, &["--wait", "1s"], &script).ends(
         75,
-        "where 0 of 0 run, overridden until it is cleared (incident 7)",
+        "(0 of 0 running), overridden until it is cleared (incident 7)",
     );
 }
 
@@ -282,19 +283,19 @@ fn signals_reach_the_command_and_a_second_one_kills() {
         exec.signal(signal);
         exec.ends(code);
     }
-    // `timeout` signals its command, and at once the command's group: that is one signal.
+    // `timeout` signals its command and then the command's group. That counts as one signal.
     let script = "trap 'sleep 0.4; exit 7' TERM; ready; while :; do sleep 0.05; done";
     wait_for("two signals within moments", || {
         let (mut exec, _) = start(&cluster, "twice", &["--log", "info"], script);
         let since = Instant::now();
         exec.send(Signal::TERM);
-        exec.logs("passing a signal on");
+        exec.logs("forwarding signal");
         exec.send(Signal::TERM);
-        // A machine that was held up in between has sent two.
+        // If the machine stalled in between, they count as two.
         let is_one = since.elapsed() < Duration::from_millis(150);
         is_one.then(|| exec.ends(7))
     });
-    // What these mean is the command's affair: what it has started would die of them.
+    // These go to the command only, since they would kill its descendants.
     for (signal, name) in [(Signal::QUIT, "QUIT"), (Signal::USR1, "USR1")] {
         let script = format!(
             "n=0; trap 'n=$((n+1)); [ $n -lt 3 ] || exit 8' {name}; ready; \
@@ -310,12 +311,12 @@ fn signals_reach_the_command_and_a_second_one_kills() {
     let script = "trap '' TERM; ready; while :; do sleep 0.05; done";
     let (mut exec, command) = start(&cluster, "deaf", &["--log", "info"], script);
     exec.signal(Signal::TERM);
-    exec.logs("passing a signal on");
+    exec.logs("forwarding signal");
     assert!(lives(&command));
     exec.signal(Signal::TERM);
     exec.ends(137);
     is_free(&cluster);
-    // What was ignored before stays ignored: `nohup fermata exec …` is a `nohup`.
+    // Ignored signals stay ignored, so that `nohup fermata exec …` works.
     let pids = cluster.path("nohup.pid");
     let script = format!(
         "echo $$ > {}; while [ ! -e {0}.go ]; do sleep 0.05; done",
@@ -338,7 +339,7 @@ fn signals_reach_the_command_and_a_second_one_kills() {
     exec.ends(0);
 }
 
-/// A shell ends at once when it is told to: what it had started was killed over its cleaning up.
+/// A shell exits immediately on a signal, but its children still need time to clean up.
 #[test]
 fn what_a_command_has_started_may_end_in_order() {
     let cluster = Cluster::start();
@@ -357,7 +358,7 @@ fn what_a_command_has_started_may_end_in_order() {
     is_free(&cluster);
 }
 
-/// It held its slot until a second signal came, as it heard of the first one only when it went on.
+/// A suspended command needs SIGCONT to handle the signal and release its slot.
 #[test]
 fn a_command_that_was_stopped_can_be_ended() {
     let cluster = Cluster::start();
@@ -371,7 +372,7 @@ fn a_command_that_was_stopped_can_be_ended() {
     exec.ends(143);
 }
 
-/// `timeout` leaves the group that the keyboard's signals go to, unless a shell has just made it.
+/// `timeout` leaves the foreground process group, unless it leads that group.
 #[test]
 fn the_keyboard_ends_what_has_left_its_group() {
     const CTRL_C: &[u8] = &[3];
@@ -395,7 +396,7 @@ fn the_keyboard_ends_what_has_left_its_group() {
     }
 }
 
-/// What stands before a command may have been started by a program that wants to hear of no children.
+/// `fermata exec` may inherit an ignored SIGCHLD.
 #[test]
 fn the_end_is_heard_of_whatever_was_ignored() {
     let cluster = Cluster::start();
@@ -404,7 +405,7 @@ fn the_end_is_heard_of_whatever_was_ignored() {
     say(deaf.args(["--", "sh", "-c", "exit 7"])).ends(7, "");
 }
 
-/// Ctrl-C reaches a command at a terminal and its prefix in one moment: the slot is free all the same.
+/// Ctrl-C reaches the command and `fermata exec` together. The slot must still be released.
 #[test]
 fn who_is_interrupted_at_the_end_tells_it() {
     let cluster = Cluster::start();
@@ -460,12 +461,14 @@ fn a_cancelled_command_is_stopped() {
     let (mut exec, _) = start(&cluster, "c", &["--lease-s", "3"], script);
     let list = cluster.json(&["job", "list", "--state", "active"]);
     let id = list["items"][0]["id"].as_str().expect("the one that runs");
-    cluster.run(&["job", "cancel", id]).ends(0, "told to stop");
+    cluster
+        .run(&["job", "cancel", id])
+        .ends(0, "stop requested");
     exec.ends(9);
     assert_eq!(cluster.job_is(id, "aborted")["reason"], "cancelled");
 }
 
-/// Nobody could end it but with SIGKILL, and its slot stayed taken.
+/// Otherwise only SIGKILL would end it, and its slot would stay taken.
 #[test]
 fn a_watcher_that_was_stopped_holds_nobody_up() {
     let cluster = Cluster::start();
@@ -483,7 +486,7 @@ fn a_watcher_that_was_stopped_holds_nobody_up() {
     is_free(&cluster);
 }
 
-/// What is below it would run on beside the next one.
+/// Its descendants must not overlap with the next permit holder.
 #[test]
 fn a_killed_keeper_leaves_nothing_behind() {
     let cluster = Cluster::start();
@@ -496,7 +499,7 @@ fn a_killed_keeper_leaves_nothing_behind() {
     assert!(pids.iter().all(|pid| !lives(pid)), "{pids:?}");
 }
 
-/// All of it, with nobody left to do it in order.
+/// The whole tree must die, although no graceful shutdown is possible.
 #[test]
 fn a_killed_exec_takes_its_command_along() {
     let cluster = Cluster::start();
@@ -513,7 +516,7 @@ fn a_killed_exec_takes_its_command_along() {
     assert_eq!(list["items"][0]["reason"], "lease_expired");
 }
 
-/// A group of its own, as `timeout` makes, and a session, whose parent is gone.
+/// Covers a separate process group, as `timeout` creates, and an orphaned session.
 fn that_leave(cluster: &Cluster, name: &str) -> (String, impl Fn() -> [String; 2] + use<>) {
     let files = ["group", "session"].map(|what| cluster.path(&format!("{name}.{what}")));
     let runs = "while :; do sleep 0.05; done";
@@ -542,7 +545,9 @@ fn what_leaves_its_group_ends_before_the_slot_is_free() {
     let pids = left();
     let list = cluster.json(&["job", "list", "--state", "active"]);
     let id = list["items"][0]["id"].as_str().expect("the one that runs");
-    cluster.run(&["job", "cancel", id]).ends(0, "told to stop");
+    cluster
+        .run(&["job", "cancel", id])
+        .ends(0, "stop requested");
     exec.ends(143);
     assert!(pids.iter().all(|pid| !lives(pid)), "{pids:?}");
 
@@ -591,7 +596,7 @@ fn a_dead_cluster_is_what_the_option_says() {
         let said = dead(allowed).ends(0, "running without a permit");
         assert_eq!(said.out, "ran\n", "{allowed:?}");
     }
-    // That of an outer `fermata exec` is not its own.
+    // The permit of an outer `fermata exec` must not leak through.
     let mut inner = fermata();
     inner.env("FERMATA_PERMIT", "outer");
     inner.env("FERMATA_URL", "http://127.0.0.1:1");
@@ -601,7 +606,7 @@ fn a_dead_cluster_is_what_the_option_says() {
     assert_eq!(say(&mut inner).ends(0, "without a permit").out, "none\n");
 }
 
-/// A node that hangs is in the way at the end, too, of what was to be over by then.
+/// A hung node must not delay the exit past its deadline.
 #[test]
 fn a_wait_ends_in_time_with_a_node_that_hangs() {
     let cluster = Cluster::start();
@@ -632,15 +637,14 @@ fn a_signal_leaves_three_seconds_to_tell_the_end() {
     );
 }
 
-/// Runs `fermata exec` with this script at a terminal, whose keyboard is the child's input, and which is logged.
+/// Runs the script under `fermata exec` on a logged terminal. The child's stdin is the keyboard.
 fn at_terminal(cluster: &Cluster, log: &Path, words: &str) -> Child {
     let exec = format!(
         "exec {} exec --key k --max 1 -- {words}",
         env!("CARGO_BIN_EXE_fermata")
     );
-    // `script` gives its command a terminal, and types there what it reads. It goes through a shell,
-    // which the keyboard reaches as well: one that stayed would be interrupted itself, and its end
-    // be taken for the command's.
+    // `script` runs its command through a shell, which also receives Ctrl-C. The shell must exec,
+    // or its exit would be mistaken for the command's.
     let mut script = isolated("script");
     script.env("FERMATA_URL", &cluster.node.url);
     script.args(["-qefc", &exec]).arg(log);
@@ -648,8 +652,8 @@ fn at_terminal(cluster: &Cluster, log: &Path, words: &str) -> Child {
     script.spawn().expect("the package bsdutils or util-linux")
 }
 
-/// `timeout` makes a group of its own, and is told apart from the command's. What cleans up because of the signal
-/// is not ended by it.
+/// `timeout` has its own process group and is signalled separately. Cleanup processes started in
+/// response to the signal must survive.
 #[test]
 fn what_a_signal_has_begun_goes_on() {
     let cluster = Cluster::start();
@@ -665,7 +669,7 @@ fn what_a_signal_has_begun_goes_on() {
     assert_eq!(line_of(&cleaned).trim(), "done");
 }
 
-/// A command that has no terminal was stopped for ever when it asked for one.
+/// Opening a terminal must fail instead of suspending the command forever.
 #[test]
 fn a_command_beside_a_terminal_has_none() {
     let cluster = Cluster::start();
@@ -675,7 +679,7 @@ fn a_command_beside_a_terminal_has_none() {
     assert_eq!(ended.code(), Some(5));
 }
 
-/// A terminal's own group: else a command that reads from it would be stopped for ever.
+/// The command must stay in the foreground group, or reading the terminal would suspend it.
 #[test]
 fn at_a_terminal_the_command_reads_and_is_interrupted_as_ever() {
     let cluster = Cluster::start();
@@ -699,7 +703,7 @@ fn at_a_terminal_the_command_reads_and_is_interrupted_as_ever() {
     is_free(&cluster);
 }
 
-/// Whoever would execute it once more is not there any more.
+/// Nothing would be left to execute a retry.
 #[test]
 fn a_command_that_fails_is_not_retried_whatever_the_settings_say() {
     let cluster = Cluster::start();

@@ -1,5 +1,4 @@
-//! Starts the binary with nothing of the tester's own settings, waits for what it shows, and ends
-//! it with the test.
+//! Runs the binary in a clean environment, waits for its output and stops it when the test ends.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -14,15 +13,15 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, pr
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// How long anything is waited for.
+/// Timeout for every wait.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// The binary, without the settings of whoever runs the tests.
+/// The binary, with a clean environment.
 pub(crate) fn fermata() -> Command {
     isolated(env!("CARGO_BIN_EXE_fermata"))
 }
 
-/// The same in the place of a shell that has done something before.
+/// The binary, executed by a shell after a setup command.
 pub(crate) fn fermata_after(script: &str) -> Command {
     let script = format!("set -e; {script}; exec \"$0\" \"$@\"");
     let mut command = isolated("sh");
@@ -52,7 +51,7 @@ pub(crate) fn isolated(binary: &str) -> Command {
     command
 }
 
-/// What a command that ended said.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Said {
     pub(crate) code: Option<i32>,
@@ -61,12 +60,12 @@ pub(crate) struct Said {
 }
 
 impl Said {
-    /// Its answer as JSON.
+    /// Parses stdout as JSON.
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error} in {self:?}"))
     }
 
-    /// Asserts its exit code, and that it says so.
+    /// Asserts the exit code and a substring of the output.
     pub(crate) fn ends(self, code: i32, with: &str) -> Self {
         assert_eq!(self.code, Some(code), "{self:?}");
         let all = format!("{}{}", self.out, self.err);
@@ -95,7 +94,7 @@ pub(crate) fn run(args: &[&str]) -> Said {
     say(fermata().args(args))
 }
 
-/// Looks until there is something to see.
+/// Polls until the closure returns a value.
 pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let since = Instant::now();
     loop {
@@ -115,7 +114,7 @@ fn pause() {
     std::thread::sleep(Duration::from_millis(10));
 }
 
-/// A process that stays, until the test ends.
+/// A background process that is killed when the test ends.
 #[derive(Debug)]
 pub(crate) struct Running {
     child: Child,
@@ -123,7 +122,7 @@ pub(crate) struct Running {
     signalled_at: Cell<Option<Instant>>,
 }
 
-/// What comes this long after another signal is a second one, and not its echo.
+/// Signals this far apart are not debounced.
 const SIGNALS_APART: Duration = Duration::from_millis(250);
 
 impl Running {
@@ -138,7 +137,7 @@ impl Running {
         }
     }
 
-    /// Sends a signal, which is another one than that before.
+    /// Sends a signal late enough to count as a separate one.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(last) = self.signalled_at.get() {
             wait_for("the time of a second signal", || {
@@ -149,7 +148,7 @@ impl Running {
         self.signalled_at.set(Some(Instant::now()));
     }
 
-    /// How many files it may have open from now on, whatever it has open; answers how many before.
+    /// Sets the open file limit and returns the previous one.
     pub(crate) fn may_open(&self, files: Option<u64>) -> Option<u64> {
         let process = Some(Pid::from_child(&self.child));
         let given = getrlimit(Resource::Nofile);
@@ -167,12 +166,12 @@ impl Running {
         kill_process(pid.expect("a process id"), signal).expect("it runs");
     }
 
-    /// The number of the oldest process that it started as `fermata … WORD …`.
+    /// The pid of the oldest child whose command line contains the word.
     pub(crate) fn helper(&self, word: &str) -> String {
         wait_for(word, || self.children(word).min()).1.to_string()
     }
 
-    /// The same of the newest one.
+    /// The pid of the newest such child.
     pub(crate) fn newest_helper(&self, word: &str) -> String {
         wait_for(word, || self.children(word).max()).1.to_string()
     }
@@ -198,7 +197,7 @@ impl Running {
         std::fs::read_to_string(&self.log).expect("a log")
     }
 
-    /// Waits until its log says this.
+    /// Waits until the log contains the text.
     pub(crate) fn logs(&self, text: &str) {
         wait_for(text, || self.log().contains(text).then_some(()));
     }
@@ -224,7 +223,7 @@ impl Drop for Running {
     }
 }
 
-/// A node in a folder, on ports of its own.
+/// A node with its own data directory and ports.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) running: Running,
@@ -239,7 +238,7 @@ impl Node {
         Self::start_as(fermata(), folder, id, from)
     }
 
-    /// The same with a binary of another making.
+    /// Starts a node from a custom command.
     pub(crate) fn start_as(mut command: Command, folder: &Path, id: u64, from: &[&str]) -> Self {
         let ready = folder.join(format!("ready-{id}"));
         // A node that was killed leaves it behind.
@@ -270,7 +269,7 @@ impl Node {
     }
 }
 
-/// One node and its folder; workers are started beside it.
+/// A single-node cluster in a temporary directory.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) folder: TempDir,
@@ -288,7 +287,7 @@ impl Cluster {
         self.folder.path().join(name)
     }
 
-    /// Writes a file and names it.
+    /// Writes a file and returns its path.
     pub(crate) fn file(&self, name: &str, text: &str) -> String {
         let path = self.path(name);
         std::fs::write(&path, text).expect("a file");
@@ -314,7 +313,7 @@ impl Cluster {
         say(self.client().args(args))
     }
 
-    /// The same, for its answer as JSON.
+    /// Runs a client and parses its JSON output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let said = self.run(&[&["--output", "json"], args].concat());
         assert_eq!(said.code, Some(0), "{said:?}");
@@ -326,12 +325,12 @@ impl Cluster {
         self.worker_of(server, options, &["sh", "-c", script])
     }
 
-    /// The same for any command.
+    /// Starts a worker with an arbitrary job command.
     pub(crate) fn worker_of(&self, server: &str, options: &[&str], argv: &[&str]) -> Running {
         self.worker_as(fermata(), server, options, argv)
     }
 
-    /// The same with a binary of another making.
+    /// Starts a worker from a custom command.
     pub(crate) fn worker_as(
         &self,
         mut command: Command,
@@ -365,7 +364,7 @@ impl Cluster {
     }
 }
 
-/// A number that no other call in this process got.
+/// A number that is unique within this process.
 fn fresh() -> u64 {
     static LAST: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
     LAST.fetch_add(1, std::sync::atomic::Ordering::Relaxed)

@@ -1,4 +1,4 @@
-//! Help, completions, and what is said about a wrong command line.
+//! Help, completions and usage errors.
 
 use std::process::Stdio;
 
@@ -71,8 +71,8 @@ fn a_wrong_command_line_is_told_what_is_allowed() {
     set(&["cap:k"]).ends(2, "--count");
     set(&["cap:k", "--until", "14:00"]).ends(2, "--amount");
     set(&["cap:k", "--amount", "x"]).ends(2, "--amount");
-    set(&["cap:k", "--amount", "0", "--until", "tomorrow"]).ends(2, "as in 14:00");
-    set(&["cap:k", "--amount", "0", "--for", "2"]).ends(2, "as in 90s");
+    set(&["cap:k", "--amount", "0", "--until", "tomorrow"]).ends(2, "such as 14:00");
+    set(&["cap:k", "--amount", "0", "--for", "2"]).ends(2, "such as 90s");
     set(&["cap:k", "--amount", "0", "--for", "2h", "--until", "14:00"]).ends(2, "--until");
     run(&["override", "clear"]).ends(2, "<ID>");
 }

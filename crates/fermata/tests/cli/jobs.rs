@@ -1,4 +1,4 @@
-//! The commands over HTTP: what they show, and the exit codes that scripts go by.
+//! Output and exit codes of the client commands.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -17,10 +17,10 @@ fn exit_codes_say_what_became_of_it() {
     let submit = |more: &[&str]| cluster.run(&[&["job", "submit"], more].concat());
     submit(&["--params", "0", "--wait", "end"]).ends(0, "complete  code 0");
     submit(&["--id", "three", "--params", "3", "--wait", "end"])
-        .ends(1, "job three ended with code 3\n  why\n");
+        .ends(1, "job three exited with code 3\n  why\n");
     cluster
         .run(&["job", "show", "three"])
-        .ends(0, "the job ended with code 3");
+        .ends(0, "the job exited with code 3");
     submit(&["--params", "{"]).ends(2, "--params");
     submit(&["--params", "@/nowhere"]).ends(2, "/nowhere");
     submit(&["--limits", r#"[{"type": "job", "amount": -1}]"#]).ends(2, "limits[0].amount");
@@ -41,17 +41,17 @@ fn exit_codes_say_what_became_of_it() {
         .run(&["server", "enable", "no"])
         .ends(3, "unknown_server");
     submit(&["--id", "a b"]).ends(4, "field   id");
-    submit(&["--target", "nobody"]).ends(4, "no server of nobody is online");
+    submit(&["--target", "nobody"]).ends(4, "no server matching nobody is online");
     submit(&["--limits", r#"[{"type": "job", "rate": 1}]"#]).ends(4, "limits[0].window");
     submit(&["--id", "once", "--params", "0"]).ends(0, "once");
     submit(&["--id", "once", "--params", "0"]).ends(0, "once");
     submit(&["--id", "once", "--params", "1"]).ends(4, "id_conflict");
     let unserved = ["--id", "later", "--target", "nobody", "--limits", QUEUED];
     let timeout = ["--wait", "start", "--timeout", "1"];
-    submit(&[&unserved[..], &timeout].concat()).ends(7, "later is queued after 1 s");
+    submit(&[&unserved[..], &timeout].concat()).ends(7, "later is still queued after 1 s");
     cluster
         .run(&["job", "watch", "later", "--timeout", "1"])
-        .ends(7, "later is queued");
+        .ends(7, "later is still queued");
     cluster.run(&["job", "cancel", "later"]).ends(0, "aborted");
     cluster
         .run(&["job", "watch", "later"])
@@ -68,7 +68,7 @@ fn exit_codes_say_what_became_of_it() {
         "--deadline-s",
         "1",
     ];
-    run(&nobody).ends(5, "nothing was done");
+    run(&nobody).ends(5, "the request was not applied");
     run(&["job", "list", "--url", "https://h"]).ends(2, "http://HOST:PORT");
 }
 
@@ -96,7 +96,7 @@ fn json_is_for_scripts_on_both_streams() {
     assert_eq!(shown["params"]["a"], 1);
     let wait = ["--wait", "start", "--timeout", "1", "--output", "json"];
     let said = cluster.run(&[&submit[..], &wait].concat());
-    let said = said.ends(7, "j is queued after 1 s");
+    let said = said.ends(7, "j is still queued after 1 s");
     assert_eq!(said.json()["state"], "queued");
     let said = cluster.run(&["job", "show", "no", "--output", "json"]);
     assert_eq!(said.out, "");
@@ -111,7 +111,7 @@ fn lists_go_on_where_they_ended() {
     let submit = [
         "job", "submit", "--target", "nobody", "--limits", QUEUED, "--count", "5",
     ];
-    let said = cluster.run(&submit).ends(0, "next of its pool");
+    let said = cluster.run(&submit).ends(0, "next in queue");
     assert_eq!(said.out.lines().count(), 5, "{said:?}");
 
     let all = cluster.json(&["job", "list", "--state", "queued"]);
@@ -146,7 +146,7 @@ fn where_a_list_goes_on_can_be_copied_to_a_shell() {
     for (shown, next) in keys.iter().enumerate().skip(1) {
         let list = ["override", "list", "--limit", &shown.to_string()];
         let said = cluster.run(&list).ends(0, keys[shown - 1]);
-        let hint = said.out.rsplit("goes on: ").next().expect("a hint");
+        let hint = said.out.rsplit("Next page: ").next().expect("a hint");
         let mut shell = isolated("sh");
         shell.arg("-c").arg(format!("\"$0\" override list {hint}"));
         shell.arg(cluster.client().get_program());
@@ -331,7 +331,7 @@ fn pools_and_servers_are_shown_and_changed() {
     cluster
         .run(&["job", "submit", "e", "--id", "d"])
         .ends(0, "queued");
-    // A worker that comes back does not enable what somebody disabled.
+    // Restarting a worker does not enable a disabled server.
     worker.signal(rustix::process::Signal::TERM);
     worker.ends(0);
     let again = cluster.worker("w1", &[], "true");
@@ -383,7 +383,7 @@ fn what_jobs_say_cannot_move_the_cursor() {
     assert!(!said.out.contains('\u{1b}'), "{said:?}");
 }
 
-/// A batch whose outcome nobody told can be repeated by the id that the message names.
+/// A batch with an unknown outcome can be retried with the id in the error.
 #[test]
 fn jobs_of_a_batch_are_launched_once_however_often_it_is_repeated() {
     let cluster = Cluster::start();
@@ -394,7 +394,7 @@ fn jobs_of_a_batch_are_launched_once_however_often_it_is_repeated() {
         cluster.run(&[&submit[..], more].concat())
     };
     cluster.node.running.send(Signal::STOP);
-    let unknown = submit(&["--deadline-s", "1"]).ends(6, "which launches none twice");
+    let unknown = submit(&["--deadline-s", "1"]).ends(6, "which creates no duplicates");
     cluster.node.running.send(Signal::CONT);
     let id = unknown.err.split("--id ").nth(1).expect("an id");
     let id = id.split(',').next().expect("an id");
@@ -405,5 +405,5 @@ fn jobs_of_a_batch_are_launched_once_however_often_it_is_repeated() {
     let all = cluster.json(&["job", "list"]);
     assert_eq!(all["items"].as_array().map(Vec::len), Some(3), "{all}");
     let long = "x".repeat(63);
-    submit(&["--id", &long]).ends(2, "with the number of each job behind it");
+    submit(&["--id", &long]).ends(2, "including the job number suffix");
 }

@@ -1,5 +1,4 @@
-//! The built binary as a person or a script uses it: its help, its settings, its exit codes, its
-//! nodes and its workers. Nothing is mocked.
+//! Tests of the built binary: help, settings, exit codes, nodes and workers.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
 

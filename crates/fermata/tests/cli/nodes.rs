@@ -1,4 +1,4 @@
-//! Nodes as processes: how they start, what they refuse, how they end.
+//! Node startup, startup errors and shutdown.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -23,7 +23,7 @@ fn what_was_answered_is_there_after_a_restart() {
     cluster.node.running.logs("stopped");
     assert!(!cluster.path("ready-1").exists());
 
-    // It goes on with what its folder knows, whatever else it is told.
+    // The data directory takes precedence over the flags.
     cluster.node = Node::start(cluster.folder.path(), 1, &[]);
     cluster.run(&["event", "list"]).ends(0, "Kept");
     let audit = cluster.json(&["audit"]);
@@ -49,9 +49,9 @@ fn what_is_anothers_is_left_alone() {
     serve("1", &folder, any, any, &[]).ends(2, "in use by another process");
     serve("2", &other, &address, any, &["--bootstrap"]).ends(2, &address);
     serve("2", &other, any, &peer, &["--bootstrap"]).ends(2, &peer);
-    serve("2", &other, any, any, &[]).ends(2, "--bootstrap founds");
+    serve("2", &other, any, any, &[]).ends(2, "use --bootstrap to create");
     let file = cluster.file("a-file", "");
-    serve("2", &file, any, any, &["--bootstrap"]).ends(2, "is no folder");
+    serve("2", &file, any, any, &["--bootstrap"]).ends(2, "is not a directory");
     assert!(!cluster.path("other").exists());
 
     cluster.node.running.signal(Signal::TERM);
@@ -60,7 +60,7 @@ fn what_is_anothers_is_left_alone() {
     cluster.node = Node::start(cluster.folder.path(), 1, &[]);
 }
 
-/// What every node tells of itself.
+/// The fields that every node reports.
 const TOLD: [&str; 7] = [
     "time_zone",
     "tzdb",
@@ -87,7 +87,7 @@ fn a_leader_that_is_told_to_end_hands_over() {
         let said = cluster.run(&["--output", "json", "cluster", "status"]);
         let status = (said.code == Some(0)).then(|| said.json())?;
         let nodes = status["nodes"].as_array().expect("nodes");
-        // What a node said just before it had applied anything is told for a moment.
+        // A status from before the node applied anything may be cached briefly.
         let says_all = |node: &serde_json::Value| TOLD.iter().all(|field| !node[field].is_null());
         let all_say = nodes.iter().all(says_all);
         all_say.then_some(status)
@@ -104,7 +104,7 @@ fn a_leader_that_is_told_to_end_hands_over() {
             let said = cluster.run(&["cluster", "transfer", "--to", node]);
             (said.code == Some(0)).then_some(said)
         });
-        said.ends(0, &format!("node {node} leads"));
+        said.ends(0, &format!("node {node} is the leader"));
     }
     cluster
         .run(&["cluster", "transfer", "--to", "9"])
@@ -112,7 +112,7 @@ fn a_leader_that_is_told_to_end_hands_over() {
 
     cluster.node.running.signal(Signal::TERM);
     cluster.node.running.ends(0);
-    cluster.node.running.logs("leadership was handed over");
+    cluster.node.running.logs("leadership transferred");
     let urls = format!("{},{},{}", cluster.node.url, second.url, third.url);
     let limit = r#"[{"type": "job", "amount": 1}, {"type": "queue", "amount": 1}]"#;
     let mut submit = fermata();
@@ -120,7 +120,7 @@ fn a_leader_that_is_told_to_end_hands_over() {
     say(&mut submit).ends(0, "queued");
     let mut remove = fermata();
     remove.args(["cluster", "remove", "1", "--url", &urls]);
-    let said = say(&mut remove).ends(0, "leads");
+    let said = say(&mut remove).ends(0, "is the leader");
     assert!(!said.out.contains(&cluster.node.url), "{said:?}");
 }
 
@@ -140,7 +140,7 @@ fn dev_is_a_whole_system() {
         .arg("--ready-file")
         .arg(&ready);
     let mut dev = crate::harness::Running::start(&mut command, folder.path().join("log"));
-    dev.logs("working");
+    dev.logs("worker started");
     let addresses = std::fs::read_to_string(&ready).expect("a ready file");
     let addresses: serde_json::Value = serde_json::from_str(&addresses).expect("JSON");
     let url = addresses["client_url"].as_str().expect("a URL");
@@ -153,16 +153,16 @@ fn dev_is_a_whole_system() {
     dev.ends(0);
 }
 
-/// Clients that connect, and no more, have closed a node's way to its own log.
+/// Idle connections must not use up the file descriptors that the log needs.
 #[test]
 fn connections_leave_a_node_the_files_that_it_needs() {
     let folder = TempDir::new().expect("a folder");
     let few = fermata_after("ulimit -n 1024");
     let mut node = Node::start_as(few, folder.path(), 1, &["--bootstrap"]);
-    node.running.logs("fewer clients can connect");
+    node.running.logs("reducing the connection limit");
     let client = TcpStream::connect(&node.address).expect("a connection");
     let address = node.address.parse().expect("an address");
-    // What it does not accept is not connected any more, once enough wait.
+    // Connecting fails once the listen backlog is full.
     let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(3)).ok();
     let _idle: Vec<_> = (0..2_000).map_while(connect).collect();
 
@@ -187,10 +187,10 @@ fn connections_leave_a_node_the_files_that_it_needs() {
     let mut too_few = fermata_after("ulimit -n 1000");
     too_few.args(["serve", "--id", "1", "--listen", "127.0.0.1:0"]);
     let serve = too_few.arg("--data").arg(folder.path().join("node-1"));
-    say(serve).ends(2, "needs 1024 open files and may have 1000");
+    say(serve).ends(2, "open file limit is 1000, but a node needs 1024");
 }
 
-/// The status of the next answer, which is read to its end.
+/// Reads the next response completely and returns its status.
 fn status(answers: &mut impl BufRead) -> u16 {
     let (mut status, mut length) = (0, 0);
     for line in answers.by_ref().lines() {

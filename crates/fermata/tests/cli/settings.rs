@@ -1,4 +1,4 @@
-//! A node's settings: which place goes before which, and what is refused.
+//! Precedence and validation of node settings.
 
 use crate::harness::{fermata, run, say};
 
@@ -110,8 +110,8 @@ fn what_cannot_be_is_refused_by_name() {
     for (args, names) in refused {
         run(&[&base, *args].concat()).ends(2, names);
     }
-    run(&["serve", "--check"]).ends(2, "--id is missing");
-    run(&["serve", "--check", "--id", "1"]).ends(2, "--data is missing");
+    run(&["serve", "--check"]).ends(2, "--id is required");
+    run(&["serve", "--check", "--id", "1"]).ends(2, "--data is required");
     run(&["serve", "--config", "/nowhere.toml"]).ends(2, "/nowhere.toml");
     let place = "x".repeat(70_000);
     run(&["job", "list", "--after", &place]).ends(2, "at most 61440 are allowed");

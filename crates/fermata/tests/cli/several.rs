@@ -1,4 +1,4 @@
-//! Commands about several: one that fails keeps none of the others, and the exit code is its own.
+//! Commands with several items continue after a failure and exit with its code.
 
 use serde_json::Value;
 
@@ -31,7 +31,7 @@ fn one_that_is_not_there_keeps_no_other() {
         (
             "override clear",
             ["cap:1", "cap:no", "cap:2"],
-            "no override is set on cap:no",
+            "override \"cap:no\" not found",
         ),
     ] {
         let words: Vec<&str> = command.split(' ').chain(ids).collect();

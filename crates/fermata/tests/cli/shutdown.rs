@@ -1,5 +1,4 @@
-//! How conductors and workers end: on a signal, on a second one, and when they are asked to; and
-//! how commands are stopped for it.
+//! Graceful and forced shutdown of nodes and workers, and its effect on running commands.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -12,7 +11,7 @@ use rustix::process::Signal;
 
 use crate::harness::{Cluster, Node, Running, is_gone, kill, line_of, lives, wait_for};
 
-/// A command that tells its process, and runs until the file `go` is there.
+/// A command that writes its pid and runs until the file `go` exists.
 fn until_go(pids: &Path, go: &Path) -> String {
     format!(
         "echo $$ > {}; while [ ! -e {} ]; do sleep 0.05; done",
@@ -32,11 +31,14 @@ fn a_conductor_that_cannot_end_in_order_ends_at_a_second_signal() {
         let nodes = status["nodes"].as_array().expect("nodes");
         (nodes.iter().filter(|node| node["voter"] == true).count() == 3).then_some(())
     });
-    // Nobody is there to whom leadership could be handed over.
+    // There is no node to transfer leadership to.
     second.running.signal(Signal::STOP);
     third.running.signal(Signal::STOP);
     cluster.node.running.signal(Signal::TERM);
-    cluster.node.running.logs("another signal ends at once");
+    cluster
+        .node
+        .running
+        .logs("signal again to exit immediately");
     cluster.node.running.signal(Signal::TERM);
     cluster.node.running.ends(1);
     assert!(cluster.node.running.log().contains("by another signal"));
@@ -64,9 +66,9 @@ fn a_drained_worker_ends_what_it_has_and_what_it_has_not_starts_elsewhere() {
     assert_eq!(cluster.json(&["job", "show", "k"])["server"], "w2");
     std::fs::write(&go, "").expect("a file");
     worker.ends(0);
-    worker.logs("left");
+    worker.logs("left the cluster");
     cluster.run(&["job", "watch", "j"]).ends(0, "code 0");
-    // It said so: nobody had to wait until it was missed.
+    // The worker deregistered, so the cluster did not have to wait for its lease.
     let server = &cluster.json(&["server", "list"])["items"][0];
     assert_eq!(
         (&server["id"], &server["online"]),
@@ -88,7 +90,7 @@ fn a_second_signal_kills_what_runs_and_reports_it() {
     assert!(lives(&command));
     worker.signal(Signal::TERM);
     worker.ends(1);
-    worker.logs("1 jobs were stopped, 0 ends were not reported");
+    worker.logs("jobs stopped: 1, results not reported: 0");
     is_gone(&command);
     let shown = cluster.json(&["job", "show", "j"]);
     assert_eq!(
@@ -96,7 +98,7 @@ fn a_second_signal_kills_what_runs_and_reports_it() {
         (&"complete".into(), &137.into())
     );
     let said = shown["description"].as_str().expect("a description");
-    assert!(said.contains("told to end at once"), "{said}");
+    assert!(said.contains("forced shutdown"), "{said}");
 }
 
 #[test]
@@ -111,14 +113,14 @@ fn a_drain_is_bounded() {
     cluster.job_is("j", "active");
     worker.signal(Signal::TERM);
     worker.ends(1);
-    worker.logs("the drain timeout is over");
+    worker.logs("the drain timeout expired");
     let shown = cluster.json(&["job", "show", "j"]);
     assert_eq!(
         (&shown["state"], &shown["code"]),
         (&"complete".into(), &9.into())
     );
     let said = shown["description"].as_str().expect("a description");
-    let why = "bye\nstopped by the worker: the drain timeout is over";
+    let why = "bye\nstopped by the worker: drain timeout expired";
     assert!(said.ends_with(why), "{said}");
 }
 
@@ -137,7 +139,7 @@ fn a_worker_leaves_also_where_nobody_hears_it() {
         worker.logs("draining");
     }
     worker.ends(1);
-    worker.logs("1 jobs were stopped, 1 ends were not reported");
+    worker.logs("jobs stopped: 1, results not reported: 1");
     assert!(!lives(&command));
 }
 
@@ -151,12 +153,15 @@ fn a_server_is_drained_from_anywhere() {
     line_of(&pids);
     cluster
         .run(&["server", "drain", "w1"])
-        .ends(0, "w1 drains: 1 jobs to finish");
-    worker.logs("the cluster asks this worker to drain");
+        .ends(0, "w1 draining, unfinished jobs: 1");
+    worker.logs("the cluster requested a drain");
     cluster
         .run(&["server", "drain", "w1", "--wait", "--timeout", "1"])
-        .ends(7, "server w1 has 1 jobs and its worker is there after 1 s")
-        .ends(7, "w1 drains: 1 jobs to finish");
+        .ends(
+            7,
+            "server w1 is not drained after 1 s (unfinished jobs: 1, worker online)",
+        )
+        .ends(7, "w1 draining, unfinished jobs: 1");
     cluster.run(&["server", "list"]).ends(0, "draining");
     std::fs::write(&go, "").expect("a file");
     cluster
@@ -178,10 +183,10 @@ fn a_server_is_drained_from_anywhere() {
     cluster.run(&["job", "watch", "k"]).ends(0, "code 0");
     cluster
         .run(&["server", "drain", "w9"])
-        .ends(3, "there is no server w9");
+        .ends(3, "server \"w9\" not found");
     cluster
         .run(&["job", "cancel", "j9"])
-        .ends(3, "there is no job j9");
+        .ends(3, "job \"j9\" not found");
 }
 
 /// S50: the whole group is stopped.
@@ -206,8 +211,8 @@ fn a_command_that_runs_for_too_long_is_stopped() {
     is_gone(&child);
 }
 
-/// S41: what runs has stopped before the cluster may give its slot to others, and the worker goes on
-/// when there is a cluster again.
+/// S41: jobs stop before their slots can be reassigned, and the worker resumes when the cluster
+/// returns.
 #[test]
 fn a_worker_that_loses_its_lease_kills_what_it_runs() {
     let cluster = Cluster::start();
@@ -219,7 +224,7 @@ fn a_worker_that_loses_its_lease_kills_what_it_runs() {
     let command = line_of(&pids);
     cluster.job_is("j", "active");
     cluster.node.running.signal(Signal::STOP);
-    worker.logs("the lease ends: killing what runs");
+    worker.logs("lease expiring; killing running jobs");
     is_gone(&command);
     std::fs::write(&go, "").expect("a file");
     cluster.node.running.signal(Signal::CONT);
@@ -236,13 +241,13 @@ fn with_short_leases(cluster: &Cluster) {
     cluster.put_settings(&settings);
 }
 
-/// The job has ended as what it is, and its worker goes on.
+/// Asserts the job's result and that its worker still runs.
 fn is_told_and_goes_on(cluster: &Cluster) {
     wait_for("the job has ended", || {
         let shown = cluster.json(&["job", "show", "j"]);
         if shown["code"] == 137 {
             let said = shown["description"].as_str().expect("a description");
-            assert!(said.contains("its lease ended"), "{said}");
+            assert!(said.contains("its lease expired"), "{said}");
         }
         (shown["reason"] == "server_lost" || shown["code"] == 137).then_some(())
     });
@@ -260,7 +265,7 @@ fn goes_on(cluster: &Cluster) {
         .ends(0, "code 0");
 }
 
-/// S41, with the worker itself unable to do anything: its warden does.
+/// S41: the watchdog kills jobs while the worker is suspended.
 #[test]
 fn a_worker_that_is_stopped_beyond_its_lease_loses_what_it_runs() {
     loses_what_it_runs_when_stopped(|_| {});
@@ -299,7 +304,7 @@ fn loses_what_it_runs_when_stopped(before: impl Fn(&Running)) {
     is_told_and_goes_on(&cluster);
 }
 
-/// Stops a warden, and says as much to it as it has room for.
+/// Suspends a watchdog and fills its pipe.
 fn stop_deaf(warden: &str) {
     kill("-STOP", warden);
     let mut orders = OpenOptions::new();
@@ -310,7 +315,7 @@ fn stop_deaf(warden: &str) {
     while orders.write(&[0; 12]).is_ok() {}
 }
 
-/// One order after the other, its pipe was full at last, and the worker waited for it for ever.
+/// A full watchdog pipe must not block the worker.
 #[test]
 fn a_warden_that_is_stopped_stops_nobody_else() {
     let cluster = Cluster::start();
@@ -322,7 +327,7 @@ fn a_warden_that_is_stopped_stops_nobody_else() {
     assert_ne!(worker.helper("watch-commands"), warden);
 }
 
-/// A warden that cannot be replaced took the end of its orders for that of the worker.
+/// A watchdog that cannot be replaced must not mistake a closed pipe for the worker's death.
 #[test]
 fn a_worker_without_a_warden_keeps_what_it_runs() {
     let cluster = Cluster::start();
@@ -331,16 +336,16 @@ fn a_worker_without_a_warden_keeps_what_it_runs() {
     let given = worker.may_open(Some(0));
     let warden = worker.helper("watch-commands");
     stop_deaf(&warden);
-    worker.logs("nothing watches over commands");
+    worker.logs("cannot restart the watchdog");
     is_gone(&warden);
     assert!(lives(&command));
     worker.may_open(given);
-    worker.logs("commands are watched over again");
+    worker.logs("watchdog restarted");
     std::fs::write(&go, "").expect("a file");
     assert_eq!(cluster.job_is("j", "complete")["code"], 0);
 }
 
-/// What it has not read yet may say that the command stays.
+/// Unread messages may extend the command's deadline.
 #[test]
 fn a_warden_that_goes_on_listens_before_it_kills() {
     let cluster = Cluster::start();
@@ -356,13 +361,13 @@ fn a_warden_that_goes_on_listens_before_it_kills() {
     assert_eq!(cluster.job_is("j", "complete")["code"], 0);
 }
 
-/// Time that something else is to take notice of.
+/// Lets time pass for another process to notice.
 fn passes(time: Duration) {
     let since = Instant::now();
     wait_for("time to pass", || (since.elapsed() > time).then_some(()));
 }
 
-/// Stopped between the confirmation and the beginning, it comes back to a slot that is another's.
+/// A worker suspended between confirmation and start may resume after its slot was reassigned.
 #[test]
 fn a_worker_that_was_stopped_begins_nothing_that_is_not_its_own_any_more() {
     let cluster = Cluster::start();
@@ -377,8 +382,8 @@ fn a_worker_that_was_stopped_begins_nothing_that_is_not_its_own_any_more() {
     let mut tries = (0..).map(|number| format!("j{number}"));
     wait_for("a worker that was stopped in time", || {
         let id = tries.next()?;
-        // Without the process that was made ahead, and with nobody who makes another, the next job
-        // waits for its process for a second.
+        // With no spare process and an unresponsive fork server, the next job waits a second for
+        // its process.
         let template = worker.helper("in-copies");
         wait_for("a process that was made ahead", || {
             (worker.newest_helper("in-copies") != template).then_some(())

@@ -1,8 +1,8 @@
-//! Why a job waits, what would happen, and what is done about it in an incident.
+//! `job why`, dry runs and overrides.
 
 use crate::harness::{Cluster, say};
 
-/// One at once, by a key.
+/// A concurrency limit of 1 on a shared key.
 const ONE: &str =
     r#"[{"type": "job", "amount": 1, "cap_key": "salesforce"}, {"type": "queue", "amount": 2}]"#;
 
@@ -27,12 +27,15 @@ fn a_job_says_why_it_waits() {
     cluster.run(&submit("b", ONE)).ends(0, "queued");
     cluster.run(&submit("c", ONE)).ends(0, "queued");
     let why = |id: &str| cluster.run(&["job", "why", id]);
-    why("a").ends(0, "a  starting  attempt 1 on its caller  of cap:salesforce");
+    why("a").ends(
+        0,
+        "a  starting  attempt 1 on its caller  pool cap:salesforce",
+    );
     why("b")
-        .ends(0, "b  queued  next of its pool  of cap:salesforce")
-        .ends(0, "slot  shut, waited for  -         1 of 1 run: a")
-        .ends(0, "earliest start  not known");
-    why("c").ends(0, "1 ahead, the first is b");
+        .ends(0, "b  queued  next in queue  pool cap:salesforce")
+        .ends(0, "slot  blocked (waiting)  -         1 of 1 running: a")
+        .ends(0, "earliest start  unknown");
+    why("c").ends(0, "1 ahead, queue head is b");
     why("nothing").ends(3, "unknown_job");
     let json = cluster.json(&["job", "why", "b"]);
     assert_eq!(json["gates"][0]["holders"][0], "a");
@@ -49,7 +52,7 @@ fn a_job_says_why_it_waits() {
     assert!(said.out.contains(&line), "{line:?} is not in {said:?}");
     cluster.run(&submit("g", rate)).ends(0, "queued");
     why("g")
-        .ends(0, "; first e")
+        .ends(0, "; behind e")
         .ends(0, &format!("earliest start  not before {earliest}"));
     let skip = r#"[{"type": "rate", "key": "mail", "count": 1, "per_seconds": 600, "style": "sliding", "mode": "skip"}]"#;
     let later = [&submit("h", skip)[..], &["--delay-s", "60"]].concat();
@@ -60,7 +63,7 @@ fn a_job_says_why_it_waits() {
         r#"[{"type": "job", "amount": 9, "cap_key": "n"}, {"type": "queue", "amount": 2}]"#;
     let submit = ["job", "submit", "--id", "f", "--limits", nobody];
     cluster.run(&submit).ends(0, "queued");
-    why("f").ends(0, "there is no server that its targets name");
+    why("f").ends(0, "no server matches the job's targets");
 }
 
 #[test]
@@ -73,7 +76,7 @@ fn a_dry_run_says_what_would_happen_and_does_nothing() {
         dry(id).ends(0, "open");
     }
     cluster.run(&submit("a", ONE)).ends(0, "starting");
-    dry("b").ends(0, "b  queued  next of its pool");
+    dry("b").ends(0, "b  queued  next in queue");
     cluster.run(&submit("b", ONE)).ends(0, "queued");
     cluster.run(&submit("c", ONE)).ends(0, "queued");
     dry("d")
@@ -106,7 +109,7 @@ fn a_key_is_closed_by_one_command() {
     cluster.run(&submit("a", ONE)).ends(0, "queued");
     cluster
         .run(&["job", "why", "a"])
-        .ends(0, "0 of 0 run; overridden until 2")
+        .ends(0, "0 of 0 running; overridden until 2")
         .ends(0, "T08:30:00.000Z");
     cluster
         .run(&["override", "list"])
@@ -121,7 +124,7 @@ fn a_key_is_closed_by_one_command() {
     for not_set in ["cap:salesforce", "cap:salseforce"] {
         cluster
             .run(&["override", "clear", not_set])
-            .ends(3, &format!("no override is set on {not_set}"));
+            .ends(3, &format!("override \"{not_set}\" not found"));
     }
     cluster.run(&["job", "show", "a"]).ends(0, "starting");
     let left = cluster.json(&["override", "list"]);
@@ -152,10 +155,10 @@ fn a_job_that_differs_from_its_pool_is_warned() {
         .run(&["job", "show", "b"])
         .ends(
             0,
-            "2 at once, 9 per 604800 s (utc), key salesforce (launch)",
+            "2 concurrent, 9 per 604800 s (utc), key salesforce (launch)",
         )
         .ends(0, "warning: amount is 2 here and 1 in job a")
         .ends(0, "warning: rate is ")
         .ends(0, "warning: queue amount is 5 here and 2 in job a")
-        .ends(0, "attempt 1 started at its caller");
+        .ends(0, "attempt 1 started on the caller");
 }

@@ -1,4 +1,4 @@
-//! Workers: what a command gets, what is kept of it, and how it is stopped.
+//! Workers: a command's input, result and termination.
 
 use std::fs::{OpenOptions, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -43,7 +43,7 @@ $FERMATA_PRIORITY $FERMATA_SERVER $FERMATA_START_AT_US" >&2; echo "$FERMATA_PARA
     );
 }
 
-/// Commands may be of those that cannot deal with more files than a shell is mostly given.
+/// Some commands cannot handle a raised open file limit.
 #[test]
 fn a_worker_takes_the_files_that_its_jobs_need_and_keeps_them_to_itself() {
     const JOBS: usize = 24;
@@ -69,7 +69,7 @@ fn a_worker_takes_the_files_that_its_jobs_need_and_keeps_them_to_itself() {
     }
     let few = fermata_after("ulimit -n 100");
     let worker = cluster.worker_as(few, "w2", &["--max-jobs", "25"], &["true"]);
-    worker.logs("fewer jobs at once");
+    worker.logs("reducing job capacity");
     let servers = cluster.json(&["server", "list"]);
     assert_eq!(servers["items"][1]["max_jobs"], 18, "{servers}");
 }
@@ -119,7 +119,7 @@ fn the_tail_of_the_output_is_kept() {
 #[test]
 fn codes_are_those_of_a_shell() {
     let cluster = Cluster::start();
-    // What goes or loses its rights after the worker was started: before, that is refused.
+    // Break the command after the worker has started, since it is checked at startup.
     let [gone, plain] = ["gone", "plain"].map(|name| {
         let file = cluster.file(name, "#!/bin/sh\n");
         std::fs::set_permissions(&file, Permissions::from_mode(0o755)).expect("rights");
@@ -163,7 +163,7 @@ fn a_worker_without_a_cluster_says_so_at_once() {
     command.args(["worker", "--server", "w1", "--url", "http://127.0.0.1:1"]);
     command.args(["--", "true"]);
     let worker = Running::start(&mut command, folder.path().join("log"));
-    worker.logs("the cluster is not reached; trying on");
+    worker.logs("cannot reach the cluster; retrying");
 }
 
 #[test]
@@ -178,7 +178,9 @@ fn a_cancelled_command_may_end_in_order() {
     cluster.run(&["job", "submit", "--id", "j"]).ends(0, "j");
     let child = line_of(&pids);
     cluster.job_is("j", "active");
-    cluster.run(&["job", "cancel", "j"]).ends(0, "told to stop");
+    cluster
+        .run(&["job", "cancel", "j"])
+        .ends(0, "stop requested");
     let shown = cluster.job_is("j", "aborted");
     assert_eq!(shown["reason"], "cancelled");
     assert_eq!(shown["description"], "bye");
@@ -214,7 +216,9 @@ fn a_stubborn_command_is_killed_after_its_grace() {
     cluster.run(&["job", "submit", "--id", "j"]).ends(0, "j");
     let command = line_of(&pids);
     cluster.job_is("j", "active");
-    cluster.run(&["job", "cancel", "j"]).ends(0, "told to stop");
+    cluster
+        .run(&["job", "cancel", "j"])
+        .ends(0, "stop requested");
     cluster.job_is("j", "aborted");
     assert!(!lives(&command));
 }
@@ -244,7 +248,7 @@ fn a_killed_keeper_takes_its_command_along_and_what_that_has_started() {
         left.display(),
         pids.display()
     );
-    // Whoever started the worker may have started others before, in the same process.
+    // The worker may inherit children from before exec.
     let beside = cluster.path("beside");
     let shell = fermata_after(&format!("sleep 600 & echo $! > {}", beside.display()));
     let _worker = cluster.worker_as(shell, "w1", &[], &["sh", "-c", &script]);
@@ -252,7 +256,7 @@ fn a_killed_keeper_takes_its_command_along_and_what_that_has_started() {
     let both = line_of(&pids);
     let (command, keeper) = both.split_once(' ').expect("two processes");
     kill("-KILL", keeper);
-    // As of a command that was killed itself.
+    // The same code as for a killed command.
     let shown = cluster.job_is("j", "complete");
     assert_eq!(shown["code"], 137);
     assert!(!lives(command) && !lives(&line_of(&left)));
@@ -268,11 +272,13 @@ fn a_cancelled_command_ends_whose_keeper_was_stopped() {
     let _worker = cluster.worker("w1", &["--grace-s", "1"], &script);
     cluster.run(&["job", "submit", "--id", "j"]).ends(0, "j");
     kill("-STOP", &line_of(&pids));
-    cluster.run(&["job", "cancel", "j"]).ends(0, "told to stop");
+    cluster
+        .run(&["job", "cancel", "j"])
+        .ends(0, "stop requested");
     assert_eq!(cluster.job_is("j", "aborted")["reason"], "cancelled");
 }
 
-/// What makes its processes is one itself: killed or stopped, it is done without, and then replaced.
+/// A killed or suspended fork server is bypassed and then replaced.
 #[test]
 fn a_worker_goes_on_when_somebody_kills_what_its_processes_are_copied_from() {
     let cluster = Cluster::start();
@@ -288,13 +294,13 @@ fn a_worker_goes_on_when_somebody_kills_what_its_processes_are_copied_from() {
     for signal in ["-KILL", "-STOP"] {
         let template = worker.helper("in-copies");
         kill(signal, &template);
-        // One process was made ahead; those after it are made without the template.
+        // The first job uses the spare process. Later ones are spawned without the fork server.
         let keepers = ["1", "2", "3", "4"].map(|id| keeper_of(&format!("j{signal}{id}")));
         assert!(!keepers.contains(&template), "{template} of {keepers:?}");
         wait_for("its end", || (!lives(&template)).then_some(()));
         assert_ne!(worker.helper("in-copies"), template);
     }
-    worker.logs("a process could not be copied");
+    worker.logs("fork server failed");
 }
 
 /// One that `timeout` gave a group of its own, and a session without a parent.
@@ -313,7 +319,9 @@ fn what_leaves_its_group_ends_with_its_job_and_no_other() {
     };
     let (cancelled, other) = (start("j"), start("k"));
     cluster.job_is("j", "active");
-    cluster.run(&["job", "cancel", "j"]).ends(0, "told to stop");
+    cluster
+        .run(&["job", "cancel", "j"])
+        .ends(0, "stop requested");
     cluster.job_is("j", "aborted");
     assert!(cancelled.iter().all(|pid| !lives(pid)), "{cancelled:?}");
     assert!(other.iter().all(|pid| lives(pid)), "{other:?}");
@@ -363,8 +371,7 @@ fn a_worker_that_cannot_start_its_command_leaves_the_queue_alone() {
     drop(writes);
 }
 
-/// A log that cannot be written, as on a full disk, ended the worker and all that it ran; one that nobody reads
-/// had it stand still, until its jobs were lost.
+/// A full disk or a stalled log reader must neither terminate nor block the worker.
 #[test]
 fn a_worker_works_without_its_log() {
     let cluster = Cluster::start();
@@ -375,7 +382,7 @@ fn a_worker_works_without_its_log() {
         let mut worker = cluster.worker_as(unheard, server, &[], &["true"]);
         job(&cluster, server, &["--target", server]);
         assert_eq!(cluster.job_is(server, "complete")["code"], 0);
-        // Nor do its last words keep it.
+        // Nor may its final messages block its exit.
         let _newer = cluster.worker(server, &[], "true");
         worker.ends(4);
     }
@@ -415,14 +422,14 @@ fn executions_are_in_the_journal() {
     assert_eq!(begin.incarnation, end.incarnation);
 }
 
-/// It fails at once and has room again: one such worker had all that waited fail.
+/// A broken worker fails jobs instantly, so it would otherwise fail the whole queue.
 #[test]
 fn a_worker_whose_command_is_gone_leaves_the_queue_to_others() {
     let cluster = Cluster::start();
     let command = cluster.file("run.sh", "#!/bin/sh\nexit 127\n");
     std::fs::set_permissions(&command, Permissions::from_mode(0o755)).expect("its mode");
     let mut worker = cluster.worker_of("w1", &["--max-jobs", "1"], &[&command]);
-    // That its command says the same is the job's affair.
+    // The same exit code from the command itself fails only the job.
     assert_eq!(job(&cluster, "j", &[])["code"], 127);
     assert_eq!(job(&cluster, "k", &[])["code"], 127);
     std::fs::remove_file(&command).expect("it was there");

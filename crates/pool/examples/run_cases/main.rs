@@ -1,9 +1,9 @@
-//! Replays case files against the pool and says where they differ from what they expect.
+//! Replays case files and reports mismatches.
 //!
-//! `cargo run -q -p fermata-pool --example run_cases -- FILE…` prints a line per file, what was
-//! expected and what came where they differ, then `N passed, N failed`; it fails if any failed.
+//! `cargo run -q -p fermata-pool --example run_cases -- FILE…` prints a line per file, any expected
+//! and actual values that differ, and `N passed, N failed`. It fails if any case does.
 
-mod story;
+mod scenario;
 
 use std::process::ExitCode;
 
@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     let (mut passed, mut failed) = (0, 0);
     for file in files {
         let read = std::fs::read_to_string(&file).map_err(|fault| vec![fault.to_string()]);
-        match read.and_then(|text| story::replay(&text)) {
+        match read.and_then(|text| scenario::replay(&text)) {
             Ok(log) => {
                 passed += 1;
                 println!("ok      {file} ({} entries)", log.len());

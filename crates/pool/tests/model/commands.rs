@@ -1,12 +1,11 @@
-//! Commands that concern a job, and what is answered.
+//! The model's job commands and their outcomes.
 
 use crate::history::{Fact, Job, Model, Number, Phase, Plan};
-use crate::terms;
+use crate::job_spec;
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
 use fermata_pool::limits::DURATION_S_MAX;
 use fermata_pool::outcome::{Reason, Standing};
 
-/// What became of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Done,
@@ -19,7 +18,7 @@ pub(crate) enum Answer {
     Refused(&'static str),
 }
 
-/// A command that concerned a job: which, and whether it had been carried out before.
+/// The affected job, and whether the command was a duplicate.
 type Concerned = Result<(Number, bool), &'static str>;
 
 impl Model {
@@ -78,7 +77,7 @@ impl Model {
         let plan = self.plan(launch)?;
         let limits = self.resolve(launch, &plan);
         let queue_alone =
-            terms::non_zero_queue(&limits).is_some() && terms::queue(&limits).is_none();
+            job_spec::non_zero_queue(&limits).is_some() && job_spec::queue(&limits).is_none();
         if queue_alone && !plan.first_start {
             return Err("invalid_request");
         }

@@ -1,8 +1,8 @@
-//! Everything in which the pool and the list differ.
+//! Compares the pool with the model.
 
 use crate::commands::Answer;
 use crate::history::{Fact, Gate, Lease, Model, Scope};
-use crate::terms;
+use crate::job_spec;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::job::Note;
@@ -11,7 +11,7 @@ use fermata_pool::scope as pool_scope;
 use fermata_pool::time::Instant;
 use std::fmt::Debug;
 
-/// The first difference, in words.
+/// Describes the first difference.
 pub(crate) type Differs = Result<(), String>;
 
 #[expect(
@@ -28,7 +28,7 @@ fn same<T: PartialEq + Debug>(what: impl Into<String>, model: T, pool: T) -> Dif
     ))
 }
 
-/// Compares what was answered.
+/// Compares command outcomes.
 pub(crate) fn answers(
     model: &Result<Vec<Answer>, Claim>,
     pool: &Result<Vec<Outcome>, NotLeader>,
@@ -53,7 +53,7 @@ fn answer(outcome: &Outcome) -> Answer {
     }
 }
 
-/// Compares everything that can be seen of the state.
+/// Compares all observable state.
 pub(crate) fn states(model: &Model, pool: &Pool) -> Differs {
     same("now", model.now(), pool.stamp().at)?;
     same("claim", model.claim(), pool.claim())?;
@@ -96,7 +96,7 @@ fn jobs(model: &Model, pool: &Pool) -> Differs {
                     .filter(|_| view.job.unresolved.is_none())
                     .map(|limits| limits.iter().map(|it| it.limit.clone()).collect()),
             )?;
-            let name = job.limits.map(|_| terms::pool_of(job).to_string());
+            let name = job.limits.map(|_| job_spec::pool_of(job).to_string());
             same(format!("pool of {id}"), name, pool.pool_name(&view))?;
         }
         let mut warned: Vec<&str> = Vec::new();
@@ -133,7 +133,7 @@ fn queues(model: &Model, pool: &Pool) -> Differs {
     let mut names: Vec<Scope> = jobs
         .iter()
         .filter(|job| job.limits.is_some())
-        .map(terms::pool_of)
+        .map(job_spec::pool_of)
         .collect();
     names.sort();
     names.dedup();
@@ -148,7 +148,7 @@ fn queues(model: &Model, pool: &Pool) -> Differs {
         same(format!("running in {name}"), model.running(name), running)?;
         let head = heads
             .iter()
-            .find(|head| terms::pool_of(&jobs[**head]) == *name);
+            .find(|head| job_spec::pool_of(&jobs[**head]) == *name);
         let gate = head.map(|head| (jobs[*head].id(), model.waits_for(*head)));
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
@@ -252,7 +252,7 @@ fn leases(model: &Model, pool: &Pool) -> Differs {
     same("leases", leased, found)
 }
 
-/// Compares what is counted with how often it happened since the last reset (S44).
+/// Compares the counters with the history since the last reset (S44).
 fn stats(model: &Model, pool: &Pool) -> Differs {
     let reset = |fact: &Fact| matches!(fact, Fact::Told(Command::ResetStats));
     let since = model.facts.iter().rposition(reset).unwrap_or(0);
@@ -310,7 +310,7 @@ fn stats(model: &Model, pool: &Pool) -> Differs {
     Ok(())
 }
 
-/// The last move of each job in an entry is how it stands (S36: moves are hints).
+/// Each job's last notification in an entry matches its status (S36).
 pub(crate) fn moves(moves: &[Move], pool: &Pool) -> Differs {
     for (place, last) in moves.iter().enumerate() {
         if moves[place + 1..].iter().all(|later| later.job != last.job)
@@ -326,7 +326,7 @@ pub(crate) fn moves(moves: &[Move], pool: &Pool) -> Differs {
     Ok(())
 }
 
-/// A window keeps its number while it is open, and no other opening ever has it (S26).
+/// Window numbers are stable and never reused (S26).
 pub(crate) fn openings(known: &mut Vec<(usize, u64)>, model: &Model, pool: &Pool) -> Differs {
     for scope in model.scopes() {
         let (Some(window), Some(found)) = (model.window(&scope), pool.window(&scope, model.now()))

@@ -1,9 +1,13 @@
-//! Crowds: stories in which the heads of many pools wait for a few buckets and for scarce servers,
-//! so that heads of a kind meet at a gate, part, and go from one gate to another. Rivals have rates
-//! of their own as well, so that those who want the same bucket or server wait elsewhere.
+//! Generates high-contention scenarios.
+//!
+//! In *crowds*, many pools wait for a few buckets and scarce servers, so waiter classes merge,
+//! split and change gates. In *rivals*, pools also have their own rates, so competing heads wait at
+//! different gates.
 
-use crate::draws::{holder, id};
-use crate::world::{Leader, Passes, Story, Turn, Wish, ZONES, attempt, sender, with_its_worker};
+use crate::strategies::{holder, id};
+use crate::world::{
+    Leader, Operation, Passes, Scenario, Turn, ZONES, attempt, sender, with_its_worker,
+};
 use fermata_pool::command::{
     Algo, Command, Event, Executor, Launch, Override, ServerDefinition, Settings,
 };
@@ -14,9 +18,9 @@ use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-/// Most entries of a story.
+/// Maximum entries per crowd scenario.
 const ENTRIES_MAX: usize = 80;
-/// And of one of rivals.
+/// Maximum entries per rival scenario.
 const RIVAL_ENTRIES_MAX: usize = 20;
 /// Pools that are named by a key.
 const KEYS: u8 = 8;
@@ -30,7 +34,7 @@ fn enabled(kind: LimitKind) -> Limit {
     }
 }
 
-/// Mostly `wait`: who is skipped is no longer there.
+/// Mostly `wait`, because skipped jobs create no contention.
 fn mode() -> impl Strategy<Value = Option<Mode>> {
     select(vec![
         Some(Mode::Wait),
@@ -152,7 +156,7 @@ fn put_server() -> impl Strategy<Value = Command> {
     })
 }
 
-fn launch() -> impl Strategy<Value = Wish> {
+fn launch() -> impl Strategy<Value = Operation> {
     let event = weighted(0.95, 0..EVENTS);
     let queue = enabled(LimitKind::Queue(QueueLimit { amount: 5 }));
     let own = (weighted(0.95, job_limit()), weighted(0.8, Just(queue)));
@@ -169,7 +173,7 @@ fn launch() -> impl Strategy<Value = Wish> {
     )
         .prop_map(
             |(event, (job, queue), buckets, priority, delay_s, caller)| {
-                // A queue needs something that it is for.
+                // A queue limit is invalid on its own.
                 let queue = queue.filter(|_| job.is_some());
                 let limits = buckets.into_iter().flatten().chain(job).chain(queue);
                 let launch = Launch {
@@ -180,13 +184,13 @@ fn launch() -> impl Strategy<Value = Wish> {
                     executor: caller.then_some(Executor::Caller),
                     ..Launch::default()
                 };
-                Wish::Launch(Box::new(launch), None)
+                Operation::Launch(Box::new(launch), None)
             },
         )
 }
 
-/// A launch whose pool has a rate of its own, and that wants buckets that many others want.
-fn rival() -> impl Strategy<Value = Wish> {
+/// A launch with its own pool rate and contended buckets.
+fn rival() -> impl Strategy<Value = Operation> {
     let window = select(vec![1_u64, 2, 3, 5, 7]);
     let own_mode = select(vec![None, None, None, Some(Mode::Wait), Some(Mode::Skip)]);
     let own = (0..KEYS, window, own_mode, weighted(0.3, 1_u64..5));
@@ -237,7 +241,7 @@ fn rival() -> impl Strategy<Value = Wish> {
                 executor: caller.then_some(Executor::Caller),
                 ..Launch::default()
             };
-            Wish::Launch(Box::new(launch), None)
+            Operation::Launch(Box::new(launch), None)
         },
     )
 }
@@ -249,7 +253,7 @@ fn scope() -> impl Strategy<Value = Box<str>> {
     ]
 }
 
-fn over() -> impl Strategy<Value = Wish> {
+fn over() -> impl Strategy<Value = Operation> {
     let sizes = (
         weighted(0.7, 0_u32..4),
         weighted(0.3, select(vec![1_u32, 10])),
@@ -257,7 +261,7 @@ fn over() -> impl Strategy<Value = Wish> {
     );
     let ends_ms = weighted(0.4, select(vec![1_i64, 1_000, 10_000]));
     (scope(), sizes, ends_ms).prop_map(|(scope, (count, window_s, amount), ends_ms)| {
-        Wish::Override {
+        Operation::Override {
             sizes: Override {
                 count,
                 window_s,
@@ -270,7 +274,7 @@ fn over() -> impl Strategy<Value = Wish> {
     })
 }
 
-fn wish() -> impl Strategy<Value = Wish> {
+fn wish() -> impl Strategy<Value = Operation> {
     let job = any::<u8>;
     let started = (job(), attempt(), sender());
     let completed = (job(), attempt(), select(vec![0, 0, 0, 1]), sender());
@@ -288,16 +292,16 @@ fn wish() -> impl Strategy<Value = Wish> {
     ];
     prop_oneof![
         60 => launch(),
-        20 => started.prop_map(|(job, attempt, from)| Wish::Started { job, attempt, from }),
-        20 => completed.prop_map(|(job, attempt, code, from)| Wish::Completed {
+        20 => started.prop_map(|(job, attempt, from)| Operation::Started { job, attempt, from }),
+        20 => completed.prop_map(|(job, attempt, code, from)| Operation::Completed {
             job,
             attempt,
             code,
             from,
         }),
-        4 => job().prop_map(Wish::Cancel),
+        4 => job().prop_map(Operation::Cancel),
         6 => over(),
-        8 => plain.prop_map(Wish::Plain),
+        8 => plain.prop_map(Operation::Plain),
     ]
 }
 
@@ -352,8 +356,7 @@ fn given() -> impl Strategy<Value = Vec<Command>> {
     })
 }
 
-/// Stories of rivals: their heads wait at different gates, and want the same buckets and servers.
-pub(crate) fn rivals() -> impl Strategy<Value = Story> {
+pub(crate) fn rivals() -> impl Strategy<Value = Scenario> {
     let wish = prop_oneof![12 => rival(), 2 => launch(), 1 => wish()];
     let passes = prop_oneof![
         4 => select(vec![0_i64, 400_000, 1_000_000]).prop_map(Passes::Us),
@@ -365,7 +368,7 @@ pub(crate) fn rivals() -> impl Strategy<Value = Story> {
         wishes,
     });
     let turns = prop::collection::vec(turn, 1..RIVAL_ENTRIES_MAX);
-    (given(), turns).prop_map(|(given, turns)| Story {
+    (given(), turns).prop_map(|(given, turns)| Scenario {
         zone: "UTC",
         begins_us: 1_772_452_790_000_000,
         given,
@@ -373,9 +376,9 @@ pub(crate) fn rivals() -> impl Strategy<Value = Story> {
     })
 }
 
-pub(crate) fn story() -> impl Strategy<Value = Story> {
+pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
     let turns = prop::collection::vec(turn(), 1..ENTRIES_MAX);
-    (given(), turns).prop_map(|(given, turns)| Story {
+    (given(), turns).prop_map(|(given, turns)| Scenario {
         zone: "UTC",
         begins_us: 1_772_452_790_000_000,
         given,

@@ -6,7 +6,7 @@ use fermata_pool::command::{Command, Holder, Override};
 use fermata_pool::outcome::Reason;
 
 impl Model {
-    /// Does what a command says, and examines the queues.
+    /// Executes a command and runs the scheduler.
     pub(crate) fn command_about_no_job(&mut self, command: &Command) -> Answer {
         let answer = match command {
             Command::PutEvent { event, if_revision } => {
@@ -97,7 +97,7 @@ impl Model {
             Command::PutOverride { scope, sizes } if !is_valid_override(scope, sizes) => {
                 Answer::Refused("invalid_request")
             }
-            // Where none is, none is removed.
+            // Deleting a missing override does nothing.
             Command::DeleteOverride { scope } if self.override_of(scope).is_none() => Answer::Done,
             Command::PutOverride { .. } | Command::DeleteOverride { .. } | Command::ResetStats => {
                 self.told(command)
@@ -115,7 +115,7 @@ impl Model {
         })
     }
 
-    /// Removes the open windows among these; where none is open, nobody waits for it (S32).
+    /// Removes the matching open windows. Other scopes have no waiters to wake (S32).
     fn reset(&mut self, meant: impl Fn(&str) -> bool) -> Answer {
         for scope in self.scopes() {
             if meant(&scope) && self.window(&scope).is_some() {
@@ -125,7 +125,6 @@ impl Model {
         Answer::Done
     }
 
-    /// Disables a server and has it take nothing new.
     fn drain(&mut self, id: &str) -> Answer {
         let Some((definition, _)) = self.server_definition(id) else {
             return Answer::Refused("unknown_server");
@@ -157,8 +156,7 @@ impl Model {
         Answer::Stored(stored.map_or(0, |(_, revision)| revision))
     }
 
-    /// Does something to a server, unless the word is of another life of it than the last; of a
-    /// new one, if it is `seen`.
+    /// Applies a worker's command if its incarnation is current. `seen` also accepts a new one.
     fn about_server(
         &mut self,
         holder: &Holder,
@@ -189,7 +187,7 @@ impl Model {
         });
     }
 
-    /// What a server held in `starting` is put back; what it held `active` ends, if it is `lost`.
+    /// Requeues a server's starting jobs, and aborts its active jobs if it is `lost`.
     fn lose(&mut self, server: &str, lost: bool) {
         for number in self.unfinished() {
             let job = self.job(number);

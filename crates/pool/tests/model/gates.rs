@@ -1,20 +1,20 @@
-//! Considering jobs (S12, S16–S21): which gate is shut, who is at the head, who goes first.
+//! The model's admission and scheduling (S12, S16–S21).
 
 use crate::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, override_change};
-use crate::terms;
+use crate::job_spec;
 use crate::windows::Opening;
 use fermata_pool::command::{Algo, Command, Executor};
 use fermata_pool::limits::Mode;
 use fermata_pool::outcome::Reason;
 use fermata_pool::time::Instant;
 
-/// A shut gate, and what becomes of a job that finds it shut.
-pub(crate) struct Shut {
+/// A blocking gate and its mode.
+pub(crate) struct Blocked {
     pub(crate) gate: Gate,
     pub(crate) mode: Option<Mode>,
 }
 
-impl Shut {
+impl Blocked {
     pub(crate) fn reason(&self) -> Reason {
         match self.gate {
             Gate::Slot => Reason::ConcurrencyLimited,
@@ -27,11 +27,10 @@ impl Shut {
 /// The members of a pool among these jobs.
 fn members<'a>(jobs: &'a [Job<'a>], pool: &'a str) -> impl Iterator<Item = &'a Job<'a>> {
     jobs.iter()
-        .filter(move |job| job.limits.is_some() && *terms::pool_of(job) == *pool)
+        .filter(move |job| job.limits.is_some() && *job_spec::pool_of(job) == *pool)
 }
 
-/// True where a head of this pool that waits for a gate is considered at once, though the gate may
-/// still be shut (S32, S33).
+/// Whether a fact wakes the head even if its gate stays closed (S32, S33).
 fn wakes(fact: &Fact, gate: &Gate, pool: &str) -> bool {
     let changed = match fact {
         Fact::Reset(scope) => Some(&**scope).filter(|_| *gate != Gate::Slot),
@@ -61,30 +60,30 @@ impl Model {
         waiting.iter().map(|job| job.number).collect()
     }
 
-    /// The concurrency in force for a job; none: no limit.
+    /// The effective concurrency limit, if any.
     pub(crate) fn amount_in_force(&self, job: &Job<'_>) -> Option<u32> {
-        let sizes = self.override_of(&terms::pool_of(job));
-        let own = terms::amount(job.limits.expect("resolved"));
+        let sizes = self.override_of(&job_spec::pool_of(job));
+        let own = job_spec::amount(job.limits.expect("resolved"));
         sizes
             .and_then(|sizes| sizes.amount)
             .or(Some(own).filter(|own| *own > 0))
     }
 
     fn slot_is_open(&self, job: &Job<'_>) -> bool {
-        let running = self.running(&terms::pool_of(job));
+        let running = self.running(&job_spec::pool_of(job));
         self.amount_in_force(job)
             .is_none_or(|amount| running < amount as usize)
     }
 
     /// The servers that could take a job now, by id (S18).
     fn eligible(&self, job: &Job<'_>) -> Vec<Box<str>> {
-        let weight = u64::from(terms::weight(job.limits.expect("resolved")));
+        let weight = u64::from(job_spec::weight(job.limits.expect("resolved")));
         let jobs = self.jobs();
         let room = |id: &str, max_jobs: Option<u32>| {
             let used: u64 = jobs
                 .iter()
                 .filter(|other| other.server() == Some(id))
-                .map(|other| u64::from(terms::weight(other.limits.expect("resolved"))))
+                .map(|other| u64::from(job_spec::weight(other.limits.expect("resolved"))))
                 .sum();
             max_jobs.is_none_or(|max_jobs| used + weight <= u64::from(max_jobs))
         };
@@ -108,7 +107,7 @@ impl Model {
         job.plan.executor == Executor::Caller || !self.eligible(job).is_empty()
     }
 
-    /// Which start of its entry the next one is.
+    /// The next start's position within its entry.
     fn ordinal(&self) -> u64 {
         let of_entry = self
             .facts
@@ -120,7 +119,7 @@ impl Model {
             .count() as u64
     }
 
-    /// The server that was picked last for the event in turn.
+    /// The event's last `round_robin` pick.
     fn last_pick(&self, event: Option<&str>) -> Option<Box<str>> {
         let jobs = self.jobs();
         let in_turn = |plan: &Plan| {
@@ -128,7 +127,7 @@ impl Model {
                 && plan.executor == Executor::Server
                 && plan.event.as_deref() == event
         };
-        // What is defined anew after it was deleted is another event.
+        // A recreated event starts afresh.
         let is_gone = |fact: &Fact| match fact {
             Fact::Told(Command::DeleteEvent { event: gone, .. }) => event == Some(&**gone),
             _ => false,
@@ -165,44 +164,43 @@ impl Model {
         }
     }
 
-    /// The first of a job's gates that is shut now (S12).
-    pub(crate) fn first_shut(&self, number: Number) -> Option<Shut> {
+    /// The first gate that blocks the job (S12).
+    pub(crate) fn first_blocked(&self, number: Number) -> Option<Blocked> {
         let job = self.job(number);
         if !self.slot_is_open(&job) {
-            return Some(Shut {
+            return Some(Blocked {
                 gate: Gate::Slot,
                 mode: None,
             });
         }
-        for (scope, settings, mode) in terms::rates(&job) {
+        for (scope, settings, mode) in job_spec::rates(&job) {
             if self.opening(&scope, &settings) != Opening::Open {
                 let gate = Gate::Rate(scope);
-                return Some(Shut { gate, mode });
+                return Some(Blocked { gate, mode });
             }
         }
         if self.has_server(&job) {
             return None;
         }
-        Some(Shut {
+        Some(Blocked {
             gate: Gate::Server,
             mode: None,
         })
     }
 
-    /// The gate that the head of a queue found shut since it became the head; none: it is to be
-    /// considered at once (S20, S32, S33).
+    /// The gate that last blocked a head, or `None` if it is due for evaluation (S20, S32, S33).
     pub(crate) fn waits_for(&self, number: Number) -> Option<Gate> {
         let jobs = self.jobs();
         let job = &jobs[number];
-        let pool = terms::pool_of(job);
+        let pool = job_spec::pool_of(job);
         let displaces = |other: &Number| {
             let other = &jobs[*other];
-            other.order() < job.order() && terms::pool_of(other) == pool
+            other.order() < job.order() && job_spec::pool_of(other) == pool
         };
         let mut gate: Option<&Gate> = None;
         for fact in &self.facts {
             match fact {
-                Fact::Shut { job, gate: shut } if *job == number => gate = Some(shut),
+                Fact::Blocked { job, gate: shut } if *job == number => gate = Some(shut),
                 Fact::Started(start) if start.job == number => gate = None,
                 Fact::Queued(other) | Fact::PutBack { job: other, .. } if displaces(other) => {
                     gate = None;
@@ -220,7 +218,7 @@ impl Model {
             Gate::Slot => self.slot_is_open(&job),
             Gate::Server => self.has_server(&job),
             Gate::Rate(scope) => {
-                let settings = terms::rates(&job)
+                let settings = job_spec::rates(&job)
                     .into_iter()
                     .find(|(it, _, _)| it == scope)
                     .map(|(_, settings, _)| settings)
@@ -238,7 +236,7 @@ impl Model {
             if job.limits.is_none() {
                 continue;
             }
-            let pool = terms::pool_of(job);
+            let pool = job_spec::pool_of(job);
             match heads.iter_mut().find(|(it, _)| *it == pool) {
                 Some((_, head)) if head.order() < job.order() => {}
                 Some((_, head)) => *head = job,
@@ -249,7 +247,7 @@ impl Model {
         heads.iter().map(|(_, job)| job.number).collect()
     }
 
-    /// Considers heads until none can be considered (S20).
+    /// Evaluates heads until no candidate remains (S20).
     pub(crate) fn examine_queues(&mut self) {
         loop {
             let due = self.heads().into_iter().find(|head| {
@@ -273,14 +271,14 @@ impl Model {
         if self.event_is_missing(number) {
             return self.end(number, Err(Reason::EventMissing));
         }
-        match self.first_shut(number) {
+        match self.first_blocked(number) {
             None => self.start(number),
             Some(shut) if shut.mode == Some(Mode::Skip) && !self.job(number).put_back => {
                 self.end(number, Err(Reason::RateLimited));
             }
             Some(shut) => {
                 self.throttle(Some(&shut));
-                self.push(Fact::Shut {
+                self.push(Fact::Blocked {
                     job: number,
                     gate: shut.gate,
                 });
@@ -288,13 +286,13 @@ impl Model {
         }
     }
 
-    fn throttle(&mut self, shut: Option<&Shut>) {
+    fn throttle(&mut self, shut: Option<&Blocked>) {
         if shut.is_some_and(|shut| matches!(shut.gate, Gate::Rate(_))) {
             self.push(Fact::Throttled);
         }
     }
 
-    /// Considers a job that was launched or falls due (S16, S17).
+    /// Runs admission for a new or due job (S16, S17).
     pub(crate) fn consider_new(&mut self, number: Number) {
         if self.event_is_missing(number) {
             return self.end(number, Err(Reason::EventMissing));
@@ -302,9 +300,9 @@ impl Model {
         if self.job(number).limits.is_none() {
             self.fix_limits(number);
         }
-        let shut = self.first_shut(number);
+        let shut = self.first_blocked(number);
         let job = self.job(number);
-        let pool = terms::pool_of(&job);
+        let pool = job_spec::pool_of(&job);
         let jobs = self.jobs();
         let ahead: Vec<Number> = self
             .queue(&pool)
@@ -326,7 +324,7 @@ impl Model {
         }
         let waiting = self.queue(&pool);
         let waiting = waiting.iter().filter(|other| **other != number).count();
-        match terms::queue(job.limits.expect("resolved")) {
+        match job_spec::queue(job.limits.expect("resolved")) {
             Some(most) if waiting < most as usize => self.enqueue(number, ahead.is_empty(), shut),
             Some(_) => self.end(number, Err(Reason::QueueFull)),
             None => match shut {
@@ -335,18 +333,18 @@ impl Model {
                 }
                 Some(shut) => self.end(number, Err(shut.reason())),
                 None => {
-                    let head = self.first_shut(ahead[0]).expect("the head cannot start");
+                    let head = self.first_blocked(ahead[0]).expect("the head cannot start");
                     self.end(number, Err(head.reason()));
                 }
             },
         }
     }
 
-    fn enqueue(&mut self, number: Number, is_head: bool, shut: Option<Shut>) {
+    fn enqueue(&mut self, number: Number, is_head: bool, shut: Option<Blocked>) {
         self.push(Fact::Queued(number));
         self.throttle(shut.as_ref());
         if let Some(shut) = shut.filter(|_| is_head) {
-            self.push(Fact::Shut {
+            self.push(Fact::Blocked {
                 job: number,
                 gate: shut.gate,
             });
@@ -358,7 +356,7 @@ impl Model {
         let job = self.job(number);
         let server = self.pick(&job);
         let attempt = job.attempt + 1;
-        let rates = terms::rates(&job);
+        let rates = job_spec::rates(&job);
         let mut taken = Vec::new();
         for (scope, settings, _) in rates {
             match self.window(&scope) {
@@ -416,13 +414,13 @@ impl Model {
         instants.into_iter().min()
     }
 
-    /// When an active job is told to stop for its age (S50).
+    /// When an active job reaches its time limit (S50).
     pub(crate) fn too_old_at(&self, job: &Job<'_>) -> Option<Instant> {
-        let duration_s = terms::time_limit_s(job.limits?)?;
+        let duration_s = job_spec::time_limit_s(job.limits?)?;
         Some(job.confirmed_at.plus_s(duration_s))
     }
 
-    /// True where a command is one that changes a definition, as it says itself.
+    /// Records a command that changes a definition.
     pub(crate) fn tell(&mut self, command: &Command) {
         self.push(Fact::Told(command.clone()));
     }

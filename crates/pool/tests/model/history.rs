@@ -1,5 +1,4 @@
-//! What happened: one list, and what it says of jobs and definitions when it is read from the
-//! start. There is no other state: every question scans the list.
+//! The model's only state: a list of facts. Every query scans it from the start.
 
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
@@ -53,16 +52,16 @@ pub(crate) struct Start {
 /// Something that happened.
 #[derive(Clone, Debug)]
 pub(crate) enum Fact {
-    /// An entry let time pass to this instant.
+    /// An entry advanced the time.
     Entry {
         index: u64,
         at: Instant,
         boundaries: Boundaries,
     },
     Takeover(Claim),
-    /// A definition, setting or override was changed, as the command says.
+    /// A command changed a definition, setting or override.
     Told(Command),
-    /// An override ran out.
+    /// An override expired.
     OverrideRanOut(Scope),
     /// A server's worker was seen in this incarnation.
     Seen {
@@ -91,14 +90,14 @@ pub(crate) enum Fact {
         due: Instant,
     },
     Queued(Number),
-    /// The head of a queue found this gate shut.
-    Shut {
+    /// This gate blocked a queue's head.
+    Blocked {
         job: Number,
         gate: Gate,
     },
-    /// A job was considered, found a rate shut, and waits (S44).
+    /// A job had to wait for a rate (S44).
     Throttled,
-    /// A window was opened; its number is its place among all openings.
+    /// A window opened. Windows are numbered in this order.
     Opened {
         scope: Scope,
         settings: RateSettings,
@@ -110,7 +109,7 @@ pub(crate) enum Fact {
     },
     Started(Start),
     Confirmed(Number),
-    /// A start was given back to the window that it was taken from.
+    /// A start was refunded.
     Refunded {
         job: Number,
         attempt: u32,
@@ -137,7 +136,6 @@ pub(crate) enum Fact {
     Reset(Scope),
 }
 
-/// Where a job is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Delayed(Instant),
@@ -147,7 +145,7 @@ pub(crate) enum Phase {
     Ended(Result<i32, Reason>),
 }
 
-/// What the list says of one job.
+/// A job as derived from the history.
 #[derive(Clone, Debug)]
 pub(crate) struct Job<'a> {
     pub(crate) number: Number,
@@ -155,7 +153,7 @@ pub(crate) struct Job<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) limits: Option<&'a [Limit]>,
     pub(crate) phase: Phase,
-    /// True once it was put back or retried: queue limits and `skip` no longer apply.
+    /// Requeued and retried jobs are exempt from queue limits and `skip`.
     pub(crate) put_back: bool,
     pub(crate) attempt: u32,
     pub(crate) timeouts: u32,
@@ -170,7 +168,7 @@ pub(crate) struct Job<'a> {
     pub(crate) lease: Lease,
 }
 
-/// From when someone's silence counts, and under which takeover it was seen last (S41).
+/// The last replicated renewal and the takeover that it followed (S41).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) heard_at: Instant,
@@ -178,7 +176,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// What was heard and committed counts; what was heard besides lives in the leader alone.
+    /// Only committed renewals count. The others stay in the leader's memory.
     fn hear(&mut self, now: Instant, takeovers: usize) {
         *self = Lease {
             heard_at: now,
@@ -186,7 +184,7 @@ impl Lease {
         };
     }
 
-    /// A takeover gives a full lease anew to those seen since the takeover before.
+    /// Restarts a lease that was renewed under the previous leader.
     fn take_over(&mut self, now: Instant, takeovers: usize) {
         if self.seen_under == takeovers - 1 {
             self.heard_at = now;
@@ -234,13 +232,13 @@ impl<'a> Job<'a> {
         start.server.as_deref()
     }
 
-    /// The queue's order: what comes first is less (S19).
+    /// The sort key in the queue (S19).
     pub(crate) fn order(&self) -> (i16, Number) {
         (-i16::from(self.plan.priority), self.number)
     }
 }
 
-/// What the list says of a server.
+/// A server as derived from the history.
 #[derive(Clone, Debug)]
 pub(crate) struct Server<'a> {
     pub(crate) definition: &'a ServerDefinition,
@@ -377,7 +375,7 @@ impl Model {
         self.jobs().swap_remove(number)
     }
 
-    /// The job with an id, unless it was forgotten (S47).
+    /// Looks up a job that has not been evicted (S47).
     pub(crate) fn job_named(&self, id: &str) -> Option<Job<'_>> {
         let mut jobs = self.jobs();
         jobs.retain(|job| !job.forgotten && job.id() == id);
@@ -401,7 +399,7 @@ impl Model {
         })
     }
 
-    /// True where an event that is there is in the category.
+    /// Whether any existing event is in the category.
     pub(crate) fn has_events(&self, category: &str) -> bool {
         self.facts.iter().any(|fact| match fact {
             Fact::Told(Command::PutEvent { event, .. }) => {
@@ -446,8 +444,8 @@ impl Model {
         told.map_or((None, 0), |(settings, edits)| (Some(settings), edits))
     }
 
-    /// What was told last of something, and its revision: how often it was told, counted from the highest
-    /// revision of all that was deleted before it was there.
+    /// A definition's latest value and revision. Revisions start above all those deleted before its
+    /// creation.
     pub(crate) fn last_told<'a, T>(
         &'a self,
         said: impl Fn(&'a Command) -> Option<Option<&'a T>>,

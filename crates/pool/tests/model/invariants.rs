@@ -1,8 +1,7 @@
-//! What must hold of every story, checked on the list by itself: how the decisions were made plays
-//! no part here, only what happened.
+//! Safety properties checked on the history alone, independent of the scheduling logic.
 
 use crate::history::{Fact, Model, Number, Phase, Scope, Start, override_change};
-use crate::terms;
+use crate::job_spec;
 use crate::windows::Opening;
 use fermata_pool::limits::Style;
 use fermata_pool::terms::RateSettings;
@@ -10,7 +9,6 @@ use fermata_pool::time::Instant;
 
 type Holds = Result<(), String>;
 
-/// Checks a told story.
 pub(crate) fn check(model: &Model) -> Holds {
     no_job_is_lost(model)?;
     refunds_are_of_unconfirmed_starts_and_once(model)?;
@@ -36,7 +34,7 @@ fn no_job_is_lost(model: &Model) -> Holds {
     }
     for job in &jobs {
         let waits_well = match job.phase {
-            Phase::Queued => model.queue(&terms::pool_of(job)).contains(&job.number),
+            Phase::Queued => model.queue(&job_spec::pool_of(job)).contains(&job.number),
             Phase::Starting => job.start.is_some_and(|start| start.deadline > model.now()),
             Phase::Delayed(_) | Phase::Active | Phase::Ended(_) => true,
         };
@@ -45,15 +43,14 @@ fn no_job_is_lost(model: &Model) -> Holds {
         }
     }
     for head in model.heads() {
-        if model.first_shut(head).is_none() {
+        if model.first_blocked(head).is_none() {
             return Err(format!("{} waits, but could start", jobs[head].id()));
         }
     }
     Ok(())
 }
 
-/// A start is given back at most once, only where it was taken, and not once it was confirmed
-/// (S31).
+/// Only unconfirmed starts are refunded, at most once, to the window that was charged (S31).
 fn refunds_are_of_unconfirmed_starts_and_once(model: &Model) -> Holds {
     let mut given: Vec<(Number, u32, &Scope)> = Vec::new();
     let mut confirmed: Vec<(Number, u32)> = Vec::new();
@@ -86,9 +83,8 @@ fn refunds_are_of_unconfirmed_starts_and_once(model: &Model) -> Holds {
     Ok(())
 }
 
-/// One opening of a window whose settings were never changed: the instants of the starts that were
-/// not given back. A bucket gains while a start is out that is given back later, so none of these
-/// is kept of which a start was.
+/// The unrefunded starts of a window whose settings never changed. Token buckets with refunds are
+/// excluded, because they refill while the token is out.
 struct Kept {
     scope: Scope,
     settings: RateSettings,
@@ -141,8 +137,7 @@ fn kept_openings(model: &Model) -> Vec<Kept> {
     openings.into_iter().flatten().filter(plain).collect()
 }
 
-/// Never above the rate: in an opening of a fixed window, in any rolling window of a sliding one,
-/// and never faster than a bucket refills.
+/// No fixed window, rolling window or token bucket exceeds its rate.
 fn every_opening_keeps_its_rate(model: &Model) -> Holds {
     for Kept {
         scope,
@@ -175,7 +170,7 @@ fn every_opening_keeps_its_rate(model: &Model) -> Holds {
     Ok(())
 }
 
-/// Nobody of its pool waits who comes before a job that starts (S17, S21).
+/// No job starts ahead of an earlier one in its queue (S17, S21).
 fn nobody_is_overtaken(before: &Model, start: &Start) -> Holds {
     let jobs = before.jobs();
     let job = &jobs[start.job];
@@ -184,25 +179,27 @@ fn nobody_is_overtaken(before: &Model, start: &Start) -> Holds {
             && other.number != job.number
             && other.limits.is_some()
             && other.order() < job.order()
-            && terms::pool_of(other) == terms::pool_of(job)
+            && job_spec::pool_of(other) == job_spec::pool_of(job)
     });
     ahead.map_or(Ok(()), |ahead| {
         Err(format!("{} overtakes {}", job.id(), ahead.id()))
     })
 }
 
-/// Its pool runs fewer than the amount in force, and its rates were open.
+/// A job starts only below its concurrency limit and with its rates open.
 fn concurrency_has_room(before: &Model, start: &Start) -> Holds {
     let job = before.job(start.job);
-    let running = before.running(&terms::pool_of(&job));
+    let running = before.running(&job_spec::pool_of(&job));
     let amount = before.amount_in_force(&job);
     if amount.is_some_and(|amount| running >= amount as usize) {
         return Err(format!("{} starts as one too many", job.id()));
     }
-    let shut = terms::rates(&job).into_iter().find(|(scope, settings, _)| {
-        let held = before.override_of(scope).and_then(|sizes| sizes.count) == Some(0);
-        held || before.opening(scope, settings) == Opening::Never
-    });
+    let shut = job_spec::rates(&job)
+        .into_iter()
+        .find(|(scope, settings, _)| {
+            let held = before.override_of(scope).and_then(|sizes| sizes.count) == Some(0);
+            held || before.opening(scope, settings) == Opening::Never
+        });
     shut.map_or(Ok(()), |(scope, ..)| {
         Err(format!("{} starts while {scope} is held", job.id()))
     })

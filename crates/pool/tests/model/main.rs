@@ -1,21 +1,16 @@
-//! The rules a second time, naively: one list of everything that happened, and questions that are
-//! answered by reading it. It was written from the text of the rules and shares nothing with the
-//! pool but the types of commands and outcomes. Random stories on small worlds are told to both,
-//! and everything that can be seen is compared after every entry.
+//! Differential tests against a naive reference model.
 //!
-//! - [`history`] is the list, and what it says of jobs and definitions; [`windows`] what it says of
-//!   windows; [`terms`] what limits come to.
-//! - [`gates`] considers jobs; [`rules`] lets time pass; [`commands`] and [`definitions`] carry
-//!   commands out.
-//! - [`world`] draws stories of what [`draws`] has, [`crowd`] those in which many pools want the
-//!   same few things; [`teller`] makes entries of them; [`compare`] finds what differs,
-//!   [`invariants`] checks the list alone, and [`foresight`] what is foretold of those who wait.
+//! The model was written from the rules and shares only command and outcome types with the pool.
+//! Both run the same random scenarios, and all observable state is compared after each entry. A
+//! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
-//! Beside the pool goes another one, which is made anew now and then of the rows of a snapshot: it must
-//! come to the same state, byte for byte.
+//! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
+//! [`rules`], [`commands`] and [`definitions`]. [`world`] and [`crowd`] generate scenarios from
+//! [`strategies`], and [`proposer`] turns them into entries. [`compare`], [`invariants`] and
+//! [`predictions`] check the results.
 //!
-//! `FERMATA_MODEL_CASES` is the number of random stories, `FERMATA_MODEL_SEED` their seed; a
-//! failure is shrunk and says how to see it again.
+//! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
+//! failure is shrunk and prints how to reproduce it.
 
 #![expect(
     clippy::expect_used,
@@ -26,16 +21,16 @@ mod commands;
 mod compare;
 mod crowd;
 mod definitions;
-mod draws;
-mod foresight;
 mod gates;
 mod history;
 mod invariants;
+mod job_spec;
+mod predictions;
+mod proposer;
 mod rules;
-#[path = "../../examples/run_cases/story.rs"]
-mod story;
-mod teller;
-mod terms;
+#[path = "../../examples/run_cases/scenario.rs"]
+mod scenario;
+mod strategies;
 mod windows;
 mod world;
 
@@ -44,40 +39,40 @@ use fermata_pool::command::{Command, Entry, Launch};
 use fermata_pool::outcome::Standing;
 use fermata_pool::snapshot::{Restore, Row};
 use history::Model;
+use proposer::Proposer;
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 use std::cell::Cell;
 use std::fmt::Write;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use teller::Teller;
-use world::Story;
+use world::Scenario;
 
-/// Random stories of a run that is not told how many.
-const STORIES: u64 = 700;
-/// And of crowds.
+/// Default number of general scenarios.
+const SCENARIOS: u64 = 700;
+/// Default number of crowd scenarios.
 const CROWDS: u64 = 500;
-/// After how many entries each the other pool is made anew of a snapshot.
+/// How often the second pool is restored from a snapshot.
 const ENTRIES_PER_SNAPSHOT: usize = 7;
-/// And of rivals.
+/// Default number of rival scenarios.
 const RIVALS: u64 = 400;
-/// After how many entries each it is checked what the pool foretells of every job that waits.
-const ENTRIES_PER_FORESIGHT: usize = 25;
-/// The same in stories of rivals.
-const RIVAL_ENTRIES_PER_FORESIGHT: usize = 6;
+/// How often the predictions for all waiting jobs are checked.
+const ENTRIES_PER_PREDICTION: usize = 25;
+/// The same interval for rival scenarios.
+const RIVAL_ENTRIES_PER_PREDICTION: usize = 6;
 
-/// A story as it is told to both.
-struct Telling {
+/// A scenario in progress.
+struct Run {
     model: Model,
     pool: Pool,
-    /// What a member has that was brought up to date by a snapshot.
+    /// A replica that catches up through snapshots.
     restored: Pool,
     told: Vec<Entry>,
     openings: Vec<(usize, u64)>,
 }
 
-impl Telling {
-    fn new() -> Telling {
-        Telling {
+impl Run {
+    fn new() -> Run {
+        Run {
             model: Model::default(),
             pool: Pool::new(),
             restored: Pool::new(),
@@ -88,15 +83,15 @@ impl Telling {
 
     fn tell(&mut self, entry: Entry) -> Result<(), String> {
         let index = self.told.len() as u64 + 1;
-        let rehearsed = foresight::rehearse(&self.pool, &entry);
+        let rehearsed = predictions::rehearse(&self.pool, &entry);
         let answers = self.model.apply(index, &entry);
         let applied = self.pool.apply(index, &entry);
-        let told = foresight::came_as_rehearsed(&rehearsed, &applied);
+        let told = predictions::matches_dry_run(&rehearsed, &applied);
         self.restored.apply(index, &entry);
         self.told.push(entry);
         let is_alike = self.restored.digest() == self.pool.digest();
         if self.told.len().is_multiple_of(ENTRIES_PER_SNAPSHOT) {
-            self.restored = made_anew(&mut self.pool)?;
+            self.restored = restore_copy(&mut self.pool)?;
         }
         let alike = match is_alike {
             true => Ok(()),
@@ -110,31 +105,35 @@ impl Telling {
             .map_err(|fault| format!("{fault}\n{}", self.so_far()))
     }
 
-    /// Compares what the pool foretells with what would come.
-    fn foresee(&mut self, every: usize, calendar: foresight::Calendar<'_>) -> Result<(), String> {
+    /// Checks the pool's predictions.
+    fn check_predictions(
+        &mut self,
+        every: usize,
+        calendar: predictions::Calendar<'_>,
+    ) -> Result<(), String> {
         let index = self.told.len() as u64;
         let last = self.told.last().and_then(|entry| entry.commands.last());
         let aborted = last.and_then(|command| match command {
             Command::Launch(launch) => Some(launch).filter(|it| self.has_aborted(it)),
             _ => None,
         });
-        let mut holds = foresight::rates(&self.model, &self.pool, calendar);
+        let mut holds = predictions::rates(&self.model, &self.pool, calendar);
         if let Some(launch) = aborted {
-            let mut retry = || foresight::retry(&mut self.pool, index, calendar, launch);
+            let mut retry = || predictions::retry(&mut self.pool, index, calendar, launch);
             holds = holds.and_then(|()| retry());
         }
         if self.told.len().is_multiple_of(every) {
-            let mut jobs = || foresight::jobs(&mut self.pool, index, calendar);
+            let mut jobs = || predictions::jobs(&mut self.pool, index, calendar);
             holds = holds.and_then(|()| jobs());
         }
         holds.map_err(|fault| format!("{fault}\n{}", self.so_far()))
     }
 
-    /// True where this launch made the last job, and that was aborted.
+    /// Whether this launch created the last job, and that job was aborted.
     fn has_aborted(&self, launch: &Launch) -> bool {
         let standing = self.pool.standing(&launch.id);
         let commands = self.told.iter().flat_map(|entry| &entry.commands);
-        // The same again makes no job: by then its event may be another one than it was made by.
+        // A duplicate creates no job, and the event may have changed since the original.
         let launches = commands
             .filter(|it| matches!(it, Command::Launch(other) if other.id == launch.id))
             .count();
@@ -161,8 +160,8 @@ impl Telling {
     }
 }
 
-/// A pool of the rows of another.
-fn made_anew(pool: &mut Pool) -> Result<Pool, String> {
+/// Copies a pool through a snapshot.
+fn restore_copy(pool: &mut Pool) -> Result<Pool, String> {
     let mut restore = Restore::default();
     let mut fault = None;
     pool.begin_walk().map_err(|fault| fault.to_string())?;
@@ -175,25 +174,24 @@ fn made_anew(pool: &mut Pool) -> Result<Pool, String> {
     }
 }
 
-/// Tells one random story, and checks after so many entries each what is foretold; gives the number
-/// of its commands.
-fn tell(story: &Story, foreseen_every: usize) -> Result<usize, String> {
-    let mut telling = Telling::new();
-    let mut teller = Teller::new(story);
-    telling.tell(teller.begin(story))?;
-    for turn in &story.turns {
-        let entry = teller.entry(turn, &telling.model);
-        telling.tell(entry)?;
-        telling.foresee(foreseen_every, &|at| teller.stamp(at).boundaries)?;
+/// Runs one scenario and returns its number of commands.
+fn tell(scenario: &Scenario, check_interval: usize) -> Result<usize, String> {
+    let mut run = Run::new();
+    let mut proposer = Proposer::new(scenario);
+    run.tell(proposer.begin(scenario))?;
+    for turn in &scenario.turns {
+        let entry = proposer.entry(turn, &run.model);
+        run.tell(entry)?;
+        run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
     }
-    telling.end()
+    run.end()
 }
 
-/// Tells so many random stories, and the shortest like the first that fails.
-fn tell_many(test: &str, drawn: &impl Strategy<Value = Story>, seed: u64, stories: u64) {
-    let foreseen_every = match test {
-        "random_rivals" => RIVAL_ENTRIES_PER_FORESIGHT,
-        _ => ENTRIES_PER_FORESIGHT,
+/// Runs random scenarios and shrinks the first failure.
+fn run_scenarios(test: &str, drawn: &impl Strategy<Value = Scenario>, seed: u64, stories: u64) {
+    let check_interval = match test {
+        "random_rivals" => RIVAL_ENTRIES_PER_PREDICTION,
+        _ => ENTRIES_PER_PREDICTION,
     };
     let config = Config {
         cases: stories.try_into().expect("a number of stories"),
@@ -206,8 +204,8 @@ fn tell_many(test: &str, drawn: &impl Strategy<Value = Story>, seed: u64, storie
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(config, rng);
     let commands = Cell::new(0);
-    let ran = runner.run(drawn, |story| {
-        let told = tell(&story, foreseen_every).map_err(TestCaseError::fail)?;
+    let ran = runner.run(drawn, |scenario| {
+        let told = tell(&scenario, check_interval).map_err(TestCaseError::fail)?;
         commands.set(commands.get() + told);
         Ok(())
     });
@@ -230,7 +228,7 @@ fn asked(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// A seed that was asked for, or another in every run; and how many stories.
+/// The requested or a random seed, and the number of scenarios.
 fn any_seed(stories: u64) -> (u64, u64) {
     let any = || RandomState::new().build_hasher().finish();
     (
@@ -239,46 +237,41 @@ fn any_seed(stories: u64) -> (u64, u64) {
     )
 }
 
-/// The same stories in every run, so that one that passed here passes everywhere.
+/// A fixed seed gives the same result on every machine.
 #[test]
 fn stories_of_a_fixed_seed_agree() {
-    tell_many("random_stories", &world::story(), 1, STORIES);
+    run_scenarios("random_stories", &world::scenario(), 1, SCENARIOS);
 }
 
-/// Other stories in every run.
 #[test]
 fn random_stories_agree() {
-    let (seed, stories) = any_seed(STORIES);
-    tell_many("random_stories", &world::story(), seed, stories);
+    let (seed, stories) = any_seed(SCENARIOS);
+    run_scenarios("random_stories", &world::scenario(), seed, stories);
 }
 
-/// The same crowds in every run.
 #[test]
 fn crowds_of_a_fixed_seed_agree() {
-    tell_many("random_crowds", &crowd::story(), 1, CROWDS);
+    run_scenarios("random_crowds", &crowd::scenario(), 1, CROWDS);
 }
 
-/// Other crowds in every run.
 #[test]
 fn random_crowds_agree() {
     let (seed, stories) = any_seed(CROWDS);
-    tell_many("random_crowds", &crowd::story(), seed, stories);
+    run_scenarios("random_crowds", &crowd::scenario(), seed, stories);
 }
 
-/// The same rivals in every run.
 #[test]
 fn rivals_of_a_fixed_seed_agree() {
-    tell_many("random_rivals", &crowd::rivals(), 1, RIVALS);
+    run_scenarios("random_rivals", &crowd::rivals(), 1, RIVALS);
 }
 
-/// Other rivals in every run.
 #[test]
 fn random_rivals_agree() {
     let (seed, stories) = any_seed(RIVALS);
-    tell_many("random_rivals", &crowd::rivals(), seed, stories);
+    run_scenarios("random_rivals", &crowd::rivals(), seed, stories);
 }
 
-/// The cases, which were written by others, told to both.
+/// Runs the independently written case files through both implementations.
 #[test]
 fn the_cases_agree() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
@@ -288,12 +281,10 @@ fn the_cases_agree() {
             continue;
         }
         let text = std::fs::read_to_string(&path).expect("a readable case");
-        let entries = story::replay(&text).expect("a case that passes");
-        let mut telling = Telling::new();
-        let told = entries
-            .into_iter()
-            .try_for_each(|entry| telling.tell(entry));
-        let ended = told.and_then(|()| telling.end());
+        let entries = scenario::replay(&text).expect("a case that passes");
+        let mut run = Run::new();
+        let told = entries.into_iter().try_for_each(|entry| run.tell(entry));
+        let ended = told.and_then(|()| run.end());
         assert!(ended.is_ok(), "{}: {ended:?}", path.display());
     }
 }

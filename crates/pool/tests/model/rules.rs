@@ -1,15 +1,14 @@
-//! Entries and their commands, as the text has them: time passes (S36), commands happen, and after
-//! each of them queues are examined.
+//! Applies an entry to the model: advances time (S36), then runs each command and the scheduler.
 
 use crate::commands::Answer;
 use crate::history::{Fact, Job, Model, Number, Phase};
-use crate::terms;
+use crate::job_spec;
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::outcome::{Reason, Standing};
 use fermata_pool::time::{Instant, Stamp};
 
 impl Model {
-    /// Applies an entry; refused as a whole if it is of another claim (S39).
+    /// Applies an entry, unless it is from another leader term (S39).
     pub(crate) fn apply(&mut self, index: u64, entry: &Entry) -> Result<Vec<Answer>, Claim> {
         let takes_over =
             entry.commands.first() == Some(&Command::Takeover) && entry.claim > self.claim();
@@ -101,7 +100,7 @@ impl Model {
         }
     }
 
-    /// The oldest finished jobs go (S47).
+    /// Evicts the oldest finished jobs (S47).
     pub(crate) fn forget(&mut self) {
         let settings = self.settings();
         let mut kept: Vec<(Instant, Number)> = self
@@ -120,8 +119,7 @@ impl Model {
         }
     }
 
-    /// Gives back what a start took that did not become active: only to the windows it was taken
-    /// from (S31).
+    /// Refunds an unconfirmed start to the windows that were charged (S31).
     fn refund(&mut self, number: Number) {
         let job = self.job(number);
         let start = job.start.expect("a starting job").clone();
@@ -217,7 +215,7 @@ impl Model {
 /// When a job that would end is tried again, if it has retries left (S49).
 fn retried_at(job: &Job<'_>, now: Instant) -> Option<Instant> {
     const DAY_S: u64 = 86_400;
-    let retry = terms::retry(job.limits?)?;
+    let retry = job_spec::retry(job.limits?)?;
     if u64::from(job.retries) >= retry.amount {
         return None;
     }

@@ -1,4 +1,4 @@
-//! A window as the list tells it: opened, taken from, given back to, resized, gone.
+//! Derives rate windows from the history.
 
 use crate::history::{Fact, Model, Number, Scope, override_change};
 use fermata_pool::command::Override;
@@ -6,17 +6,16 @@ use fermata_pool::limits::{Align, Style};
 use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Boundaries, Instant};
 
-/// What the list says of an open window.
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     pub(crate) number: usize,
     pub(crate) settings: RateSettings,
     pub(crate) sizes: Option<Override>,
-    /// When this was told.
+    /// The time that this state refers to.
     pub(crate) at: Instant,
     /// Where a fixed window ends.
     end: Instant,
-    /// The starts taken and not given back; of a sliding window, those that are kept.
+    /// The unrefunded starts. A sliding window has only those that it retains.
     pub(crate) starts: Vec<(Number, u32, Instant)>,
     /// The tokens of a bucket, in units of 1/(length in µs) of a token.
     tokens: i128,
@@ -57,23 +56,23 @@ fn boundary(at: Instant, window_s: u32, align: Align, boundaries: &Boundaries) -
 }
 
 impl Window {
-    /// The rate in force.
+    /// The effective rate.
     pub(crate) fn rate(&self) -> u32 {
         let count = self.sizes.as_ref().and_then(|sizes| sizes.count);
         match self.settings.style {
-            // The bound of S3 holds for what an override says too.
+            // The bound of S3 also applies to overrides.
             Style::Sliding => count.unwrap_or(self.settings.rate).min(100_000),
             Style::Fixed | Style::TokenBucket => count.unwrap_or(self.settings.rate),
         }
     }
 
-    /// The burst in force.
+    /// The effective burst.
     pub(crate) fn burst(&self) -> u32 {
         let count = self.sizes.as_ref().and_then(|sizes| sizes.count);
         count.unwrap_or(self.settings.burst)
     }
 
-    /// The length in force.
+    /// The effective length.
     pub(crate) fn window_s(&self) -> u32 {
         let window_s = self.sizes.as_ref().and_then(|sizes| sizes.window_s);
         window_s.unwrap_or(self.settings.window_s)
@@ -90,7 +89,7 @@ impl Window {
         self.forget_starts();
     }
 
-    /// A sliding window keeps its starts for the longer of the length in force and its own (S33).
+    /// A sliding window retains starts for the longer of its own and its effective length (S33).
     fn forget_starts(&mut self) {
         if self.settings.style == Style::Sliding {
             let keep_s = u64::from(self.window_s().max(self.settings.window_s));
@@ -113,7 +112,7 @@ impl Window {
         self.forget_starts();
     }
 
-    /// True where an override says something of the rate.
+    /// Whether an override sets the rate.
     fn is_overridden(&self) -> bool {
         let says = |sizes: &Override| sizes.count.is_some() || sizes.window_s.is_some();
         self.sizes.as_ref().is_some_and(says)
@@ -127,7 +126,7 @@ impl Window {
         }
     }
 
-    /// When the starts that count leave a sliding window, the first to leave first.
+    /// When each counted start leaves a sliding window, in order.
     fn leaving(&self) -> Vec<Instant> {
         let length_s = u64::from(self.window_s());
         let leave = |(_, _, start): &(Number, u32, Instant)| start.plus_s(length_s);
@@ -156,7 +155,7 @@ impl Window {
         }
     }
 
-    /// False where it is kept but counts none (S33).
+    /// False if the window retains starts but counts none (S33).
     pub(crate) fn is_shown(&self) -> bool {
         self.settings.style != Style::Sliding || self.count() > 0
     }
@@ -301,7 +300,7 @@ impl Model {
         scopes
     }
 
-    /// When a rate that a job with these settings looks at allows one more start.
+    /// When the scope's rate next admits a job with these settings.
     pub(crate) fn opening(&self, scope: &str, settings: &RateSettings) -> Opening {
         if let Some(window) = self.window(scope) {
             return window.opening();

@@ -1,9 +1,9 @@
-//! Random stories on a small world: what is drawn, and what it means where the story has come to.
+//! Generates random scenarios for a small cluster.
 //!
-//! What is drawn refers to jobs by their place and to instants by what lies ahead, so that a story
-//! keeps its meaning while it is shrunk.
+//! Steps refer to jobs by position and to times by upcoming deadlines, so a scenario stays
+//! meaningful while it is shrunk.
 
-use crate::draws::{
+use crate::strategies::{
     guard, holder, id, limits, priority, put_event, put_server, scope, settings, targets,
 };
 use fermata_pool::command::{Category, Command, EventKind, Executor, Holder, Launch, Override};
@@ -11,12 +11,12 @@ use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-/// Most entries of a story.
+/// Maximum entries per scenario.
 const ENTRIES_MAX: usize = 80;
-/// Most jobs of a story.
+/// Maximum jobs per scenario.
 pub(crate) const JOBS_MAX: usize = 30;
 
-/// Zones of leaders: one sets its clocks by half an hour, one lies half an hour off.
+/// Leader time zones, including a half-hour DST shift and a half-hour offset.
 pub(crate) const ZONES: [&str; 4] = [
     "UTC",
     "America/New_York",
@@ -24,40 +24,40 @@ pub(crate) const ZONES: [&str; 4] = [
     "Asia/Kolkata",
 ];
 
-/// One drawn entry.
+/// One generated entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Turn {
     pub(crate) passes: Passes,
     pub(crate) leader: Leader,
-    pub(crate) wishes: Vec<Wish>,
+    pub(crate) wishes: Vec<Operation>,
 }
 
 /// How much time passes before an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Passes {
     Us(i64),
-    /// To the next deadline, and so many µs beyond.
+    /// To the next deadline, plus an offset in µs.
     ToDeadline(i64),
-    /// To the n-th next end of a window, and so many µs beyond.
+    /// To the n-th next window expiry, plus an offset in µs.
     ToEnd(u8, i64),
 }
 
-/// Whose entry it is.
+/// The proposer of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Leader {
     Same,
     New {
         zone: &'static str,
     },
-    /// One whose term is over; it may try to take over again.
+    /// A deposed leader, which may retry its takeover.
     Old {
         takes_over: bool,
     },
 }
 
-/// One drawn command.
+/// One generated command.
 #[derive(Clone, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum Operation {
     Plain(Command),
     Launch(Box<Launch>, Option<(u8, u8)>),
     /// The request of an earlier job again, changed or not.
@@ -88,7 +88,7 @@ pub(crate) enum Wish {
     Cancel(u8),
     CallerSeen(u8),
     LeaseExpired(u8),
-    /// An override that ends so many milliseconds from now.
+    /// An override with a relative expiry in milliseconds.
     Override {
         scope: Box<str>,
         sizes: Override,
@@ -96,7 +96,7 @@ pub(crate) enum Wish {
     },
 }
 
-/// Who sends a word about an attempt.
+/// The sender of a command about an attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sender {
     Unnamed,
@@ -104,7 +104,7 @@ pub(crate) enum Sender {
     Other(u8),
 }
 
-fn launch() -> impl Strategy<Value = Wish> {
+fn launch() -> impl Strategy<Value = Operation> {
     let event = weighted(
         0.95,
         prop_oneof![20 => 0_u8..3, 10 => Just(0), 1 => Just(9)],
@@ -149,7 +149,7 @@ fn launch() -> impl Strategy<Value = Wish> {
                 lease_s: lease_s.filter(|_| caller == Some(true) && !workflow),
                 ..Launch::default()
             };
-            Wish::Launch(Box::new(launch), parent)
+            Operation::Launch(Box::new(launch), parent)
         },
     )
 }
@@ -166,7 +166,7 @@ pub(crate) fn attempt() -> impl Strategy<Value = i8> {
     prop_oneof![8 => Just(0_i8), 1 => Just(-1), 1 => Just(1)]
 }
 
-fn wish() -> impl Strategy<Value = Wish> {
+fn wish() -> impl Strategy<Value = Operation> {
     let job = any::<u8>;
     let started = (job(), attempt(), sender());
     let completed = (job(), attempt(), select(vec![0, 1, -1]), sender());
@@ -177,7 +177,7 @@ fn wish() -> impl Strategy<Value = Wish> {
     );
     let ends_ms = weighted(0.4, select(vec![1_i64, 1_000, 10_000, 60_000]));
     let over = (scope(), sizes, ends_ms).prop_map(|(scope, (count, window_s, amount), ends_ms)| {
-        Wish::Override {
+        Operation::Override {
             sizes: Override {
                 count,
                 window_s,
@@ -232,16 +232,16 @@ fn wish() -> impl Strategy<Value = Wish> {
     ];
     prop_oneof![
         60 => launch(),
-        2 => (job(), any::<bool>()).prop_map(|(job, other)| Wish::LaunchAgain { job, other }),
-        25 => started.prop_map(|(job, attempt, from)| Wish::Started { job, attempt, from }),
-        18 => completed.prop_map(|(job, attempt, code, from)| Wish::Completed { job, attempt, code, from }),
-        1 => (job(), attempt(), sender()).prop_map(|(job, attempt, from)| Wish::Missing { job, attempt, from }),
-        1 => (job(), attempt()).prop_map(|(job, attempt)| Wish::StartActionFailed { job, attempt }),
-        4 => job().prop_map(Wish::Cancel),
-        1 => job().prop_map(Wish::CallerSeen),
-        1 => job().prop_map(Wish::LeaseExpired),
+        2 => (job(), any::<bool>()).prop_map(|(job, other)| Operation::LaunchAgain { job, other }),
+        25 => started.prop_map(|(job, attempt, from)| Operation::Started { job, attempt, from }),
+        18 => completed.prop_map(|(job, attempt, code, from)| Operation::Completed { job, attempt, code, from }),
+        1 => (job(), attempt(), sender()).prop_map(|(job, attempt, from)| Operation::Missing { job, attempt, from }),
+        1 => (job(), attempt()).prop_map(|(job, attempt)| Operation::StartActionFailed { job, attempt }),
+        4 => job().prop_map(Operation::Cancel),
+        1 => job().prop_map(Operation::CallerSeen),
+        1 => job().prop_map(Operation::LeaseExpired),
         5 => over,
-        12 => definitions.prop_map(Wish::Plain),
+        12 => definitions.prop_map(Operation::Plain),
     ]
 }
 
@@ -276,7 +276,7 @@ fn turn() -> impl Strategy<Value = Turn> {
     })
 }
 
-/// A server, and that its worker was heard.
+/// Defines a server and brings it online.
 pub(crate) fn with_its_worker(server: Command) -> Vec<Command> {
     let Command::PutServer {
         server: definition, ..
@@ -291,7 +291,7 @@ pub(crate) fn with_its_worker(server: Command) -> Vec<Command> {
     vec![server, Command::ServerSeen(holder)]
 }
 
-/// What is there at the beginning.
+/// The setup commands.
 fn given() -> impl Strategy<Value = Vec<Command>> {
     let events = prop::collection::vec(put_event(), 3..6);
     let servers = prop::collection::vec(put_server(), 1..4);
@@ -329,18 +329,17 @@ fn given() -> impl Strategy<Value = Vec<Command>> {
     )
 }
 
-/// A whole story.
 #[derive(Clone, Debug)]
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     pub(crate) zone: &'static str,
     pub(crate) begins_us: i64,
     pub(crate) given: Vec<Command>,
     pub(crate) turns: Vec<Turn>,
 }
 
-pub(crate) fn story() -> impl Strategy<Value = Story> {
+pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
     let zone = select(ZONES.to_vec());
-    // An ordinary noon, and shortly before clocks change in each of the two zones with seasons.
+    // An ordinary noon, and just before DST changes in the two zones that have them.
     let begins_us = select(vec![
         1_772_452_790_000_000_i64,
         1_772_953_199_000_000,
@@ -348,7 +347,7 @@ pub(crate) fn story() -> impl Strategy<Value = Story> {
         1_790_000_399_999_000,
     ]);
     let turns = prop::collection::vec(turn(), 1..ENTRIES_MAX);
-    (zone, begins_us, given(), turns).prop_map(|(zone, begins_us, given, turns)| Story {
+    (zone, begins_us, given(), turns).prop_map(|(zone, begins_us, given, turns)| Scenario {
         zone,
         begins_us,
         given,

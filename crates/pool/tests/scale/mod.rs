@@ -1,9 +1,8 @@
-//! A cluster of any size, and the operations whose cost must not grow with it.
+//! A cluster of configurable size, and the operations whose cost must not grow with it.
 //!
-//! In it, jobs wait in one pool behind the one that runs; as many pools as asked have a window each,
-//! with one start in it; the heads of as many other pools wait for one bucket; and servers have
-//! room, each in one of ten groups. What is done to it is
-//! done to one job, window or server of many, and leaves the cluster as large as it was.
+//! The cluster has one long queue behind a running job, many pools with an open window, as many
+//! heads waiting for one bucket, and available servers in ten groups. Each operation touches one
+//! job, window or server and leaves the size unchanged.
 
 use fermata_pool::Pool;
 use fermata_pool::command::{
@@ -46,15 +45,14 @@ pub(crate) const LARGE: Size = Size {
     servers: 10_000,
 };
 
-/// Something that is done to a cluster, or asked of it.
+/// A command or query to measure.
 pub(crate) struct Operation {
-    /// What it is called.
     pub(crate) name: &'static str,
-    /// Brings about what it needs; not measured. Gives the step of the story.
+    /// Unmeasured setup. Returns the commands to measure.
     pub(crate) prepare: fn(&mut Cluster) -> Vec<Command>,
-    /// What is measured: the entry that was prepared, or a question.
+    /// A query to measure instead of the commands.
     pub(crate) ask: Option<fn(&Cluster)>,
-    /// Puts back what was changed; not measured.
+    /// Unmeasured cleanup.
     pub(crate) restore: fn(&mut Cluster, &Applied),
 }
 
@@ -103,7 +101,7 @@ fn launch(id: &str, event: &str) -> Command {
     }))
 }
 
-/// Events whose jobs pick their server otherwise than by its jobs.
+/// Events that use a non-default server selection algorithm.
 const PICKS: [(&str, Algo); 4] = [
     ("in-turn", Algo::RoundRobin),
     ("first", Algo::PreferFirst),
@@ -139,7 +137,7 @@ fn keyed(id: &str, key: &str, window: u64) -> Command {
     }))
 }
 
-/// A launch by a caller into a pool of its own, for one bucket that lets one start a week.
+/// A caller-executed launch in its own pool, sharing a bucket of one start per week.
 fn crowded(id: &str) -> Command {
     let job = JobLimit {
         cap_key: Some(id.into()),
@@ -196,7 +194,7 @@ impl Cluster {
             pool: Pool::new(),
             size,
             index: 0,
-            // A week of UTC begins: its windows last for the whole of what is measured.
+            // The start of a UTC week, so that no weekly window expires during the run.
             now: Instant::from_ms(2_943 * i64::from(WEEK_S) * 1_000),
             launched: 0,
             head: 1,
@@ -507,7 +505,7 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
 ];
 
 impl Operation {
-    /// Runs it once; `measure` is called around what it costs.
+    /// Runs the operation once, wrapping the measured part in `measure`.
     pub(crate) fn run<T>(
         &self,
         cluster: &mut Cluster,

@@ -1,4 +1,4 @@
-//! Bytes: a length of four of them, and bincode.
+//! Framing: a four-byte length, then bincode.
 
 use bincode::Options;
 use serde::Serialize;

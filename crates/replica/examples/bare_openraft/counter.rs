@@ -1,4 +1,4 @@
-//! The state: a counter, which a restart adds up again from the log.
+//! The state machine: a counter, replayed from the log on restart.
 
 use crate::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, no_snapshots};
 use futures_util::{Stream, TryStreamExt};

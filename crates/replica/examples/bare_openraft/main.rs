@@ -1,18 +1,17 @@
-//! A member of a cluster of bare openraft: the measuring stick of `scripts/bench/failover`.
+//! A minimal openraft node: the baseline of `scripts/bench/failover`.
 //!
-//! `bare_openraft NODE FOLDER PEERS CLIENTS` runs member NODE, from 1, until it is killed. PEERS and
-//! CLIENTS are the addresses of all members in their order, with commas between them: where they
-//! reach each other, and where clients reach them. Member 1 founds the cluster in an empty folder.
+//! `bare_openraft NODE FOLDER PEERS CLIENTS` runs node NODE, from 1, until it is killed. PEERS and
+//! CLIENTS are comma-separated peer and client addresses, in node order. Node 1 bootstraps the
+//! cluster if its directory is empty.
 //!
-//! It has what a failover needs and nothing more: openraft as fermata pins it, with the timers of
-//! fermata's fast profile; a counter for a state; votes and entries in one file, durable before they
-//! are acknowledged. So whatever fermata takes longer is fermata's own. A client says `add` on a line
-//! and is answered `done INDEX`, or `leader NODE` where another is to be asked, or `nobody`; and
-//! `status`, answered `status LEADER APPLIED`, with 0 where there is none.
+//! It uses fermata's openraft version and fast timers, a counter as state, and one log file that is
+//! synced before acknowledging. Any extra failover time is therefore fermata's overhead.
 //!
-//! Caveats: no product. The log stays whole in memory and is never purged; there are no snapshots and
-//! no checksums; openraft's own types are written to the file and to peers; whoever connects is
-//! believed.
+//! The client protocol is line-based. `add` returns `done INDEX`, `leader NODE` or `nobody`.
+//! `status` returns `status LEADER APPLIED`, with 0 for none.
+//!
+//! For benchmarks only: the log stays in memory and is never purged, openraft's own types are
+//! serialized, and there are no snapshots, checksums or authentication.
 
 mod bytes;
 mod counter;

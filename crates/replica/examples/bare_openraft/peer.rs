@@ -1,4 +1,4 @@
-//! The network: one question and its answer at a time on each connection.
+//! The network: one request at a time per connection.
 
 use crate::bytes::{MESSAGE_BYTES_MAX, decode, encode};
 use crate::{Raft, Snapshot, TypeConfig, Vote};

@@ -1,10 +1,9 @@
-//! What lies in the write-ahead log: log ids, votes and payloads.
+//! Encodings of write-ahead log records: log ids, votes and payloads.
 //!
-//! The log closes each of its records with a checksum, and takes a record that the file's end
-//! cuts off for one that a crash cut off: it drops it. A damaged length would look the same and
-//! cost entries that were acknowledged. So what is written here can be told apart from anything
-//! else before its end: each part begins with a tag of its own, and a payload's length has its
-//! own checksum. A part that contradicts itself is damage, never an end.
+//! The log ends each record with a checksum and drops a truncated last record as a torn write. A
+//! corrupt length would look the same and lose acknowledged entries. Each part therefore starts
+//! with a tag, and the payload length has its own checksum, so that corruption is never mistaken
+//! for the end of the log.
 //!
 //! ```text
 //! log id   'L' | term: u64 LE | index: u64 LE
@@ -13,21 +12,21 @@
 //! body     kind: u8 (1 blank, 2 entry, 3 membership) | version: u8 | bincode
 //! ```
 //!
-//! The body alone is what travels between members.
+//! Only the body is sent to peers.
 
+use super::raft::{self, Node, Payload, Proposal};
 use super::{ENTRY_BYTES_MAX, FormatError, decode, encode_into};
-use crate::raft::{self, Node, Payload, Proposal};
 use openraft::EntryPayload;
 use raft_log::codeq::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 
-/// Most bytes of a payload's body.
+/// Maximum size of a payload body.
 pub const PAYLOAD_BYTES_MAX: u64 = ENTRY_BYTES_MAX + 1;
-/// Most bytes of a membership.
+/// Maximum size of an encoded membership.
 pub const MEMBERSHIP_BYTES_MAX: u64 = 64 << 10;
-/// The version of memberships that is written.
+/// The current membership encoding version.
 pub const MEMBERSHIP_VERSION: u8 = 1;
 
 const TAG_LOG_ID: u8 = b'L';
@@ -38,12 +37,12 @@ const KIND_ENTRY: u8 = 2;
 const KIND_MEMBERSHIP: u8 = 3;
 const BLANK_VERSION: u8 = 1;
 
-/// A place in the log.
+/// An entry's term and index.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct LogId {
-    /// The term of the leader that made the entry.
+    /// The term in which the entry was created.
     pub term: u64,
     /// Its index, from 0.
     pub index: u64,
@@ -64,15 +63,14 @@ impl From<LogId> for raft::LogId {
     }
 }
 
-/// A vote. Ordered so that a later one of the same member is never less: a term's granted vote
-/// comes after those that were only given.
+/// A Raft vote. Within a term, committed votes sort last, so a node's votes never decrease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Vote {
     /// The term.
     pub term: u64,
-    /// True once a majority granted it.
+    /// Whether a quorum granted it.
     pub committed: bool,
-    /// For whom.
+    /// The candidate.
     pub node: u64,
 }
 
@@ -96,24 +94,23 @@ impl From<Vote> for raft::Vote {
     }
 }
 
-/// A member as the log and snapshots keep it.
+/// The stored form of a node's id and addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRecord {
-    /// Its id.
+    /// The node id.
     pub node: u64,
-    /// Where its peers reach it.
+    /// The peer address, `host:port`.
     pub peer: String,
-    /// Where clients reach its edge.
+    /// URL of the node's HTTP API.
     pub client_url: String,
 }
 
-/// A membership as the log and snapshots keep it: sets of voters (two while it changes), and all
-/// members, those that do not vote included.
+/// The stored form of a membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipRecord {
-    /// Who votes: a decision takes a majority of each set.
+    /// Voter sets, two during joint consensus. A quorum needs a majority of each.
     pub voters: Vec<Vec<u64>>,
-    /// How every member is reached.
+    /// All nodes, including learners.
     pub members: Vec<MemberRecord>,
 }
 
@@ -165,10 +162,10 @@ impl TryFrom<MembershipRecord> for raft::Membership {
     }
 }
 
-/// Appends the body of a payload.
+/// Appends a payload body.
 ///
 /// # Errors
-/// It is larger than allowed.
+/// The payload is too large.
 pub fn encode_payload(payload: &Payload, out: &mut Vec<u8>) -> Result<(), FormatError> {
     match payload {
         EntryPayload::Blank => out.extend_from_slice(&[KIND_BLANK, BLANK_VERSION]),
@@ -185,10 +182,10 @@ pub fn encode_payload(payload: &Payload, out: &mut Vec<u8>) -> Result<(), Format
     Ok(())
 }
 
-/// Reads the body of a payload.
+/// Decodes a payload body.
 ///
 /// # Errors
-/// Its kind or version is unknown, or it is damaged.
+/// Unknown kind or version, or corrupt data.
 pub fn decode_payload(bytes: &[u8]) -> Result<Payload, FormatError> {
     let Some((&kind, body)) = bytes.split_first() else {
         return Err(FormatError::damaged("a payload", "it is empty"));
@@ -212,7 +209,7 @@ pub fn decode_payload(bytes: &[u8]) -> Result<Payload, FormatError> {
     }
 }
 
-/// How many bytes the body of a payload takes, about.
+/// The approximate size of a payload body.
 #[must_use]
 pub fn payload_bytes(payload: &Payload) -> u64 {
     match payload {
@@ -222,7 +219,7 @@ pub fn payload_bytes(payload: &Payload) -> u64 {
     }
 }
 
-/// A payload as the write-ahead log holds it.
+/// A payload in the write-ahead log.
 #[derive(Clone, Debug)]
 pub struct StoredPayload(pub Payload);
 
@@ -231,7 +228,7 @@ fn expect_tag(what: &'static str, tag: u8, r: &mut impl Read) -> io::Result<()> 
     if found == tag {
         return Ok(());
     }
-    Err(FormatError::damaged(what, format!("it begins with byte {found}")).into())
+    Err(FormatError::damaged(what, format!("unexpected tag byte {found}")).into())
 }
 
 fn read_array<const N: usize>(r: &mut impl Read) -> io::Result<[u8; N]> {
@@ -278,7 +275,7 @@ impl Decode for Vote {
             [0] => false,
             [1] => true,
             [found] => {
-                let why = format!("it is committed: {found}");
+                let why = format!("invalid committed flag: got {found}, expected 0 or 1");
                 return Err(FormatError::damaged("a vote", why).into());
             }
         };
@@ -321,7 +318,7 @@ impl Decode for StoredPayload {
         let len = u32::from_le_bytes(read_array(&mut r)?);
         let sum: [u8; 4] = read_array(&mut r)?;
         if payload_header(len)[5..] != sum || u64::from(len) > PAYLOAD_BYTES_MAX {
-            let why = format!("its length, {len}, is not what was written");
+            let why = format!("invalid length {len}");
             return Err(FormatError::damaged("a payload", why).into());
         }
         let mut body = vec![0; len as usize];

@@ -18,6 +18,7 @@
 //! | Peer frame | Network | First byte | 1 | 1 | Frame checksum |
 
 pub mod log;
+pub mod raft;
 pub mod record;
 pub mod snapshot;
 pub mod wire;
@@ -27,50 +28,51 @@ use fermata_pool::command::{Command, Entry};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The version of entries that is written.
+/// The current entry encoding version.
 pub const ENTRY_VERSION: u8 = 1;
-/// Most bytes of an entry: twice what a leader gathers into one, as a command may stand alone.
+/// Maximum entry size: twice the batch limit, to leave room for a single large command.
 pub const ENTRY_BYTES_MAX: u64 = 2 << 20;
 
-/// Why bytes cannot be read, or a value cannot be written.
+/// An encoding or decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// A newer program wrote it.
+    /// A newer binary wrote the data.
     #[error(
-        "{what} of version {given}; this program reads up to {most}: it was written by a newer one"
+        "{what} has version {given}, but this binary supports up to {most}: it was written by a \
+         newer binary"
     )]
     Version {
-        /// Which record.
+        /// The kind of record.
         what: &'static str,
         /// The version found.
         given: u8,
-        /// The newest that is known.
+        /// The newest supported version.
         most: u8,
     },
-    /// The bytes are not those that were written.
-    #[error("{what} is damaged: {why}")]
+    /// The data is corrupt.
+    #[error("{what} is corrupt: {why}")]
     Damaged {
-        /// Which record.
+        /// The kind of record.
         what: &'static str,
-        /// What does not hold.
+        /// A description of the problem.
         why: String,
     },
-    /// The walk of the state that a snapshot is made of ended too early.
-    #[error("a snapshot of {given} rows, where the state has {all}")]
+    /// The state traversal for a snapshot ended early.
+    #[error("incomplete snapshot: got {given} rows, expected {all}")]
     TooFewRows {
-        /// Its rows.
+        /// Number of rows in the snapshot.
         given: u64,
-        /// Those of the state.
+        /// Number of rows in the state.
         all: u64,
     },
-    /// It is larger than its record may be.
-    #[error("{what} of {given} bytes, where {most} are allowed")]
+    /// The record exceeds its size limit.
+    #[error("{what} is too large: got {given} bytes, expected at most {most}")]
     TooLarge {
-        /// Which record.
+        /// The kind of record.
         what: &'static str,
-        /// Its length.
+        /// The size in bytes.
         given: u64,
-        /// The limit.
+        /// The limit in bytes.
         most: u64,
     },
 }
@@ -98,7 +100,7 @@ impl From<FormatError> for std::io::Error {
     }
 }
 
-/// The one way in which values become bytes and bytes values.
+/// The only bincode configuration in use.
 fn options(bytes_max: u64) -> impl Options {
     bincode::DefaultOptions::new()
         .with_fixint_encoding()
@@ -106,7 +108,7 @@ fn options(bytes_max: u64) -> impl Options {
         .reject_trailing_bytes()
 }
 
-/// Appends a value's bytes, at most `bytes_max` of them.
+/// Appends an encoded value of at most `bytes_max` bytes.
 pub(crate) fn encode_into<T: Serialize>(
     what: &'static str,
     value: &T,
@@ -147,20 +149,20 @@ pub(crate) fn decode<T: DeserializeOwned>(
         .map_err(|error| FormatError::damaged(what, error.to_string()))
 }
 
-/// The bytes of an entry: its version, then the entry.
+/// Encodes an entry, prefixed with its version.
 ///
 /// # Errors
-/// It is larger than [`ENTRY_BYTES_MAX`].
+/// The entry exceeds [`ENTRY_BYTES_MAX`].
 pub fn encode_entry(entry: &Entry) -> Result<Vec<u8>, FormatError> {
     let mut bytes = vec![ENTRY_VERSION];
     encode_into("an entry", entry, ENTRY_BYTES_MAX - 1, &mut bytes)?;
     Ok(bytes)
 }
 
-/// Reads an entry of any version.
+/// Decodes an entry.
 ///
 /// # Errors
-/// The version is unknown, or the bytes do not hold exactly one entry.
+/// The version is unknown, or the bytes are not exactly one entry.
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, FormatError> {
     match bytes.split_first() {
         Some((&ENTRY_VERSION, body)) => decode("an entry", body, ENTRY_BYTES_MAX - 1),
@@ -173,7 +175,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, FormatError> {
     }
 }
 
-/// How many bytes a command takes in an entry: what a leader counts while it gathers.
+/// A command's encoded size, for batching.
 #[must_use]
 pub fn command_bytes(command: &Command) -> u64 {
     options(u64::MAX)

@@ -1,27 +1,27 @@
-//! A record that stands alone: what it is, its version, its checksum, its body.
+//! A self-contained record with a kind, version and checksum.
 //!
 //! ```text
 //! kind: u8 | version: u8 | crc32 of place, kind, version and body: u32 LE | body
 //! ```
 //!
-//! The place is what the record is found under (a key, a file's name). It is not stored again but
-//! is part of the checksum, so that a record that lies in another's place is found out.
+//! `place` is the record's key or file name. It is checksummed but not stored, which detects a
+//! record under the wrong key.
 
 use super::FormatError;
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
-    /// Whose folder it is.
+    /// The identity of the data directory.
     Identity = 1,
     /// Part of a snapshot's stream.
     Chunk = 2,
-    /// What a whole snapshot is.
+    /// Metadata of a complete snapshot.
     Manifest = 3,
-    /// What a snapshot is that a peer sends, and that is not whole yet.
+    /// Metadata of a partially received snapshot.
     Arriving = 4,
-    /// That the folder was put back to an earlier state.
+    /// Marks a data directory that was found to be rolled back to an earlier state.
     PutBack = 5,
 }
 
@@ -33,8 +33,8 @@ impl Kind {
             Kind::Identity => "an identity",
             Kind::Chunk => "a snapshot chunk",
             Kind::Manifest => "a snapshot manifest",
-            Kind::Arriving => "the outline of a snapshot that arrives",
-            Kind::PutBack => "the mark of a folder that was put back",
+            Kind::Arriving => "a partial snapshot outline",
+            Kind::PutBack => "a stale directory marker",
         }
     }
 
@@ -70,7 +70,7 @@ fn checksum(place: &[u8], kind: u8, version: u8, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Wraps a body into a record of the present version.
+/// Wraps a body in a record of the current version.
 #[must_use]
 pub fn seal(kind: Kind, place: &[u8], body: &[u8]) -> Vec<u8> {
     seal_as(kind, kind.version(), place, body)
@@ -85,26 +85,26 @@ pub(super) fn seal_as(kind: Kind, version: u8, place: &[u8], body: &[u8]) -> Vec
     bytes
 }
 
-/// Checks a record and gives its version and body.
+/// Verifies a record and returns its version and body.
 ///
 /// # Errors
-/// It is of another kind, of an unknown version, or not what was written at this place.
+/// Wrong kind, unknown version or checksum mismatch.
 pub fn open<'a>(kind: Kind, place: &[u8], bytes: &'a [u8]) -> Result<(u8, &'a [u8]), FormatError> {
     let what = kind.name();
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Err(FormatError::damaged(
             what,
-            format!("{} bytes are too few", bytes.len()),
+            format!("truncated to {} bytes", bytes.len()),
         ));
     };
     let [found, version, a, b, c, d] = *header;
     if u32::from_le_bytes([a, b, c, d]) != checksum(place, found, version, body) {
-        return Err(FormatError::damaged(what, "its checksum differs"));
+        return Err(FormatError::damaged(what, "checksum mismatch"));
     }
     if found != kind as u8 {
         return Err(FormatError::damaged(
             what,
-            format!("it is a record of kind {found}"),
+            format!("unexpected record kind {found}"),
         ));
     }
     if version == 0 || version > kind.version_max() {

@@ -1,55 +1,55 @@
-//! A snapshot: a stream of rows, cut into chunks, and the manifest that makes it whole.
+//! Snapshot encoding: a chunked stream of rows, and a manifest.
 //!
-//! The stream is `length: u32 LE | bincode of the row`, row after row, and is the same on disk
-//! and between members. It is cut into chunks of [`CHUNK_BYTES`], whatever rows they cut; the
-//! last is what is left. A snapshot exists once its manifest does.
+//! Each row is `length: u32 LE | bincode of the row`, both on disk and on the wire. The stream is
+//! split into chunks of [`CHUNK_BYTES`], regardless of row boundaries; the last may be shorter. A
+//! snapshot is complete once its manifest exists.
 
 use super::log::{LogId, MembershipRecord};
+use super::raft::{SnapshotMeta, StoredMembership};
 use super::record::{HEADER_BYTES, Kind, MANIFEST_SINCE_FORMAT_2, open, seal, seal_as};
 use super::wire::SnapshotOutline;
 use super::{FormatError, decode, encode_into};
-use crate::raft::{SnapshotMeta, StoredMembership};
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::snapshot::Row;
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a stored chunk, its header included; larger values would leave sled's synced file.
+/// Maximum chunk size with header. sled would put larger values outside its synced file.
 pub const STORED_CHUNK_BYTES_MAX: usize = 4 << 10;
-/// Bytes of the stream in a chunk; fewer only in the last.
+/// Stream bytes in every chunk but the last.
 pub const CHUNK_BYTES: usize = STORED_CHUNK_BYTES_MAX - HEADER_BYTES;
-/// Most bytes of a row. The largest are event definitions and jobs with all their parameters.
+/// Maximum row size. Event definitions and jobs with parameters are the largest rows.
 pub const ROW_BYTES_MAX: u64 = 4 << 20;
-/// Most bytes of a manifest.
+/// Maximum manifest size.
 pub const MANIFEST_BYTES_MAX: u64 = 128 << 10;
 
-/// What a whole snapshot is.
+/// Metadata of a complete snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The last entry that it covers; none: it was taken before the first.
+    /// The last entry included, if any.
     pub last: Option<LogId>,
-    /// Where its membership stands in the log.
+    /// Log id of the membership entry.
     pub membership_at: Option<LogId>,
     /// The membership.
     pub membership: MembershipRecord,
-    /// Rows in the stream.
+    /// Number of rows in the snapshot.
     pub rows: u64,
-    /// Bytes of the stream.
+    /// Stream length in bytes.
     pub bytes: u64,
     /// crc32 of the stream.
     pub checksum: u32,
 }
 
 impl Manifest {
-    /// How many chunks the stream is cut into.
+    /// The number of chunks in the stream.
     #[must_use]
     pub fn chunks(&self) -> u64 {
         self.bytes.div_ceil(CHUNK_BYTES as u64)
     }
 
-    /// What openraft wants to know of it.
+    /// Converts to openraft's snapshot metadata.
     ///
     /// # Errors
-    /// Its membership contradicts itself.
+    /// The membership is inconsistent.
     pub fn meta(&self) -> Result<SnapshotMeta, FormatError> {
         Ok(SnapshotMeta {
             last_log_id: self.last.map(Into::into),
@@ -60,10 +60,10 @@ impl Manifest {
         })
     }
 
-    /// Its record, for the place that it is kept at.
+    /// Encodes the record for the key `place`.
     ///
     /// # Errors
-    /// It is larger than [`MANIFEST_BYTES_MAX`].
+    /// It exceeds [`MANIFEST_BYTES_MAX`].
     pub fn to_bytes(&self, place: &[u8]) -> Result<Vec<u8>, FormatError> {
         self.to_bytes_for(FORMAT_FIRST, place)
     }
@@ -80,84 +80,81 @@ impl Manifest {
         Ok(seal_as(Kind::Manifest, version, place, &body))
     }
 
-    /// Reads it from its record.
+    /// Decodes the record.
     ///
     /// # Errors
-    /// It is of an unknown version, or damaged.
+    /// Unknown version or corrupt data.
     pub fn from_bytes(place: &[u8], bytes: &[u8]) -> Result<Manifest, FormatError> {
         let (_version, body) = open(Kind::Manifest, place, bytes)?;
         decode("a snapshot manifest", body, MANIFEST_BYTES_MAX)
     }
 }
 
-/// A snapshot that a peer sends, of which a part is here: what it will be once it is whole.
+/// Metadata of a partially received snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arriving {
-    /// Under which generation its chunks lie.
+    /// The generation that holds its chunks.
     pub generation: u64,
-    /// What the peer says that it is.
+    /// The sender's description of the snapshot.
     pub outline: SnapshotOutline,
 }
 
-/// What the checksum of an [`Arriving`] covers beside itself.
-const ARRIVING_PLACE: &[u8] = b"arriving";
+const PARTIAL_KEY: &[u8] = b"arriving";
 
 impl Arriving {
-    /// Its record.
+    /// Encodes the record.
     ///
     /// # Errors
-    /// It is larger than [`MANIFEST_BYTES_MAX`].
+    /// It exceeds [`MANIFEST_BYTES_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, FormatError> {
         let mut body = Vec::new();
         encode_into(Kind::Arriving.name(), self, MANIFEST_BYTES_MAX, &mut body)?;
-        Ok(seal(Kind::Arriving, ARRIVING_PLACE, &body))
+        Ok(seal(Kind::Arriving, PARTIAL_KEY, &body))
     }
 
-    /// Reads it from its record.
+    /// Decodes the record.
     ///
     /// # Errors
-    /// It is of an unknown version, or damaged.
+    /// Unknown version or corrupt data.
     pub fn from_bytes(bytes: &[u8]) -> Result<Arriving, FormatError> {
-        let (_version, body) = open(Kind::Arriving, ARRIVING_PLACE, bytes)?;
+        let (_version, body) = open(Kind::Arriving, PARTIAL_KEY, bytes)?;
         decode(Kind::Arriving.name(), body, MANIFEST_BYTES_MAX)
     }
 }
 
-/// That a folder was put back to an earlier state, as its member was told and found true.
+/// Marks a data directory that was found to be rolled back to an earlier state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutBack {
-    /// The last entry that its log had; none: it was empty.
+    /// The last log index, if any.
     pub last: Option<u64>,
-    /// The last entry that the member had acknowledged.
+    /// The highest index that the node acknowledged.
     pub acknowledged: u64,
 }
 
-/// What the checksum of a [`PutBack`] covers beside itself.
-const PUT_BACK_PLACE: &[u8] = b"put_back";
-/// Most bytes of one.
-const PUT_BACK_BYTES_MAX: u64 = 64;
+const ROLLBACK_KEY: &[u8] = b"put_back";
+const ROLLBACK_BYTES_MAX: u64 = 64;
 
 impl PutBack {
-    /// Its record.
+    /// Encodes the record.
     ///
     /// # Errors
-    /// None in practice: its length is bounded.
+    /// None in practice, since its size is bounded.
     pub fn to_bytes(&self) -> Result<Vec<u8>, FormatError> {
         let mut body = Vec::new();
-        encode_into(Kind::PutBack.name(), self, PUT_BACK_BYTES_MAX, &mut body)?;
-        Ok(seal(Kind::PutBack, PUT_BACK_PLACE, &body))
+        encode_into(Kind::PutBack.name(), self, ROLLBACK_BYTES_MAX, &mut body)?;
+        Ok(seal(Kind::PutBack, ROLLBACK_KEY, &body))
     }
 
-    /// Reads it from its record.
+    /// Decodes the record.
     ///
     /// # Errors
-    /// It is of an unknown version, or damaged.
+    /// Unknown version or corrupt data.
     pub fn from_bytes(bytes: &[u8]) -> Result<PutBack, FormatError> {
-        let (_version, body) = open(Kind::PutBack, PUT_BACK_PLACE, bytes)?;
-        decode(Kind::PutBack.name(), body, PUT_BACK_BYTES_MAX)
+        let (_version, body) = open(Kind::PutBack, ROLLBACK_KEY, bytes)?;
+        decode(Kind::PutBack.name(), body, ROLLBACK_BYTES_MAX)
     }
 
-    /// Why the folder cannot be a member's.
+    /// Describes the rollback, for error messages.
     #[must_use]
     pub fn why(&self) -> String {
         let ends = match self.last {
@@ -165,47 +162,44 @@ impl PutBack {
             None => "its log is empty".to_owned(),
         };
         format!(
-            "it was put back to an earlier state: {ends}, and this member had acknowledged \
-             entries up to {}",
+            "the data directory was rolled back: {ends}, but this node had acknowledged entries \
+             up to {}",
             self.acknowledged
         )
     }
 }
 
-/// Whose folder it is: the same in the file `IDENTITY` beside the log and in sled.
+/// Identifies a data directory. Stored both in the log's `IDENTITY` file and in sled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The cluster, chosen at random when it was made.
+    /// The cluster id, chosen at random at bootstrap.
     pub cluster: u128,
-    /// The member.
+    /// The node id.
     pub node: u64,
-    /// This folder, chosen at random when it was made: the log and the snapshots of one member
-    /// belong together.
+    /// A random id that ties this directory's log and snapshots together.
     pub store: u128,
 }
 
-/// What an identity's checksum covers beside itself.
-const IDENTITY_PLACE: &[u8] = b"identity";
-/// Most bytes of an identity.
+const IDENTITY_KEY: &[u8] = b"identity";
 const IDENTITY_BYTES_MAX: u64 = 64;
 
 impl Identity {
-    /// Its record.
+    /// Encodes the record.
     ///
     /// # Errors
-    /// None in practice: its length is fixed.
+    /// None in practice, since its size is bounded.
     pub fn to_bytes(&self) -> Result<Vec<u8>, FormatError> {
         let mut body = Vec::new();
         encode_into("an identity", self, IDENTITY_BYTES_MAX, &mut body)?;
-        Ok(seal(Kind::Identity, IDENTITY_PLACE, &body))
+        Ok(seal(Kind::Identity, IDENTITY_KEY, &body))
     }
 
-    /// Reads it from its record.
+    /// Decodes the record.
     ///
     /// # Errors
-    /// It is of an unknown version, or damaged.
+    /// Unknown version or corrupt data.
     pub fn from_bytes(bytes: &[u8]) -> Result<Identity, FormatError> {
-        let (_version, body) = open(Kind::Identity, IDENTITY_PLACE, bytes)?;
+        let (_version, body) = open(Kind::Identity, IDENTITY_KEY, bytes)?;
         decode("an identity", body, IDENTITY_BYTES_MAX)
     }
 }
@@ -217,7 +211,7 @@ impl Identity {
 pub fn encode_row(row: &Row<'_>, stream: &mut Vec<u8>) -> Result<(), FormatError> {
     let start = stream.len();
     stream.extend_from_slice(&[0; 4]);
-    encode_into("a row of a snapshot", row, ROW_BYTES_MAX, stream)?;
+    encode_into("a snapshot row", row, ROW_BYTES_MAX, stream)?;
     let len = (stream.len() - start - 4) as u32;
     if let Some(place) = stream.get_mut(start..start + 4) {
         place.copy_from_slice(&len.to_le_bytes());
@@ -234,7 +228,7 @@ pub(crate) fn stream_format(stream: &[u8]) -> Option<u32> {
     }
 }
 
-/// Takes rows off a stream that comes in pieces.
+/// Incrementally decodes rows from a snapshot stream.
 #[derive(Debug, Default)]
 pub struct RowReader {
     pending: Vec<u8>,
@@ -251,12 +245,12 @@ impl RowReader {
         self.format = self.format.or_else(|| stream_format(&self.pending));
     }
 
-    /// The next row that is there whole.
+    /// Returns the next complete row, if any.
     ///
     /// # Errors
-    /// What is there is no row.
+    /// The buffered data is not a valid row.
     pub fn next_row(&mut self) -> Result<Option<Row<'static>>, FormatError> {
-        let what = "a row of a snapshot";
+        let what = "a snapshot row";
         let rest = self.pending.get(self.taken..).unwrap_or_default();
         let Some((len, rest)) = rest.split_first_chunk::<4>() else {
             return Ok(None);
@@ -284,7 +278,7 @@ impl RowReader {
         Ok(Some(row))
     }
 
-    /// True where nothing is left over.
+    /// Whether all buffered bytes have been consumed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.pending.len() == self.taken

@@ -1,63 +1,58 @@
-//! What members say to each other.
-//!
-//! Everything travels in frames:
+//! The peer protocol. Each message is one frame:
 //!
 //! ```text
 //! version: u8 | head length: u32 LE | tail length: u32 LE | crc32 of the 9 bytes before, head and tail: u32 LE
-//! head: bincode of one message | tail: bytes that the message speaks of
+//! head: bincode of one message | tail: raw bytes
 //! ```
 //!
-//! The head says what it is about; the tail holds what is large and has a format of its own
-//! already: payloads of the log, parts of a snapshot's stream, requests of the edge. Lengths are
-//! checked against the bounds of the connection before anything is allocated or decoded.
+//! The tail carries bulk data that is already encoded: log payloads, snapshot parts and forwarded
+//! requests. Lengths are checked against the connection's limits before allocating or decoding.
 //!
-//! A connection begins with [`Hello`] and its [`Greeting`]. From then on one side asks
-//! ([`Request`]), the other answers ([`Answer`]), in order; only forwarded requests carry numbers
-//! and are answered as they are done.
+//! A connection starts with [`Hello`] and [`Greeting`]. Each [`Request`] then gets an [`Answer`] in
+//! order, except forwarded requests, which are numbered and complete in any order.
 //!
 //! The frame and the existing messages are frozen, so binaries of any two releases can talk. The
 //! protocol grows by appended variants. A peer closes the connection on a variant that it does not
 //! know, so send one only to peers whose [`Standing::format_max`] covers it.
 
-use super::FormatError;
 use super::log::{LogId, MemberRecord, MembershipRecord, Vote};
-use crate::raft;
+use super::{FormatError, raft};
 use serde::{Deserialize, Serialize};
 
-/// The version of frames that is written.
+/// The current frame version.
 pub const WIRE_VERSION: u8 = 1;
 /// Bytes before a frame's head.
 pub const FRAME_HEADER_BYTES: usize = 13;
-/// Most bytes of a head: an append names each of its entries there.
+/// Maximum head size. An append lists all of its entries in the head.
 pub const HEAD_BYTES_MAX: u32 = 256 << 10;
-/// Most entries of one append; its head holds them with room to spare.
+/// Maximum entries per append; well within the head limit.
 pub const APPEND_ENTRIES_MAX: u64 = 4_096;
-/// Most bytes of the payloads in one append: what is gathered, and one entry that stands alone.
+/// Maximum payload bytes per append: a full batch plus one large entry.
 pub const APPEND_BYTES_MAX: u32 = 4 << 20;
-/// Most bytes of a part of a snapshot.
+/// Maximum size of a snapshot part.
 pub const SNAPSHOT_PART_BYTES_MAX: u32 = 256 << 10;
-/// Most bytes of a forwarded request, or of its answer.
+/// Maximum size of a forwarded request or response.
 pub const FORWARDED_BYTES_MAX: u32 = 16 << 20;
 
-/// What a connection is for; each has its own, so that none waits behind another's bytes.
+/// The connection type. Separate connections avoid head-of-line blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Purpose {
-    /// Votes, transfers of leadership, and how members stand.
+    /// Votes, leadership transfers and status polls.
     Votes,
-    /// The leader's sign of life.
+    /// Leader heartbeats.
     Heartbeats,
-    /// Entries of the log.
+    /// Log replication.
     Appends,
     /// Snapshots.
     Snapshots,
-    /// Requests that a follower's edge hands to the leader's.
+    /// HTTP requests forwarded to the leader.
     Forwards,
-    /// Who belongs to the cluster.
+    /// Cluster discovery and joining.
     Membership,
 }
 
 impl Purpose {
-    /// Most bytes of a tail on such a connection.
+    /// Maximum tail size on this connection type.
     #[must_use]
     pub const fn tail_bytes_max(self) -> u32 {
         match self {
@@ -69,120 +64,116 @@ impl Purpose {
     }
 }
 
-/// The first message of a connection: who calls whom.
+/// The handshake request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The caller's cluster; none: it has none yet and only asks for one.
+    /// The cluster id; `None` during discovery.
     pub cluster: Option<u128>,
-    /// The caller.
+    /// The sender's node id.
     pub from: u64,
-    /// Whom it means to reach; none: whoever is there.
+    /// The expected node id; `None` accepts any.
     pub to: Option<u64>,
-    /// What for.
+    /// The connection type.
     pub purpose: Purpose,
 }
 
-/// What is said to a [`Hello`].
+/// The response to [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Greeting {
-    /// Go on.
+    /// The connection is accepted.
     Welcome {
-        /// Who answers.
+        /// The responder's node id.
         node: u64,
     },
-    /// The connection is closed: it reached the wrong member, or another cluster.
+    /// The connection reached the wrong node or cluster, and is closed.
     Refused {
-        /// What does not fit.
+        /// The reason.
         why: String,
     },
 }
 
-/// What is asked.
+/// A peer request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// A candidate asks for a vote.
+    /// Raft's RequestVote.
     Vote(Candidacy),
-    /// A member asks whether it would get the vote.
+    /// Asks whether a vote would be granted.
     PreVote(Candidacy),
-    /// A leader hands its leadership over.
+    /// Transfers leadership.
     Transfer {
-        /// Its vote.
+        /// The leader's vote.
         from: Vote,
-        /// To whom.
+        /// The target node.
         to: u64,
-        /// What that one must have.
+        /// The last entry that the target must have.
         last: Option<LogId>,
     },
-    /// A leader appends entries; none: its sign of life. The tail holds their payloads.
+    /// Raft's AppendEntries; a heartbeat if empty. The payloads are in the tail.
     Append {
-        /// Its vote.
+        /// The leader's vote.
         vote: Vote,
-        /// What comes before them.
+        /// The preceding entry.
         previous: Option<LogId>,
-        /// What is committed.
+        /// The last entry known to be committed.
         committed: Option<LogId>,
-        /// Where each belongs, and how many bytes of the tail are its payload.
+        /// Each entry's log id and payload length.
         entries: Vec<(LogId, u32)>,
     },
-    /// A leader sends a snapshot, from its first byte: what is said to a member that does not know
-    /// [`Request::SnapshotResume`].
+    /// Starts a snapshot transfer from byte 0, for peers without [`Request::SnapshotResume`].
     SnapshotBegin {
-        /// Its vote.
+        /// The leader's vote.
         vote: Vote,
-        /// What the snapshot is.
+        /// The sender's description of the snapshot.
         outline: SnapshotOutline,
     },
-    /// The next part of it: the tail.
+    /// The next snapshot part, in the tail.
     SnapshotPart,
-    /// That was all of it.
+    /// Ends the snapshot transfer.
     SnapshotEnd,
-    /// A request for the leader's edge: the tail.
+    /// A forwarded HTTP request, in the tail.
     Forward {
-        /// Names it among those on this connection.
+        /// The request id, unique per connection.
         number: u64,
-        /// How long its answer is waited for, in milliseconds.
+        /// The sender's timeout in milliseconds.
         deadline_ms: u64,
     },
-    /// How does it stand, and what does its wall clock show?
+    /// Requests the peer's status and wall clock.
     Standing,
-    /// Which cluster is this, and who leads it?
+    /// Requests the cluster id and leader.
     Seek {
-        /// The newest format of the state that the asker's program knows.
+        /// The newest state format that the node's binary supports.
         format_max: u32,
     },
-    /// A member says how it is reached, and asks to be let in if it is not in yet.
+    /// Advertises a node's addresses, and optionally asks to join.
     Announce {
-        /// The member.
+        /// The announcing node.
         member: MemberRecord,
-        /// True where it was told to join; false where it only says how it is reached.
+        /// False if the node only updates its addresses.
         join: bool,
-        /// The newest format of the state that its program knows.
+        /// The newest state format that the node's binary supports.
         format_max: u32,
     },
-    /// What was the digest of its state when it had applied this entry? The asker's differs from
-    /// somebody's.
+    /// Requests the state digest at an index, after a mismatch.
     Digest {
-        /// The entry.
+        /// The log index of the comparison.
         index: u64,
-        /// The asker's digest.
+        /// The sender's digest.
         digest: u64,
     },
-    /// A leader sends a snapshot, from where it broke off when the very same one was sent before:
-    /// how much of it is there?
+    /// Starts or resumes a snapshot transfer; asks how many bytes the peer already has.
     SnapshotResume {
-        /// Its vote.
+        /// The leader's vote.
         vote: Vote,
-        /// What the snapshot is.
+        /// The sender's description of the snapshot.
         outline: SnapshotOutline,
     },
-    /// A leader says to a member that it lacks what it had acknowledged. A member that finds it true
-    /// stops for good.
+    /// Tells a node that it lost acknowledged entries. It verifies that and stops permanently.
     PutBack {
         /// The leader's vote.
         vote: Vote,
-        /// The last entry that the member had acknowledged to it.
+        /// The highest index that the node acknowledged.
         acknowledged: u64,
-        /// An entry up to there that it lacks now.
+        /// An acknowledged index that is now missing.
         lacks: u64,
     },
     /// Asks whether the peer allows a newer format. Since format 2.
@@ -198,150 +189,149 @@ pub struct FormatSupport {
     pub held: bool,
 }
 
-/// What a snapshot covers, and what its stream must turn out to be.
+/// A snapshot's metadata, length and checksum, sent before its stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotOutline {
-    /// The last entry that it covers.
+    /// The last entry included, if any.
     pub last: Option<LogId>,
-    /// Where its membership stands in the log.
+    /// Log id of the membership entry.
     pub membership_at: Option<LogId>,
     /// The membership.
     pub membership: MembershipRecord,
-    /// Bytes of the stream.
+    /// Stream length in bytes.
     pub bytes: u64,
     /// crc32 of the stream.
     pub checksum: u32,
 }
 
-/// How a member stands, as it says itself.
+/// A node's self-reported status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// What its wall clock shows, in microseconds of Unix time.
+    /// The wall clock in Unix microseconds.
     pub wall_us: i64,
-    /// The term that it knows.
+    /// The current term.
     pub term: u64,
-    /// The last entry in its log.
+    /// The last log index, if any.
     pub last_log: Option<u64>,
-    /// The last entry that it applied.
+    /// The last applied index.
     pub applied: Option<u64>,
-    /// The name of its time zone.
+    /// The time zone name.
     pub time_zone: String,
-    /// Which zone database its rules came from.
+    /// Source and version of the time zone database.
     pub tzdb: String,
-    /// The version of its program.
+    /// The binary's version.
     pub version: String,
-    /// The digest of its state when it had applied that entry.
+    /// The state digest at `applied`.
     pub digest: u64,
-    /// The newest format of the state that its program knows.
+    /// The newest state format that the node's binary supports.
     pub format_max: u32,
 }
 
-/// What a candidate says of itself.
+/// The body of a vote or pre-vote request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Candidacy {
-    /// The vote that it asks for.
+    /// The requested vote.
     pub vote: Vote,
-    /// The last entry that it has.
+    /// The candidate's last entry.
     pub last: Option<LogId>,
-    /// True where the leader asked it to.
+    /// Whether a leadership transfer triggered the election.
     pub transfer: bool,
 }
 
-/// What is answered.
+/// A peer response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To a candidacy.
+    /// The result of a vote or pre-vote.
     Voted {
-        /// The vote that stands.
+        /// The responder's current vote.
         vote: Vote,
-        /// The last entry that the voter has.
+        /// The responder's last entry.
         last: Option<LogId>,
         /// Whether it was granted.
         granted: bool,
     },
-    /// To a transfer: taken.
+    /// The leadership transfer was accepted.
     Transferring,
-    /// To a transfer: another vote stands.
+    /// The transfer was rejected because the vote changed.
     TransferVoteChanged {
-        /// That vote.
+        /// The responder's current vote.
         vote: Vote,
     },
-    /// To a transfer: entries are missing.
+    /// The transfer was rejected because entries are missing.
     TransferBehind {
-        /// The last that is there.
+        /// The responder's last entry.
         last: Option<LogId>,
     },
-    /// To an append: all are on disk.
+    /// All appended entries are durable.
     Appended,
-    /// To an append: those up to this one are on disk.
+    /// Entries up to this one are durable.
     AppendedUpTo(Option<LogId>),
-    /// To an append: what comes before is not there.
+    /// The append's preceding entry is missing.
     AppendConflict,
-    /// To an append: a later vote stands.
+    /// The append was rejected because of a higher vote.
     AppendHigherVote(Vote),
-    /// To a part of a snapshot: the next one may come.
+    /// Ready for the next snapshot part.
     SnapshotGoOn,
-    /// To the end of a snapshot: it is installed, unless this vote is later than the sender's.
+    /// The snapshot is installed, unless `vote` is higher than the sender's.
     SnapshotInstalled {
-        /// The vote that stands.
+        /// The responder's current vote.
         vote: Vote,
     },
-    /// To a forwarded request: the tail.
+    /// The response to a forwarded request, in the tail.
     Forwarded {
-        /// Which.
+        /// The request id, unique per connection.
         number: u64,
     },
-    /// To a forwarded request: nobody took it.
+    /// The forwarded request was not handled.
     NotForwarded {
-        /// Which.
+        /// The request id, unique per connection.
         number: u64,
     },
-    /// To [`Request::Standing`].
+    /// The response to [`Request::Standing`].
     Stands(Standing),
-    /// To [`Request::Seek`].
+    /// The response to [`Request::Seek`].
     Cluster {
-        /// Its id.
+        /// The cluster id.
         cluster: u128,
-        /// Who leads, if that is known.
+        /// The leader, if known.
         leader: Option<MemberRecord>,
-        /// Why the caller may not join with an empty folder; none where it may. Only the leader's
-        /// word counts.
+        /// Why the sender cannot join with an empty data directory. Only valid from the leader.
         refusal: Option<String>,
     },
-    /// To [`Request::Announce`]: it is in.
+    /// [`Request::Announce`] was accepted.
     Announced {
-        /// Whether it votes; where it does not yet, it is to ask again.
+        /// Whether the node is a voter. If not, it should announce again.
         votes: bool,
     },
-    /// To [`Request::Announce`]: ask this one instead, or again where none is named.
+    /// Retry [`Request::Announce`] at the leader, or later if none is known.
     AskLeader {
-        /// Who leads, if that is known.
+        /// The leader, if known.
         leader: Option<MemberRecord>,
     },
-    /// To anything: no.
+    /// The request was rejected.
     Refused {
-        /// Why not.
+        /// The reason.
         why: String,
     },
-    /// To [`Request::Digest`].
+    /// The response to [`Request::Digest`].
     Digested {
-        /// The digest; none: it has not applied that entry yet, or no longer knows.
+        /// `None` if the entry is too old or not applied yet.
         digest: Option<u64>,
     },
-    /// To [`Request::SnapshotResume`]: the next part may come.
+    /// The response to [`Request::SnapshotResume`].
     SnapshotHeld {
-        /// Bytes of its stream that are there; the next part begins after them.
+        /// Bytes already stored: the offset of the next part.
         bytes: u64,
     },
-    /// To [`Request::Format`].
+    /// The response to [`Request::Format`].
     Format(FormatSupport),
 }
 
 impl Request {
-    /// A leader's append, with the payloads for the tail.
+    /// Builds the head and tail of an append.
     ///
     /// # Errors
-    /// A payload cannot be encoded, or they are more than an append may carry.
+    /// A payload cannot be encoded.
     pub(crate) fn append(
         request: &openraft::raft::AppendEntriesRequest<raft::TypeConfig>,
     ) -> Result<(Request, Vec<u8>), FormatError> {
@@ -363,10 +353,10 @@ impl Request {
     }
 }
 
-/// The entries of an append, from its head and its tail.
+/// Decodes the entries of an append.
 ///
 /// # Errors
-/// The lengths do not add up, or a payload is damaged.
+/// The lengths are inconsistent or a payload is corrupt.
 pub(crate) fn entries(
     heads: &[(LogId, u32)],
     mut tail: &[u8],
@@ -374,7 +364,7 @@ pub(crate) fn entries(
     let mut entries = Vec::with_capacity(heads.len());
     for &(id, bytes) in heads {
         let Some((payload, rest)) = tail.split_at_checked(bytes as usize) else {
-            return Err(FormatError::damaged("an append", "its payloads are short"));
+            return Err(FormatError::damaged("an append", "truncated payloads"));
         };
         tail = rest;
         entries.push(raft::LogEntry {
@@ -385,16 +375,16 @@ pub(crate) fn entries(
     if !tail.is_empty() {
         return Err(FormatError::damaged(
             "an append",
-            "bytes follow its payloads",
+            "trailing bytes after the payloads",
         ));
     }
     Ok(entries)
 }
 
-/// Makes a frame.
+/// Encodes a frame.
 ///
 /// # Errors
-/// The head or the tail is larger than the connection allows.
+/// The head or tail exceeds the connection's limit.
 pub fn frame<T: Serialize>(
     message: &T,
     tail: &[u8],
@@ -423,12 +413,12 @@ pub fn frame<T: Serialize>(
     Ok(bytes)
 }
 
-/// What stands before a frame's head.
+/// A frame header.
 #[derive(Clone, Copy, Debug)]
 pub struct Header {
-    /// Bytes of the head.
+    /// Head length in bytes.
     pub head_bytes: u32,
-    /// Bytes of the tail.
+    /// Tail length in bytes.
     pub tail_bytes: u32,
 }
 
@@ -440,10 +430,10 @@ impl Header {
         bytes
     }
 
-    /// Reads it, with the checksum.
+    /// Parses the header and the frame checksum.
     ///
     /// # Errors
-    /// Another version, or lengths beyond the bounds.
+    /// Unknown version, or a length over its limit.
     pub fn parse(
         bytes: &[u8; FRAME_HEADER_BYTES],
         tail_bytes_max: u32,
@@ -475,10 +465,10 @@ impl Header {
         Ok((header, u32::from_le_bytes([i, j, k, l])))
     }
 
-    /// Checks head and tail and decodes the head.
+    /// Verifies the checksum and decodes the head.
     ///
     /// # Errors
-    /// The checksum differs, or the head is no such message.
+    /// Checksum mismatch or invalid message.
     pub fn decode<T: serde::de::DeserializeOwned>(
         self,
         sum: u32,
@@ -486,7 +476,7 @@ impl Header {
         tail: &[u8],
     ) -> Result<T, FormatError> {
         if checksum(&self.lengths(), head, tail) != sum {
-            return Err(FormatError::damaged("a message", "its checksum differs"));
+            return Err(FormatError::damaged("a message", "checksum mismatch"));
         }
         super::decode("a message", head, u64::from(HEAD_BYTES_MAX))
     }

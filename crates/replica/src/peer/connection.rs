@@ -1,9 +1,9 @@
-//! One connection to a peer: frames, the handshake, and one question at a time.
+//! A peer connection: framing, handshake and one request at a time.
 
-use crate::NodeId;
-use crate::environment::{Stream, Transport};
 use crate::format::FormatError;
+use crate::format::raft::NodeId;
 use crate::format::wire::{self, Answer, FRAME_HEADER_BYTES, Greeting, Hello, Purpose, Request};
+use crate::platform::environment::{Stream, Transport};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
@@ -11,66 +11,54 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
-/// How long a peer takes to accept a connection and to greet, at most.
+/// Timeout for connecting, including the handshake.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who this member is, as it tells its peers.
+/// This node's identity in the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Its cluster; none before it has one.
+    /// The cluster id; `None` during discovery.
     pub cluster: Option<u128>,
-    /// Its id.
     pub node: NodeId,
 }
 
-/// Why a peer did not answer.
+/// A failed peer request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerError {
-    /// There is no connection, and nothing was asked.
+    /// Connecting failed; the request was not sent.
     #[error("cannot connect to {address}: {cause}")]
     Unreachable {
-        /// Where it was tried.
         address: String,
-        /// Why not.
         #[source]
         cause: io::Error,
     },
-    /// It was reached, and wants nothing to do with us; nothing was asked.
+    /// The handshake was rejected; the request was not sent.
     #[error("{address} refused the connection: {why}")]
-    Refused {
-        /// Where.
-        address: String,
-        /// Its words.
-        why: String,
-    },
-    /// It has lost what it had acknowledged.
+    Refused { address: String, why: String },
+    /// The peer lost acknowledged entries.
     #[error(
-        "node {node} lacks entry {lacks}, though it had acknowledged entry {acknowledged}: its folder \
-         was put back to an earlier state, or its disk has lost what it had synced. It must not be \
-         counted: stop it, remove it from the cluster, and let it join again with an empty folder \
-         under a new node id"
+        "node {node} is missing entry {lacks} after acknowledging entry {acknowledged}: its data \
+         directory was rolled back, or its disk lost synced writes. Stop it, remove it from the \
+         cluster, then rejoin with an empty data directory and a new node id"
     )]
-    PutBack {
-        /// Which member.
+    RolledBack {
         node: NodeId,
-        /// The last entry that it had acknowledged.
+        /// The highest index that the node acknowledged.
         acknowledged: u64,
-        /// An entry that it says it lacks.
+        /// An acknowledged index that is now missing.
         lacks: u64,
     },
-    /// The connection broke; the question may have arrived.
-    #[error("the connection broke: {0}")]
+    /// The request may have arrived.
+    #[error("connection lost: {0}")]
     Broken(#[from] io::Error),
-    /// What came is not what a peer says.
+    /// The peer sent an invalid frame.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// It answered something else.
-    #[error("the peer's answer does not fit the question: {0}")]
+    #[error("unexpected response from peer: {0}")]
     Unexpected(String),
 }
 
 impl PeerError {
-    /// For an answer that belongs to another question.
     pub(crate) fn unexpected(answer: &Answer) -> PeerError {
         match answer {
             Answer::Refused { why } => PeerError::Unexpected(why.clone()),
@@ -79,14 +67,12 @@ impl PeerError {
     }
 }
 
-/// The half that is written to.
 pub(crate) struct Writer {
     half: Box<dyn AsyncWrite + Send + Sync + Unpin>,
     tail_bytes_max: u32,
 }
 
 impl Writer {
-    /// Sends a message.
     pub(crate) async fn send<T: Serialize>(
         &mut self,
         message: &T,
@@ -97,20 +83,19 @@ impl Writer {
     }
 }
 
-/// The half that is read from.
 pub(crate) struct Reader {
     half: BufReader<Box<dyn AsyncRead + Send + Sync + Unpin>>,
     tail_bytes_max: u32,
 }
 
 impl Reader {
-    /// Reads the next message and its tail. Not to be dropped midway and asked again.
+    /// Reads the next message and its tail. Not cancel safe.
     pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<(T, Vec<u8>), PeerError> {
         read(&mut self.half, self.tail_bytes_max).await
     }
 }
 
-/// Calls peers, in the name of this member.
+/// Opens connections under this node's identity.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     pub(crate) own: Identity,
@@ -118,7 +103,7 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// The same, as a member of a cluster.
+    /// A copy with the cluster id set.
     pub(crate) fn of(&self, cluster: u128) -> Dialer {
         Dialer {
             own: Identity {
@@ -129,8 +114,8 @@ impl Dialer {
         }
     }
 
-    /// The same, in the name of a member that knows no cluster.
-    pub(crate) fn stranger(&self, node: NodeId) -> Dialer {
+    /// A copy that identifies as `node`, with no cluster id.
+    pub(crate) fn without_cluster(&self, node: NodeId) -> Dialer {
         Dialer {
             own: Identity {
                 cluster: None,
@@ -140,7 +125,7 @@ impl Dialer {
         }
     }
 
-    /// Connects to a peer, for one purpose. `to`: who must be there; none: whoever is.
+    /// Connects and performs the handshake. `to` is the expected node id, if any.
     pub(crate) async fn open(
         &self,
         address: &str,
@@ -164,7 +149,7 @@ impl Dialer {
             let (greeting, _) = connection.reader.next::<Greeting>().await?;
             Ok((connection, greeting))
         };
-        // A peer that greets badly was not asked anything: that is as good as not reached.
+        // No request was sent yet, so a failed handshake counts as unreachable.
         let (connection, greeting) = match tokio::time::timeout(CONNECT_TIMEOUT, greeting).await {
             Ok(Ok(greeted)) => greeted,
             Ok(Err(PeerError::Unreachable { address, cause })) => {
@@ -183,14 +168,13 @@ impl Dialer {
     }
 }
 
-/// A connection to a peer that greeted.
+/// A framed connection to a peer.
 pub(crate) struct Connection {
     pub(crate) reader: Reader,
     pub(crate) writer: Writer,
 }
 
 impl Connection {
-    /// Frames over a stream.
     pub(crate) fn over(stream: Stream, purpose: Purpose) -> Connection {
         let tail_bytes_max = purpose.tail_bytes_max();
         Connection {
@@ -205,14 +189,14 @@ impl Connection {
         }
     }
 
-    /// From now on for this purpose: its bounds.
-    pub(crate) fn serves(&mut self, purpose: Purpose) {
+    /// Applies the size limits of `purpose`.
+    pub(crate) fn set_purpose(&mut self, purpose: Purpose) {
         self.reader.tail_bytes_max = purpose.tail_bytes_max();
         self.writer.tail_bytes_max = purpose.tail_bytes_max();
     }
 
-    /// Asks, and waits for the answer. A connection on which this was dropped or failed is out of
-    /// step: it must be dropped too.
+    /// Sends a request and awaits the response. After cancellation or an error the connection is
+    /// out of sync and must be dropped.
     pub(crate) async fn ask(
         &mut self,
         request: &Request,
@@ -242,4 +226,9 @@ async fn read<T: DeserializeOwned>(
     half.read_exact(&mut tail).await?;
     let message = header.decode(sum, &head, &tail)?;
     Ok((message, tail))
+}
+
+/// Turns a local failure into a broken connection.
+pub(crate) fn stopped(error: impl std::error::Error + Send + Sync + 'static) -> PeerError {
+    PeerError::Broken(std::io::Error::other(error))
 }

@@ -1,56 +1,53 @@
-//! Requests that one member's edge hands to another's: opaque bytes, many at a time on one
-//! connection, answered as they are done.
+//! Forwards opaque requests to the leader, multiplexed on one connection.
 //!
-//! What matters to the asker is whether its request may have been carried out. It certainly was
-//! not while it has not been written; once a byte of it may have left, a missing answer leaves
-//! that open ([`ForwardError::Unanswered`]).
+//! A request that was never written was not executed. Once any byte may have been sent, a missing
+//! response means an unknown outcome ([`ForwardError::Unanswered`]).
 //!
-//! A connection is given up when a request went unanswered for its whole deadline and nothing
-//! else was heard meanwhile: the peer may have vanished without a word.
+//! The connection is dropped if a request times out with no other response in the meantime, since
+//! the peer may have vanished.
 
 use super::connection::{Connection, Dialer, PeerError, Writer};
-use crate::core::Core;
 use crate::format::wire::{Answer, FORWARDED_BYTES_MAX, Purpose, Request};
-use crate::{ForwardError, Member};
+use crate::model::config::Member;
+use crate::model::request_error::ForwardError;
 use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, oneshot};
 
-/// Most requests that wait for an answer at a time, per connection and on either side: more than an edge
-/// holds answers, so that those shut nobody else out.
-const IN_FLIGHT_MAX: usize = 32_768;
-/// Most answers that wait to be written.
-const ANSWERS_WAITING_MAX: usize = 64;
+/// Per connection, on both sides. Exceeds the HTTP server's long poll limit, so that long polls
+/// cannot block other requests.
+pub(crate) const IN_FLIGHT_MAX: usize = 32_768;
 
-type Answered = Result<Vec<u8>, ForwardError>;
-type Waiting = oneshot::Sender<Answered>;
+type ForwardResult = Result<Vec<u8>, ForwardError>;
+type Responder = oneshot::Sender<ForwardResult>;
 
-/// The connections on which requests are handed on.
+/// The forwarding client.
 pub(crate) struct Forwards {
     dialer: Dialer,
     runtime: tokio::runtime::Handle,
-    /// One at a time: requests go to the leader.
+    /// A single connection, since all requests go to the leader.
     link: Mutex<Option<Handle>>,
 }
 
-/// Whoever holds one keeps the connection: the last one that goes ends it.
+/// Keeps the connection open until the last clone is dropped.
 #[derive(Clone)]
 struct Handle {
     link: Arc<Link>,
     outgoing: mpsc::Sender<Outgoing>,
 }
 
-/// One connection, and who waits on it.
+/// A connection's pending requests.
 struct Link {
     to: Member,
-    pending: Mutex<BTreeMap<u64, Waiting>>,
+    pending: Mutex<BTreeMap<u64, Responder>>,
     numbers: AtomicU64,
-    /// Counts the answers, to see whether any came.
-    heard: AtomicU64,
+    /// Counts responses, to detect a dead connection.
+    responses: AtomicU64,
     closed: AtomicBool,
 }
 
@@ -69,8 +66,13 @@ impl Forwards {
         }
     }
 
-    /// Hands a request to a member and waits for its answer.
-    pub(crate) async fn ask(&self, to: &Member, request: Vec<u8>, deadline: Duration) -> Answered {
+    /// Forwards a request and awaits the response.
+    pub(crate) async fn ask(
+        &self,
+        to: &Member,
+        request: Vec<u8>,
+        deadline: Duration,
+    ) -> ForwardResult {
         if request.len() > FORWARDED_BYTES_MAX as usize {
             return Err(ForwardError::TooLarge {
                 given: request.len() as u64,
@@ -81,7 +83,7 @@ impl Forwards {
             link,
             outgoing: queue,
         } = self.handle(to);
-        let heard_before = link.heard.load(Ordering::Relaxed);
+        let responses_before = link.responses.load(Ordering::Relaxed);
         let (number, answer) = link.wait_for()?;
         let outgoing = Outgoing {
             number,
@@ -102,8 +104,8 @@ impl Forwards {
             Ok(Err(_)) => Err(ForwardError::Unanswered),
             Err(_) => {
                 link.forget(number);
-                if link.heard.load(Ordering::Relaxed) == heard_before {
-                    self.give_up(&link);
+                if link.responses.load(Ordering::Relaxed) == responses_before {
+                    self.abandon(&link);
                 }
                 Err(ForwardError::Unanswered)
             }
@@ -111,8 +113,8 @@ impl Forwards {
     }
 
     fn handle(&self, to: &Member) -> Handle {
-        let mut place = self.link.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(handle) = place.as_ref()
+        let mut slot = self.link.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(handle) = slot.as_ref()
             && handle.link.to == *to
             && !handle.link.closed.load(Ordering::Relaxed)
         {
@@ -123,38 +125,38 @@ impl Forwards {
             to: to.clone(),
             pending: Mutex::default(),
             numbers: AtomicU64::new(0),
-            heard: AtomicU64::new(0),
+            responses: AtomicU64::new(0),
             closed: AtomicBool::new(false),
         });
         self.runtime
-            .spawn(carry(self.dialer.clone(), Arc::clone(&link), requests));
+            .spawn(run_link(self.dialer.clone(), Arc::clone(&link), requests));
         let handle = Handle { link, outgoing };
-        *place = Some(handle.clone());
+        *slot = Some(handle.clone());
         handle
     }
 
-    fn give_up(&self, link: &Arc<Link>) {
-        let mut place = self.link.lock().unwrap_or_else(PoisonError::into_inner);
-        if place
+    fn abandon(&self, link: &Arc<Link>) {
+        let mut slot = self.link.lock().unwrap_or_else(PoisonError::into_inner);
+        if slot
             .as_ref()
             .is_some_and(|kept| Arc::ptr_eq(&kept.link, link))
         {
-            *place = None;
+            *slot = None;
         }
     }
 }
 
 impl Link {
-    fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, Waiting>> {
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, Responder>> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wait_for(&self) -> Result<(u64, oneshot::Receiver<Answered>), ForwardError> {
+    fn wait_for(&self) -> Result<(u64, oneshot::Receiver<ForwardResult>), ForwardError> {
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
         let (waiting, answer) = oneshot::channel();
         let mut pending = self.pending();
         if pending.len() >= IN_FLIGHT_MAX {
-            // Those whose asker was dropped wait for nothing.
+            // Evict cancelled requests.
             pending.retain(|_, waiting| !waiting.is_closed());
             if pending.len() >= IN_FLIGHT_MAX {
                 return Err(ForwardError::Overloaded);
@@ -168,15 +170,15 @@ impl Link {
         self.pending().remove(&number);
     }
 
-    fn answer(&self, number: u64, answer: Answered) {
-        self.heard.fetch_add(1, Ordering::Relaxed);
+    fn answer(&self, number: u64, answer: ForwardResult) {
+        self.responses.fetch_add(1, Ordering::Relaxed);
         if let Some(waiting) = self.pending().remove(&number) {
-            // Whoever asked may have gone meanwhile.
+            // The receiver may have been dropped.
             let _ = waiting.send(answer);
         }
     }
 
-    /// Those that were written are open; those that were not certainly did not arrive.
+    /// Fails unwritten requests as unreachable, and written ones as unanswered.
     fn close(&self, mut unwritten: mpsc::Receiver<Outgoing>, why: &str) {
         self.closed.store(true, Ordering::Relaxed);
         unwritten.close();
@@ -188,8 +190,8 @@ impl Link {
     }
 }
 
-/// Connects, and carries requests until the connection breaks or nobody has a use for it.
-async fn carry(dialer: Dialer, link: Arc<Link>, mut requests: mpsc::Receiver<Outgoing>) {
+/// Connects and relays requests until the connection fails or all handles are dropped.
+async fn run_link(dialer: Dialer, link: Arc<Link>, mut requests: mpsc::Receiver<Outgoing>) {
     let to = &link.to;
     let opened = dialer
         .open(&to.peer, Some(to.node), Purpose::Forwards)
@@ -203,7 +205,7 @@ async fn carry(dialer: Dialer, link: Arc<Link>, mut requests: mpsc::Receiver<Out
             match reader.next::<Answer>().await? {
                 (Answer::Forwarded { number }, tail) => link.answer(number, Ok(tail)),
                 (Answer::NotForwarded { number }, _) => {
-                    let why = "its edge does not answer yet".to_owned();
+                    let why = "its HTTP server is not ready".to_owned();
                     link.answer(number, Err(ForwardError::Unreachable(why)));
                 }
                 (other, _) => return Err::<(), _>(PeerError::unexpected(&other)),
@@ -235,66 +237,6 @@ async fn write_all(
     Ok(())
 }
 
-/// Has the edge answer what comes on a connection, many at a time.
-pub(crate) async fn answer(core: &Arc<Core>, connection: Connection) -> Result<(), PeerError> {
-    let Connection { mut reader, writer } = connection;
-    let (answers, answered) = mpsc::channel(ANSWERS_WAITING_MAX);
-    let places = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut at_work = JoinSet::new();
-    let requests = async {
-        loop {
-            let (request, tail) = reader.next::<Request>().await?;
-            let Request::Forward {
-                number,
-                deadline_ms,
-            } = request
-            else {
-                let why = "a connection for forwarded requests carries nothing else";
-                return Err(PeerError::Unexpected(why.to_owned()));
-            };
-            let Ok(place) = Arc::clone(&places).acquire_owned().await else {
-                return Ok(());
-            };
-            while at_work.try_join_next().is_some() {}
-            let (core, answers) = (Arc::clone(core), answers.clone());
-            at_work.spawn(async move {
-                if let Some(answer) = carry_out(&core, number, deadline_ms, tail).await {
-                    // The connection may be gone: then the asker knows.
-                    let _ = answers.send(answer).await;
-                }
-                drop(place);
-            });
-        }
-    };
-    tokio::select! {
-        ended = requests => ended,
-        ended = write_answers(writer, answered) => ended,
-    }
-}
-
-/// None: it took longer than anybody waits.
-async fn carry_out(
-    core: &Core,
-    number: u64,
-    deadline_ms: u64,
-    request: Vec<u8>,
-) -> Option<(Answer, Vec<u8>)> {
-    let Some(handler) = core.forwarded.get() else {
-        return Some((Answer::NotForwarded { number }, Vec::new()));
-    };
-    let deadline = Duration::from_millis(deadline_ms);
-    let answer = tokio::time::timeout(deadline, handler(request))
-        .await
-        .ok()?;
-    Some((Answer::Forwarded { number }, answer))
-}
-
-async fn write_answers(
-    mut writer: Writer,
-    mut answers: mpsc::Receiver<(Answer, Vec<u8>)>,
-) -> Result<(), PeerError> {
-    while let Some((answer, tail)) = answers.recv().await {
-        writer.send(&answer, &tail).await?;
-    }
-    Ok(())
-}
+/// Handles a forwarded request. Request and response are opaque bytes.
+pub type ForwardedHandler =
+    Arc<dyn Fn(Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<u8>> + Send>> + Send + Sync>;

@@ -1,18 +1,17 @@
-//! How openraft reaches the others.
+//! Implements openraft's network traits.
 
 use super::acknowledged::Acknowledged;
-use super::candidacies::Candidacies;
 use super::connection::{Connection, Dialer, PeerError};
-use crate::NodeId;
-use crate::Timing;
+use super::pre_vote::PreVoteTieBreaker;
 use crate::format::log::MembershipRecord;
+use crate::format::raft::{Membership, Node, NodeId, TypeConfig, Vote};
 use crate::format::wire::{
     Answer, Candidacy, FormatSupport, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
     Standing,
 };
-use crate::raft::{Membership, Node, TypeConfig, Vote};
-use crate::state_machine::Snapshot;
-use crate::store::SnapshotReader;
+use crate::model::config::Timing;
+use crate::store::snapshot::SnapshotReader;
+use crate::store::state_machine::Snapshot;
 use openraft::error::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
@@ -29,43 +28,42 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a follower may take to have an append on its disk, beside what its size takes.
+/// Base timeout for a durable append, before adding transfer time.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
-/// A peer has at least so long to take leadership, however short heartbeats are.
+/// Minimum leadership transfer timeout, however short the heartbeat interval.
 const TRANSFER_TIMEOUT_MIN: Duration = Duration::from_millis(250);
-/// The slowest link that a follower may have, for what its size takes: 1 MiB per second.
+/// The slowest supported link: 1 MiB per second.
 const BYTES_PER_MS_MIN: u64 = 1_049;
-/// How long a peer may take to hear that it was put back.
-const TELL_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a peer may take to read again what it has of a snapshot.
+/// Timeout for a rollback notification.
+const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for a peer to verify its partial snapshot.
 const SNAPSHOT_RESUME_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a peer may take to have a part of a snapshot on its disk.
+/// Time for a peer to store one snapshot part.
 const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a peer may take to make a pool of a snapshot and to have it on its disk.
+/// Time for a peer to restore and persist a snapshot.
 const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
-/// A place for one connection, taken out while it is in use.
-type Place = Arc<tokio::sync::Mutex<Option<Connection>>>;
+/// Holds an idle connection; empty while it is in use.
+type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 /// Makes a [`PeerClient`] per peer and purpose.
 #[derive(Clone)]
 pub(crate) struct Network {
     dialer: Dialer,
-    /// Where members are reached by the membership in force. openraft keeps its client of a
-    /// member whose address changes.
+    /// Current peer addresses. openraft keeps its client when an address changes.
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
-    /// openraft makes a client for every round of votes; these keep their connections.
-    votes: Arc<Mutex<BTreeMap<NodeId, Place>>>,
+    /// Kept here because openraft creates a new client for every election round.
+    votes: Arc<Mutex<BTreeMap<NodeId, ConnectionSlot>>>,
     acknowledged: Acknowledged,
-    pub(crate) candidacies: Candidacies,
+    pub(crate) tie_breaker: PreVoteTieBreaker,
 }
 
 impl Network {
     pub(crate) fn new(dialer: Dialer, own: NodeId, timing: Timing) -> Network {
         Network {
-            candidacies: Candidacies::new(own, timing.heartbeat()),
+            tie_breaker: PreVoteTieBreaker::new(own, timing.heartbeat()),
             dialer,
             addresses: Arc::default(),
             votes: Arc::default(),
@@ -73,8 +71,8 @@ impl Network {
         }
     }
 
-    /// Notes where members are reached, and forgets those who are none.
-    pub(crate) fn note_members(&self, membership: &Membership) {
+    /// Updates peer addresses and drops the state of removed nodes.
+    pub(crate) fn update_members(&self, membership: &Membership) {
         let nodes = membership.nodes();
         let addresses = nodes.map(|(&node, at)| (node, at.peer.clone()));
         let addresses: BTreeMap<NodeId, String> = addresses.collect();
@@ -85,27 +83,26 @@ impl Network {
     }
 
     fn client(&self, to: NodeId, node: &Node, purpose: Purpose) -> PeerClient {
-        let asker = |purpose, place| Asker {
+        let channel = |purpose, slot| Channel {
             dialer: self.dialer.clone(),
             to,
             address: node.peer.clone(),
             addresses: Arc::clone(&self.addresses),
             purpose,
-            place,
+            slot,
         };
         PeerClient {
-            votes: asker(Purpose::Votes, self.vote_place(to)),
-            bulk: asker(purpose, Place::default()),
+            votes: channel(Purpose::Votes, self.vote_slot(to)),
+            bulk: channel(purpose, ConnectionSlot::default()),
             acknowledged: self.acknowledged.clone(),
-            candidacies: self.candidacies.clone(),
+            tie_breaker: self.tie_breaker.clone(),
         }
     }
 
-    fn vote_place(&self, to: NodeId) -> Place {
+    fn vote_slot(&self, to: NodeId) -> ConnectionSlot {
         Arc::clone(lock(&self.votes).entry(to).or_default())
     }
 
-    /// How a peer stands.
     pub(crate) async fn standing(&self, to: NodeId, node: &Node) -> Result<Standing, PeerError> {
         let client = self.client(to, node, Purpose::Votes);
         match client.votes.ask(&Request::Standing, &[]).await? {
@@ -127,7 +124,7 @@ impl Network {
         }
     }
 
-    /// The digest of a peer's state after an entry, if it knows; this member's own is `digest`.
+    /// Sends the local `digest` at `index` and returns the peer's, if it has one.
     pub(crate) async fn digest(
         &self,
         to: NodeId,
@@ -160,23 +157,23 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Asks one peer for one purpose.
-struct Asker {
+/// A lazily connected channel to one peer, for one purpose.
+struct Channel {
     dialer: Dialer,
     to: NodeId,
-    /// Where it was reached when this was made.
+    /// The address at creation, used as a fallback.
     address: String,
-    /// Where members are reached now.
+    /// Current peer addresses.
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
     purpose: Purpose,
-    place: Place,
+    slot: ConnectionSlot,
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Asker {
+impl Channel {
     async fn connection(&self, kept: Option<Connection>) -> Result<Connection, PeerError> {
         if let Some(connection) = kept {
             return Ok(connection);
@@ -188,14 +185,14 @@ impl Asker {
     }
 
     async fn ask(&self, request: &Request, tail: &[u8]) -> Result<Answer, PeerError> {
-        let mut place = self.place.lock().await;
-        let mut connection = self.connection(place.take()).await?;
+        let mut slot = self.slot.lock().await;
+        let mut connection = self.connection(slot.take()).await?;
         let answer = connection.ask(request, tail).await?;
-        *place = Some(connection);
+        *slot = Some(connection);
         Ok(answer)
     }
 
-    /// The same, as openraft wants to know it.
+    /// Sends a request with a timeout, and converts errors for openraft.
     async fn rpc(
         &self,
         action: RPCTypes,
@@ -218,10 +215,10 @@ impl Asker {
 
 fn to_rpc(error: &PeerError) -> RPCError<TypeConfig> {
     match error {
-        // These make openraft wait before it tries again.
-        PeerError::Unreachable { .. } | PeerError::Refused { .. } | PeerError::PutBack { .. } => {
-            RPCError::Unreachable(Unreachable::new(error))
-        }
+        // These make openraft back off.
+        PeerError::Unreachable { .. }
+        | PeerError::Refused { .. }
+        | PeerError::RolledBack { .. } => RPCError::Unreachable(Unreachable::new(error)),
         PeerError::Broken(_) | PeerError::Format(_) | PeerError::Unexpected(_) => {
             RPCError::Network(NetworkError::new(error))
         }
@@ -232,13 +229,12 @@ fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
     to_rpc(&PeerError::unexpected(answer))
 }
 
-/// What openraft holds for one peer and one purpose. Votes and transfers have connections of
-/// their own, whatever the client was made for.
+/// openraft's client for one peer and purpose. Votes and transfers always use their own connection.
 pub(crate) struct PeerClient {
-    votes: Asker,
-    bulk: Asker,
+    votes: Channel,
+    bulk: Channel,
     acknowledged: Acknowledged,
-    candidacies: Candidacies,
+    tie_breaker: PreVoteTieBreaker,
 }
 
 impl PeerClient {
@@ -272,10 +268,9 @@ impl PeerClient {
         }
     }
 
-    /// Tells a peer that it lacks what it had acknowledged. It stops, or has no answer that matters;
-    /// one that was not told is told when it is next asked.
-    async fn tell_put_back(&self, vote: &Vote, error: &PeerError) {
-        if let PeerError::PutBack {
+    /// Tells a peer that it lost acknowledged entries. Best effort: the next append repeats it.
+    async fn notify_rollback(&self, vote: &Vote, error: &PeerError) {
+        if let PeerError::RolledBack {
             acknowledged,
             lacks,
             ..
@@ -287,11 +282,11 @@ impl PeerClient {
                 lacks,
             };
             let asking = self.votes.ask(&request, &[]);
-            let _ = tokio::time::timeout(TELL_TIMEOUT, asking).await;
+            let _ = tokio::time::timeout(NOTIFY_TIMEOUT, asking).await;
         }
     }
 
-    /// How much of a snapshot a peer has; the next part is the one behind it.
+    /// Returns the offset from which to send the snapshot.
     async fn resume_snapshot(&self, vote: &Vote, snapshot: &Snapshot) -> Rpc<u64> {
         let action = RPCTypes::InstallSnapshot;
         let (vote, outline) = (vote.into(), outline(snapshot));
@@ -303,11 +298,11 @@ impl PeerClient {
         match self.bulk.rpc(action, &resume, &[], timeout).await {
             Ok(Answer::SnapshotHeld { bytes }) if bytes <= outline.bytes => Ok(bytes),
             Ok(other) => Err(unexpected(&other)),
-            // A member that does not know the question closes the connection.
+            // A peer without resume support closes the connection.
             Err(RPCError::Network(_)) => {
                 let begin = Request::SnapshotBegin { vote, outline };
                 let timeout = SNAPSHOT_PART_TIMEOUT;
-                go_on(&self.bulk.rpc(action, &begin, &[], timeout).await?)?;
+                expect_continue(&self.bulk.rpc(action, &begin, &[], timeout).await?)?;
                 Ok(0)
             }
             Err(error) => Err(error),
@@ -328,13 +323,13 @@ impl PeerClient {
         let mut offset = self.resume_snapshot(vote, snapshot).await?;
         while offset < stream.bytes() {
             let part = read_part(stream, offset).await?;
-            go_on(&rpc(&Request::SnapshotPart, &part, SNAPSHOT_PART_TIMEOUT).await?)?;
+            expect_continue(&rpc(&Request::SnapshotPart, &part, SNAPSHOT_PART_TIMEOUT).await?)?;
             offset += part.len() as u64;
         }
         match rpc(&Request::SnapshotEnd, &[], SNAPSHOT_INSTALL_TIMEOUT).await? {
             Answer::SnapshotInstalled { vote: theirs } => {
                 let last = snapshot.meta.last_log_id;
-                self.acknowledged.note(self.bulk.to, vote, last);
+                self.acknowledged.record(self.bulk.to, vote, last);
                 Ok(SnapshotResponse::new(theirs.into()))
             }
             other => Err(unexpected(&other).into()),
@@ -363,8 +358,7 @@ async fn read_part(
     })
 }
 
-/// The peer wants the next part.
-fn go_on(answer: &Answer) -> Rpc<()> {
+fn expect_continue(answer: &Answer) -> Rpc<()> {
     match answer {
         Answer::SnapshotGoOn => Ok(()),
         other => Err(unexpected(other)),
@@ -381,8 +375,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
         let (request, tail) =
             Request::append(&rpc).map_err(|error| to_rpc(&PeerError::Format(error)))?;
-        // A heartbeat keeps to its interval. An append is not bounded by it: a slow disk would
-        // have the same bytes sent again and again.
+        // Appends get more than the heartbeat interval, or a slow disk would cause endless resends.
         let timeout = if rpc.entries.is_empty() {
             option.soft_ttl()
         } else {
@@ -397,18 +390,18 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             Answer::Appended => {
                 let last = rpc.entries.last().map(|entry| entry.log_id);
                 let last = last.or(rpc.prev_log_id);
-                self.acknowledged.note(peer, &rpc.vote, last);
+                self.acknowledged.record(peer, &rpc.vote, last);
                 Ok(AppendEntriesResponse::Success)
             }
             Answer::AppendedUpTo(last) => {
                 let last = last.map(Into::into);
-                self.acknowledged.note(peer, &rpc.vote, last);
+                self.acknowledged.record(peer, &rpc.vote, last);
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
             Answer::AppendConflict => {
                 let lacks = rpc.prev_log_id;
-                if let Err(error) = self.acknowledged.must_lack(peer, &rpc.vote, lacks) {
-                    self.tell_put_back(&rpc.vote, &error).await;
+                if let Err(error) = self.acknowledged.check_conflict(peer, &rpc.vote, lacks) {
+                    self.notify_rollback(&rpc.vote, &error).await;
                     return Err(to_rpc(&error));
                 }
                 Ok(AppendEntriesResponse::Conflict)
@@ -432,8 +425,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let last = rpc.last_log_id.map(Into::into);
-        if !self.candidacies.may_ask(last, Instant::now()) {
-            let why = std::io::Error::other("another campaigns, and has this member's support");
+        if !self.tie_breaker.may_campaign(last, Instant::now()) {
+            let why = std::io::Error::other("pre-vote already granted to another candidate");
             return Err(RPCError::Network(NetworkError::new(&why)));
         }
         self.candidacy(rpc, Request::PreVote, &option).await
@@ -446,7 +439,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        // Each part has a deadline of its own: a large snapshot takes as long as it takes.
+        // Timeouts are per part, so a snapshot of any size can complete.
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = self.send_snapshot(&vote, &snapshot) => sent,

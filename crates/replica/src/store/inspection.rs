@@ -1,23 +1,20 @@
-//! What lies in the folder of a member that does not run, without changing a byte of it.
+//! Read-only inspection of a stopped node's data directory.
 //!
-//! Neither half of a folder can be opened without being written to: the log cuts off a torn tail,
-//! and sled writes when it opens and when it closes. So the folder is copied, with its lock held,
-//! and the copy is opened as a member would open its folder: whatever stops a member stops the
-//! inspection, with the same words and the name of the original file. What a member would repair in
-//! silence is told. Then the state is made as a member makes it, from the newest whole snapshot and
-//! the entries that are known to be committed, and the pool's invariants are checked.
+//! Opening a store writes to it: the log truncates a torn tail, and sled writes on open and close.
+//! The directory is therefore copied under its lock, and the copy is opened as at startup. Errors
+//! are the same and name the original files; automatic repairs are reported. The state is rebuilt
+//! from the newest valid snapshot and the committed entries, and its invariants are checked.
 //!
-//! Caveats: the copy takes as much room as the folder. Entries beyond the committed index that this
-//! disk knows are counted, and not applied: whether they count is for a leader to say. A member that
-//! is started meanwhile finds its folder in use.
+//! Limitations: the copy needs as much space as the original. Entries past the local commit index
+//! are counted but not applied. A node started meanwhile finds its directory locked.
 
-use super::folder::{Owner, Store};
-use super::recovery::{self, Database};
-use crate::ReplicaError;
+use super::data_dir::{self, Owner, Store};
+use super::database::{self, Database};
+use super::state_machine::StateMachine;
 use crate::format::log::{LogId, MembershipRecord, Vote};
+use crate::format::raft::LogEntry;
 use crate::format::snapshot::{Identity, Manifest};
-use crate::raft::LogEntry;
-use crate::state_machine::StateMachine;
+use crate::model::error::ReplicaError;
 use fermata_pool::Pool;
 use fermata_pool::query::JobCounts;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
@@ -26,61 +23,61 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What was found.
+/// The result of [`inspect`].
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// Whose folder it is.
+    /// The identity of the data directory.
     pub identity: Identity,
-    /// The last vote; none was given.
+    /// The last vote, if any.
     pub vote: Option<Vote>,
     /// The log.
     pub log: LogFound,
-    /// The snapshots, the newest first. A member keeps one, and two while it makes one.
+    /// The snapshots, newest first. Normally one, or two during a build.
     pub snapshots: Vec<SnapshotFound>,
-    /// The members, as the state has them.
+    /// The applied membership.
     pub members: MembershipRecord,
     /// The state.
     pub state: StateFound,
-    /// What is damaged, and would not stop the member: of several snapshots one is not whole.
+    /// Non-fatal corruption: one of several snapshots is invalid.
     pub flaw: Option<ReplicaError>,
 }
 
-/// The log, as it was found.
+/// A summary of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogFound {
-    /// The last entry that was purged; those before it are gone too.
+    /// The last purged entry.
     pub purged: Option<LogId>,
     /// The last entry.
     pub last: Option<LogId>,
-    /// The last entry that is known to be committed.
+    /// The last entry known to be committed.
     pub committed: Option<LogId>,
-    /// Entries that are there, and were read.
+    /// Number of entries read.
     pub entries: u64,
-    /// Its files.
+    /// Number of log files.
     pub files: u64,
-    /// Bytes of its files.
+    /// Total size of the log files.
     pub bytes: u64,
-    /// Bytes at its end that a crash left of a record: a member cuts them off when it starts.
+    /// Size of a torn final record, which startup truncates.
     pub torn_bytes: u64,
 }
 
-/// A snapshot, as it was found.
+/// A summary of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotFound {
-    /// The last entry that it covers.
+    /// The last entry included, if any.
     pub last: Option<LogId>,
-    /// Rows in it.
+    /// Number of rows in the snapshot.
     pub rows: u64,
-    /// Its bytes.
+    /// The size in bytes.
     pub bytes: u64,
 }
 
-/// The state, as a member would have it when it has started.
+/// A summary of the state that the node would start with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateFound {
     /// The last entry that was applied.
     pub applied: Option<LogId>,
-    /// The digest: equal on all members that have applied the same entries (S37).
+    /// The digest, equal on all nodes that applied the same entries (S37).
     pub digest: u64,
     /// Jobs by state.
     pub jobs: JobCounts,
@@ -88,7 +85,7 @@ pub struct StateFound {
     pub pools: u64,
     /// Open windows, of pools and buckets.
     pub windows: u64,
-    /// Overrides in force.
+    /// Active overrides.
     pub overrides: u64,
     /// Servers.
     pub servers: u64,
@@ -96,16 +93,18 @@ pub struct StateFound {
     pub events: u64,
 }
 
-/// Looks at a member's folder, by a copy in `scratch`, an empty folder that the caller removes.
+/// Inspects a data directory through a copy in `scratch`, an empty directory that the caller
+/// removes.
 ///
 /// # Errors
-/// There is no member in it, or one that runs; it is not whole, or damaged; it cannot be read, or
-/// `scratch` not be written to.
+/// The directory is uninitialized, locked, incomplete, corrupt or unreadable, or `scratch` is not
+/// writable.
 pub async fn inspect(folder: &Path, scratch: &Path) -> Result<Inspection, ReplicaError> {
     if !folder.is_dir() {
         return Err(ReplicaError::Invalid {
             why: format!(
-                "data: {} is no folder; allowed: the folder of a node that does not run",
+                "invalid data directory: {} is not a directory; expected the data directory of a stopped \
+                 node",
                 folder.display()
             ),
         });
@@ -118,13 +117,13 @@ pub async fn inspect(folder: &Path, scratch: &Path) -> Result<Inspection, Replic
 
 async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, ReplicaError> {
     let files = log_files(scratch)?;
-    let state = scratch.join(recovery::FOLDER);
+    let state = scratch.join(database::FOLDER);
     let Some(identity) = Store::identity(scratch)? else {
         return Err(without_identity(folder, scratch, files.is_empty())?);
     };
-    let (snapshots, mut flaw) = match recovery::exists(&state) {
+    let (snapshots, mut flaw) = match database::exists(&state) {
         true => snapshots(&Database::open(&state)?)?,
-        // Opening says what that means.
+        // `Store::open` reports the missing database.
         false => (Vec::new(), None),
     };
     let owner = Owner {
@@ -153,7 +152,7 @@ async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, Repli
     if let Err(why) = broken {
         return Err(ReplicaError::Damaged {
             file: scratch.to_path_buf(),
-            why: format!("the state that its snapshot and log give contradicts itself: {why}"),
+            why: format!("the recovered state violates an invariant: {why}"),
         });
     }
     if let Some(error) = flaw.take() {
@@ -170,20 +169,20 @@ async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, Repli
     })
 }
 
-/// Takes the folder's lock for as long as the file is held; without making it where it is not.
+/// Locks the directory, without creating a missing lock file.
 fn lock(folder: &Path) -> Result<Option<File>, ReplicaError> {
-    let path = folder.join(super::folder::LOCK);
+    let path = folder.join(data_dir::LOCK);
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(cause) => return Err(ReplicaError::io("opening", &path)(cause)),
     };
-    super::folder::lock(&file, folder)?;
+    data_dir::lock(&file, folder)?;
     Ok(Some(file))
 }
 
 fn copy(from: &Path, to: &Path) -> Result<(), ReplicaError> {
-    fs::create_dir_all(to).map_err(ReplicaError::io("making", to))?;
+    fs::create_dir_all(to).map_err(ReplicaError::io("creating", to))?;
     let entries = fs::read_dir(from).map_err(ReplicaError::io("reading", from))?;
     for entry in entries {
         let path = entry.map_err(ReplicaError::io("reading", from))?.path();
@@ -197,17 +196,17 @@ fn copy(from: &Path, to: &Path) -> Result<(), ReplicaError> {
     Ok(())
 }
 
-/// Only the bytes: a folder that may not be written to has a copy that may.
+/// Copies contents without permissions, so that the copy of a read-only directory is writable.
 fn copy_file(from: &Path, to: &Path) -> Result<(), ReplicaError> {
     let mut original = File::open(from).map_err(ReplicaError::io("reading", from))?;
-    let mut copy = File::create(to).map_err(ReplicaError::io("making", to))?;
+    let mut copy = File::create(to).map_err(ReplicaError::io("creating", to))?;
     io::copy(&mut original, &mut copy).map_err(ReplicaError::io("copying", from))?;
     Ok(())
 }
 
 /// The log's files, with their lengths.
 fn log_files(folder: &Path) -> Result<BTreeMap<PathBuf, u64>, ReplicaError> {
-    let folder = folder.join(super::folder::LOG);
+    let folder = folder.join(data_dir::LOG);
     let mut files = BTreeMap::new();
     let entries = match fs::read_dir(&folder) {
         Ok(entries) => entries,
@@ -233,7 +232,7 @@ fn length(file: &Path) -> Result<Option<u64>, ReplicaError> {
     }
 }
 
-/// By how much the log's files became shorter when it was opened.
+/// Bytes that opening truncated from the log.
 fn torn_bytes(before: &BTreeMap<PathBuf, u64>) -> Result<u64, ReplicaError> {
     let mut torn = 0;
     for (file, bytes) in before {
@@ -242,15 +241,14 @@ fn torn_bytes(before: &BTreeMap<PathBuf, u64>) -> Result<u64, ReplicaError> {
     Ok(torn)
 }
 
-/// Nobody's folder: it is empty, its making was cut off before anything was acknowledged, or the
-/// file that says whose it is has gone.
+/// Distinguishes an empty or partly initialized directory from one that lost its identity file.
 fn without_identity(
     folder: &Path,
     scratch: &Path,
     has_no_log: bool,
 ) -> Result<ReplicaError, ReplicaError> {
-    let state = scratch.join(recovery::FOLDER);
-    let is_unfinished = match recovery::exists(&state) {
+    let state = scratch.join(database::FOLDER);
+    let is_unfinished = match database::exists(&state) {
         true => !matches!(Database::open(&state)?.identity()?, Some((_, true))),
         false => has_no_log,
     };
@@ -259,16 +257,14 @@ fn without_identity(
             folder: folder.to_path_buf(),
         });
     }
-    let file = scratch
-        .join(super::folder::LOG)
-        .join(super::folder::IDENTITY);
+    let file = scratch.join(data_dir::LOG).join(data_dir::IDENTITY);
     Ok(ReplicaError::NotWhole {
         file,
-        why: "it is missing, though the folder was in use".to_owned(),
+        why: "file is missing, but the data directory has been used".to_owned(),
     })
 }
 
-/// The whole snapshots, the newest first, and what is wrong with another.
+/// Returns the valid snapshots, newest first, and the error of an invalid one.
 fn snapshots(
     database: &Database,
 ) -> Result<(Vec<SnapshotFound>, Option<ReplicaError>), ReplicaError> {
@@ -330,7 +326,7 @@ fn counted(pool: &Pool, applied: Option<LogId>) -> StateFound {
     }
 }
 
-/// The same error, about the file of which a copy was looked at.
+/// Rewrites an error's path from the copy to the original.
 fn of_original(error: ReplicaError, folder: &Path, scratch: &Path) -> ReplicaError {
     let original = |path: PathBuf| match path.strip_prefix(scratch) {
         Ok(rest) if rest.as_os_str().is_empty() => folder.to_path_buf(),

@@ -1,32 +1,28 @@
-//! The log of one member: vote, entries, the committed index and what was purged, in one ordered
-//! write-ahead log.
+//! The write-ahead log: vote, entries, commit index and purge point.
 //!
-//! One queue gives one order: whatever is written goes through [`RaftLog`] under one lock, and one
-//! thread of its own writes and syncs in that order. So a finished vote or append vouches for all
-//! that came before it, which is what openraft's single watermark of finished writes assumes.
+//! All writes go through [`RaftLog`] under one lock, and one thread writes and syncs them in order.
+//! A completed write therefore implies all earlier ones, as openraft assumes.
 //!
-//! **Durable before acknowledged**: a vote is answered, and an append's callback is called, after
-//! the `fdatasync` that follows its bytes. So is a truncation: a snapshot may take the place of what was cut
-//! off, and openraft refuses a log that goes on beside it. The committed index is not waited for: it rides
-//! along with the next append or vote, and losing it with it is harmless. A purge asks for a sync, because
-//! only then files may be deleted, and does not wait for it either.
+//! **Durable before acknowledged**: votes, appends and truncations complete only after `fdatasync`.
+//! Truncations must, because a snapshot may replace the truncated entries and openraft rejects a
+//! conflicting log. The commit index is synced with the next write; losing it is harmless. A purge
+//! requests a sync so that files can be deleted, but does not wait.
 //!
-//! After a failed write or sync the writing thread is gone, and every later call fails: what the
-//! kernel kept of the lost pages is unknown, so nothing is tried again. openraft takes the first
-//! such error as fatal.
+//! A failed write or sync ends the writer thread and fails all later calls, which openraft treats
+//! as fatal. There is no retry, because the state of the kernel's pages is unknown.
 //!
-//! Caveats: a read of entries that have left the cache reads the disk under the shared side of the
-//! lock; it is bounded by [`READ_BYTES_MAX`] where replication asks. Of several records that were
-//! on their way when the power failed, a disk that writes pages out of order may leave a hole with
-//! something behind it: that looks like damage and is refused like damage.
+//! Limitations: a cache miss reads from disk under the read lock, up to [`READ_BYTES_MAX`] for
+//! replication. On power loss, a disk that reorders writes may leave a hole among unsynced records,
+//! which is rejected as corruption.
 
-use super::folder::FolderLock;
-use crate::ReplicaError;
+use super::data_dir::DirectoryLock;
 use crate::format::log::{LogId, StoredPayload, Vote, payload_bytes};
-use crate::raft::{self, LogEntry, TypeConfig};
+use crate::format::raft::{self, LogEntry, TypeConfig};
+use crate::model::error::ReplicaError;
+use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use openraft::{OptionalSend, type_config::alias};
+use openraft::type_config::alias;
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::codeq::Decode;
 use raft_log::{RaftLog, RaftWalTypes};
@@ -38,24 +34,23 @@ use std::path::Path;
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::oneshot;
 
-/// Bytes of a file of the log: small, as space comes back file by file.
+/// Size of a log file. Small, because space is reclaimed one file at a time.
 pub const CHUNK_BYTES: usize = 16 << 20;
-/// Bytes of entries that are kept in memory, beside those of the last file: enough for followers
-/// that are a little behind. A purge lets go of all of them at once, on the task that everything
-/// waits for; 64 MiB, which are close to a million launches, took 44 ms.
+/// Cache size for lagging followers, excluding the last file. A purge frees it all on the Raft
+/// task; 64 MiB, nearly a million launches, took 44 ms.
 pub const CACHE_BYTES_MAX: usize = 8 << 20;
-/// Entries that are kept in memory, beside those of the last file.
+/// Maximum cached entries, excluding the last file.
 pub const CACHE_ENTRIES_MAX: usize = 100_000;
-/// Bytes that may wait for the disk before those who write must wait.
+/// Queued bytes at which writers block.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
-/// Bytes of entries that one read for a follower gives; one entry may be larger, alone.
+/// Maximum size of a replication read, unless a single entry is larger.
 pub const READ_BYTES_MAX: u64 = 1 << 20;
-/// What an entry takes beside its payload.
+/// An entry's size without its payload.
 const ENTRY_OVERHEAD_BYTES: u64 = 32;
-/// Bytes read at once when the log is opened.
+/// Read buffer size at startup.
 const REPLAY_BUFFER_BYTES: usize = 1 << 20;
 
-/// What the write-ahead log is told about us.
+/// The type configuration of the write-ahead log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogTypes;
 
@@ -75,8 +70,7 @@ impl raft_log::Types for LogTypes {
     }
 }
 
-/// Who waits for a write to be durable. Told exactly once: where the writing thread dies first,
-/// its queue is dropped, and that is told as an error.
+/// A flush callback that fires exactly once; with an error if the writer thread dies first.
 #[derive(Default)]
 pub struct Flushed(Option<Waiting>);
 
@@ -86,10 +80,10 @@ enum Waiting {
 }
 
 impl Flushed {
-    fn tell(&mut self, result: io::Result<()>) {
+    fn respond(&mut self, result: io::Result<()>) {
         match self.0.take() {
             Some(Waiting::Raft(callback)) => callback.io_completed(result),
-            // Who no longer waits, stopped.
+            // The receiver may have been dropped.
             Some(Waiting::Call(sender)) => drop(sender.send(result)),
             None => {}
         }
@@ -98,25 +92,25 @@ impl Flushed {
 
 impl raft_log::Callback for Flushed {
     fn send(mut self, result: io::Result<()>) {
-        self.tell(result);
+        self.respond(result);
     }
 }
 
 impl Drop for Flushed {
     fn drop(&mut self) {
-        self.tell(Err(stopped()));
+        self.respond(Err(stopped()));
     }
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the log's writer has stopped: its disk failed")
+    io::Error::other("the log writer stopped after a disk failure")
 }
 
-/// The log, and the handles with which openraft reads it.
+/// A shared handle to the Raft log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
     log: Arc<RwLock<RaftLog<LogTypes>>>,
-    _lock: Arc<FolderLock>,
+    _lock: Arc<DirectoryLock>,
 }
 
 fn wal_config(folder: &Path) -> raft_log::Config {
@@ -127,7 +121,7 @@ fn wal_config(folder: &Path) -> raft_log::Config {
             chunk_max_records: None,
             chunk_max_size: Some(CHUNK_BYTES),
             truncate_incomplete_record: Some(true),
-            // The leader gathers already; waiting for more would only delay each sync.
+            // The leader already batches, so waiting would only add latency.
             flush_batch_wait: Some(std::time::Duration::ZERO),
             flush_batch_max_items: None,
             flush_queue_max_bytes: Some(QUEUE_BYTES_MAX),
@@ -138,15 +132,15 @@ fn wal_config(folder: &Path) -> raft_log::Config {
 }
 
 impl LogStore {
-    /// Opens the log in a folder that exists, and makes durable what is read from it: a process
-    /// may have been killed between writing and syncing.
+    /// Opens the log in an existing directory and syncs it, since the previous process may have
+    /// died between write and sync.
     ///
     /// # Errors
-    /// A file holds what a crash cannot have left, or cannot be read or written.
-    pub(super) fn open(folder: &Path, lock: &Arc<FolderLock>) -> Result<LogStore, ReplicaError> {
+    /// A file is corrupt or inaccessible.
+    pub(super) fn open(folder: &Path, lock: &Arc<DirectoryLock>) -> Result<LogStore, ReplicaError> {
         let config = wal_config(folder);
         let mut log = RaftLog::open(Arc::new(config.clone()))
-            .map_err(|cause| explain(folder, &config.wal, cause))?;
+            .map_err(|cause| diagnose(folder, &config.wal, cause))?;
         log.flush(true, None)
             .and_then(|()| log.wait_worker_idle())
             .map_err(ReplicaError::io("syncing", folder))?;
@@ -156,19 +150,19 @@ impl LogStore {
         })
     }
 
-    /// Bytes of all its files.
+    /// Total size of the log files.
     #[must_use]
     pub fn bytes_on_disk(&self) -> u64 {
         self.read().on_disk_size()
     }
 
-    /// The last entry that was purged; those before it are gone too.
+    /// The last purged entry.
     #[must_use]
     pub fn purged(&self) -> Option<raft::LogId> {
         self.read().log_state().purged().copied().map(Into::into)
     }
 
-    /// Waits until everything that was written is durable; for a stop that was asked for.
+    /// Waits until all writes are durable, for a clean shutdown.
     ///
     /// # Errors
     /// The disk failed.
@@ -181,25 +175,24 @@ impl LogStore {
 
     #[expect(
         clippy::expect_used,
-        reason = "a panic inside the log leaves it half changed; nobody may go on with it"
+        reason = "a panic leaves the log inconsistent, so it must not be used"
     )]
     fn read(&self) -> RwLockReadGuard<'_, RaftLog<LogTypes>> {
-        self.log.read().expect("the log was left half changed")
+        self.log.read().expect("log lock poisoned")
     }
 
     #[expect(
         clippy::expect_used,
-        reason = "a panic inside the log leaves it half changed; nobody may go on with it"
+        reason = "a panic leaves the log inconsistent, so it must not be used"
     )]
     fn write(&self) -> RwLockWriteGuard<'_, RaftLog<LogTypes>> {
-        self.log.write().expect("the log was left half changed")
+        self.log.write().expect("log lock poisoned")
     }
 }
 
-/// Checks that the first file of a log has its beginning. The log takes a last file without one
-/// for a file that was just being begun, which it removes; but where it is the only one, it was
-/// durable before anything was acknowledged.
-pub(super) fn check_beginning(file: &Path) -> Result<(), ReplicaError> {
+/// Checks the first record of the oldest log file. The log deletes a last file without one as
+/// half-created, but the oldest file was durable before anything was acknowledged.
+pub(super) fn check_first_record(file: &Path) -> Result<(), ReplicaError> {
     type Record = raft_log::WALRecord<RaftWalTypes<LogTypes>>;
 
     let reader = File::open(file).map_err(ReplicaError::io("opening", file))?;
@@ -212,8 +205,8 @@ pub(super) fn check_beginning(file: &Path) -> Result<(), ReplicaError> {
     }
 }
 
-/// Finds the file that an error at opening comes from.
-fn explain(
+/// Finds the file that made opening fail.
+fn diagnose(
     folder: &Path,
     config: &raft_log::chunked_wal::Config,
     cause: io::Error,
@@ -229,7 +222,7 @@ fn explain(
     }
     let mut found = None;
     if let Ok(lock) = Wal::acquire_lock(config) {
-        // What stops the search is the first damage, or a file that cannot be read at all.
+        // Best effort: the scan stops at the first corrupt record or unreadable file.
         let _ = Wal::dump_records(config, &lock, |chunk, _ordinal, record| match record {
             Ok(_) => Ok(()),
             Err(why) => {
@@ -318,8 +311,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         receiver.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Kept so that a restart applies what was known to be committed before it serves; an index
-    /// that the log does not reach yet is left out, and learned again.
+    /// Lets a restart replay committed entries before serving. An index beyond the log is skipped
+    /// and learned again later.
     async fn save_committed(&mut self, committed: Option<raft::LogId>) -> io::Result<()> {
         let Some(committed) = committed.map(LogId::from) else {
             return Ok(());

@@ -1,69 +1,66 @@
-//! What one member keeps on its disk: its log, and its snapshots.
+//! A node's log, snapshots and state machine.
 //!
 //! ```text
-//! FOLDER/LOCK          held while a process works here
-//! FOLDER/log/IDENTITY  whose folder it is
-//! FOLDER/log/r-*.wal   vote, entries, committed, purged: one ordered write-ahead log
-//! FOLDER/state/        sled: the identity again, snapshots, and what has arrived of one
+//! DIR/LOCK          locked by the running process
+//! DIR/log/IDENTITY  cluster, node and store ids
+//! DIR/log/r-*.wal   vote, entries, committed, purged: one ordered write-ahead log
+//! DIR/state/        sled: a copy of the identity, complete and partial snapshots
 //! ```
 //!
-//! **Durable before acknowledged** is done in two places: `log.rs` answers a vote or an append
-//! after the `fdatasync` that follows it, and `recovery.rs` answers a snapshot after its chunks,
-//! and then its manifest, were flushed and synced.
+//! **Durable before acknowledged** is enforced in two places: `log` syncs votes and appends, and
+//! `database` syncs a snapshot's chunks and then its manifest.
 //!
-//! The log and the snapshots are useless without each other: a log whose beginning was purged
-//! needs its snapshot, and a member that lost its log would vote a second time. So both carry the
-//! same random id, and a folder of which one half is missing or of another origin is refused.
+//! A purged log needs its snapshot, and a node that lost its log could vote twice. Both therefore
+//! carry the same random id, and a directory is rejected if either is missing or mismatched.
 //!
-//! Caveat: the order at the first start is lock, sled with its identity, log, and `IDENTITY` last:
-//! a start that was cut off before is begun again, as nothing can have been acknowledged.
+//! Initialization creates the lock, the database with its identity, the log, and `IDENTITY` last.
+//! If interrupted it starts over, since nothing can have been acknowledged.
 
 pub mod log;
 pub mod snapshot;
+pub mod state_machine;
 
-mod arriving;
-mod folder;
+pub(crate) mod data_dir;
+mod database;
 mod inspection;
-mod recovery;
+mod partial_snapshot;
+mod restore;
 
-pub use folder::{Owner, Store};
+pub use data_dir::{Owner, Store};
 pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect};
 pub use log::LogStore;
 pub use snapshot::{Generations, Recovery, SnapshotReader, SnapshotWriter};
 
-pub(crate) use recovery::Recovered;
-
-use crate::ReplicaError;
-use crate::raft::TypeConfig;
-use crate::state_machine::StateMachine;
+use self::state_machine::StateMachine;
+use crate::format::raft::TypeConfig;
+use crate::model::error::ReplicaError;
 use openraft::storage::RaftLogStorage;
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
 
-/// Where a member's log and snapshots lie: a folder ([`Folder`]), or what a simulation has instead.
+/// Storage for the log and snapshots: a [`Folder`] or a simulated disk.
 pub trait Disk: Send + 'static {
-    /// Its log.
+    /// The log implementation.
     type Log: RaftLogStorage<TypeConfig> + Clone;
 
-    /// The cluster that what is there belongs to; none where nothing is there.
+    /// The stored cluster id; `None` if the storage is empty.
     ///
     /// # Errors
-    /// It cannot be read, or is damaged.
+    /// The identity is unreadable or corrupt.
     fn cluster(&self) -> Result<Option<u128>, ReplicaError>;
 
-    /// Opens what is there, or makes it: the log, and the state machine as the newest snapshot has
-    /// it.
+    /// Opens the log and the newest snapshot, initializing the storage if it is empty or missing.
     ///
     /// # Errors
-    /// It is in use, another's, not whole or damaged; then nothing was changed.
+    /// It is locked, incomplete, corrupt or another node's. Nothing is changed then.
     fn open(self, owner: Owner) -> Result<(Self::Log, StateMachine), ReplicaError>;
 
-    /// Waits until everything that was written to a log is durable.
+    /// Waits until all log writes are durable.
     fn flush(log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send;
 }
 
-/// A folder of this machine, which belongs to one member.
+/// A node's data directory on the local file system.
 #[derive(Clone, Debug)]
 pub struct Folder(pub PathBuf);
 

@@ -1,143 +1,143 @@
-//! Snapshots, as the rest of the replica handles them: begun, written, finished, read, superseded.
+//! Handles for writing, reading and replacing snapshots.
 //!
-//! A snapshot is a generation in the database that [`super::recovery`] owns. These handles ask its
-//! keeper and await the answer; a generation is there for as long as it is the newest, or somebody
-//! holds a handle to it: a follower that is being sent one never sees it vanish.
+//! Each snapshot is a generation in the storage backend. A generation lives while it is the newest
+//! or has a handle, so it cannot vanish during a transfer to a follower.
 
-use super::arriving::{Arrivals, Turn};
-use super::folder::FolderLock;
-use super::recovery::Database;
-use crate::ReplicaError;
-use crate::format::snapshot::{Arriving, CHUNK_BYTES, Manifest, PutBack, RowReader};
+use super::data_dir::DirectoryLock;
+use super::database::Database;
+use super::partial_snapshot::{PartialSlot, WritePermit};
+use crate::format::snapshot::{Arriving, CHUNK_BYTES, Manifest, PutBack};
 use crate::format::wire::SnapshotOutline;
-use fermata_pool::Pool;
-use fermata_pool::snapshot::Restore;
+use crate::model::error::ReplicaError;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
-/// Requests that may wait for the keeper. Whoever asks awaits the answer before it asks again, so
-/// this many ask at once only in error; one more would block its thread until the keeper gets to it.
+/// Callers await each response, so only a bug can fill this queue. A full queue blocks the sender.
 const REQUESTS_MAX: usize = 1_024;
-/// Most bytes that one read gives.
+/// Maximum bytes returned by one read.
 pub const READ_BYTES_MAX: usize = 1 << 20;
 
-pub(super) type Answer<T> = oneshot::Sender<Result<T, ReplicaError>>;
+pub(super) type Responder<T> = oneshot::Sender<Result<T, ReplicaError>>;
 
-/// What the keeper is asked.
 #[derive(Debug)]
 pub(super) enum Request {
     Begin {
         arriving: Option<Box<SnapshotOutline>>,
-        answer: Answer<u64>,
+        responder: Responder<u64>,
     },
     Held {
         generation: u64,
-        answer: Answer<u64>,
+        responder: Responder<u64>,
     },
     Write {
         generation: u64,
         first: u64,
         stream: Vec<u8>,
-        answer: Answer<()>,
+        responder: Responder<()>,
     },
     Complete {
         generation: u64,
         manifest: Box<Manifest>,
-        answer: Answer<()>,
+        responder: Responder<()>,
     },
     Read {
         generation: u64,
         offset: u64,
         bytes_max: usize,
-        answer: Answer<Vec<u8>>,
+        responder: Responder<Vec<u8>>,
     },
     Remove(u64),
     PutBack {
         found: PutBack,
-        answer: Answer<ReplicaError>,
+        responder: Responder<ReplicaError>,
     },
 }
 
 impl Request {
-    /// Does it at once; who no longer waits for the answer has stopped.
-    fn do_with(self, generations: &mut dyn Generations) {
+    /// Runs the request synchronously. The requester may be gone.
+    fn execute(self, generations: &mut dyn Generations) {
         match self {
-            Request::Begin { arriving, answer } => {
-                drop(answer.send(generations.begin(arriving.as_deref())));
+            Request::Begin {
+                arriving,
+                responder,
+            } => {
+                drop(responder.send(generations.begin(arriving.as_deref())));
             }
-            Request::Held { generation, answer } => {
-                drop(answer.send(generations.held(generation)));
+            Request::Held {
+                generation,
+                responder,
+            } => {
+                drop(responder.send(generations.held(generation)));
             }
             Request::Write {
                 generation,
                 stream,
-                answer,
+                responder,
                 ..
-            } => drop(answer.send(generations.write(generation, &stream))),
+            } => drop(responder.send(generations.write(generation, &stream))),
             Request::Complete {
                 generation,
                 manifest,
-                answer,
-            } => drop(answer.send(generations.complete(generation, &manifest))),
+                responder,
+            } => drop(responder.send(generations.complete(generation, &manifest))),
             Request::Read {
                 generation,
                 offset,
                 bytes_max,
-                answer,
-            } => drop(answer.send(generations.read(generation, offset, bytes_max))),
+                responder,
+            } => drop(responder.send(generations.read(generation, offset, bytes_max))),
             Request::Remove(generation) => generations.remove(generation),
-            Request::PutBack { found, answer } => {
-                drop(answer.send(Ok(generations.put_back(&found))));
+            Request::PutBack { found, responder } => {
+                drop(responder.send(Ok(generations.put_back(&found))));
             }
         }
     }
 }
 
-/// Where generations of snapshots are kept, if not in the folder's database: what a simulation has
-/// instead. Each call is done when it returns, and then durable.
+/// A custom snapshot backend, for simulation. Each call is durable when it returns.
 pub trait Generations: Debug + Send {
-    /// The number of a new generation. Where it is one that a peer sends, what it will be is kept
-    /// with it until it is a snapshot or removed, or another one arrives.
+    /// Allocates a generation. An `arriving` outline is kept until the generation is completed or
+    /// removed, or another transfer begins.
     ///
     /// # Errors
-    /// As for all of these: what is kept cannot be reached.
+    /// The storage failed.
     fn begin(&mut self, arriving: Option<&SnapshotOutline>) -> Result<u64, ReplicaError>;
 
-    /// The snapshot that was arriving when the member stopped.
+    /// The partial snapshot left by the previous run, if any.
     fn arriving(&self) -> Option<Arriving>;
 
-    /// Bytes of a generation's stream that are there.
+    /// The number of stream bytes stored for a generation.
     ///
     /// # Errors
-    /// As [`Generations::begin`].
+    /// The storage failed.
     fn held(&self, generation: u64) -> Result<u64, ReplicaError>;
 
-    /// Adds to a generation's stream.
+    /// Appends to a generation's stream.
     ///
     /// # Errors
-    /// As [`Generations::begin`].
+    /// The storage failed.
     fn write(&mut self, generation: u64, stream: &[u8]) -> Result<(), ReplicaError>;
 
-    /// Makes a generation a snapshot.
+    /// Completes a generation with its manifest.
     ///
     /// # Errors
-    /// As [`Generations::begin`].
+    /// The storage failed.
     fn complete(&mut self, generation: u64, manifest: &Manifest) -> Result<(), ReplicaError>;
 
-    /// Up to so many bytes of a generation's stream from a place on.
+    /// Reads up to `bytes_max` stream bytes from `offset`.
     ///
     /// # Errors
-    /// As [`Generations::begin`].
+    /// The storage failed.
     fn read(&self, generation: u64, offset: u64, bytes_max: usize)
     -> Result<Vec<u8>, ReplicaError>;
 
-    /// Forgets a generation.
+    /// Deletes a generation.
     fn remove(&mut self, generation: u64);
 
-    /// Why a member must stop whose disk was put back to an earlier state. Nothing is kept of it: what
-    /// is no folder is put back by nobody.
+    /// The error that stops a rolled-back node. By default no marker is stored, since only real
+    /// directories get restored.
     fn put_back(&self, found: &PutBack) -> ReplicaError {
         ReplicaError::NotWhole {
             file: "the disk".into(),
@@ -146,93 +146,93 @@ pub trait Generations: Debug + Send {
     }
 }
 
-/// The handle with which snapshots are written and read. With the last of them the database is
-/// closed.
+/// A handle to the snapshot store. Dropping the last one closes the database.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    pub(super) keeper: Keeper,
-    pub(super) arrivals: Arrivals,
+    pub(super) backend: Backend,
+    pub(super) partial: PartialSlot,
 }
 
-/// Who is asked. A generation holds this much of a [`Recovery`] and no more, as arrivals hold
-/// generations.
+/// Generations hold this instead of a [`Recovery`], which would form a reference cycle.
 #[derive(Clone, Debug)]
-pub(super) enum Keeper {
-    Thread(Arc<KeeperThread>),
-    Elsewhere(Arc<Mutex<dyn Generations>>),
+pub(super) enum Backend {
+    Thread(Arc<DatabaseThread>),
+    Custom(Arc<Mutex<dyn Generations>>),
 }
 
-/// The thread that owns the database, and the folder's lock, which outlives it.
+/// The database thread, and the directory lock that must outlive it.
 #[derive(Debug)]
-pub(super) struct KeeperThread {
+pub(super) struct DatabaseThread {
     requests: Option<mpsc::SyncSender<Request>>,
     thread: Option<JoinHandle<()>>,
-    _lock: Arc<FolderLock>,
+    _lock: Arc<DirectoryLock>,
 }
 
-impl Drop for KeeperThread {
+impl Drop for DatabaseThread {
     fn drop(&mut self) {
         drop(self.requests.take());
         if let Some(thread) = self.thread.take() {
-            // It panicked: that was reported where it happened, and every request since failed.
+            // A panic was already reported, and failed all later requests.
             let _ = thread.join();
         }
     }
 }
 
-/// What becomes of a generation when the last handle to it is dropped.
+/// What happens to a generation when its last handle is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// It stays: it is a snapshot.
-    Whole,
-    /// It stays: more of it may arrive.
-    Arrives,
-    /// It is removed.
-    Goes,
+pub(super) enum Retention {
+    /// Kept as a snapshot.
+    Complete,
+    /// Kept so that the transfer can resume.
+    Partial,
+    /// Deleted.
+    Discard,
 }
 
-/// A generation, which goes with the last handle to it unless it is to stay.
+/// A stored snapshot stream; see [`Retention`] for its lifetime.
 #[derive(Debug)]
 pub(super) struct Generation {
     pub(super) number: u64,
-    fate: Mutex<Fate>,
-    keeper: Keeper,
+    retention: Mutex<Retention>,
+    backend: Backend,
 }
 
 impl Generation {
-    fn fate(&self) -> MutexGuard<'_, Fate> {
-        self.fate.lock().unwrap_or_else(PoisonError::into_inner)
+    fn retention(&self) -> MutexGuard<'_, Retention> {
+        self.retention
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Nothing more of it will arrive; what became a snapshot meanwhile stays.
-    pub(super) fn give_up(&self) {
-        let mut fate = self.fate();
-        if *fate == Fate::Arrives {
-            *fate = Fate::Goes;
+    /// Marks a partial generation for deletion. A completed one is kept.
+    pub(super) fn abandon(&self) {
+        let mut retention = self.retention();
+        if *retention == Retention::Partial {
+            *retention = Retention::Discard;
         }
     }
 }
 
 impl Drop for Generation {
     fn drop(&mut self) {
-        if *self.fate() == Fate::Goes {
-            // Where the keeper has stopped, the next opening removes it.
-            let _ = self.keeper.send(Request::Remove(self.number));
+        if *self.retention() == Retention::Discard {
+            // If the backend has stopped, the next startup removes it.
+            let _ = self.backend.send(Request::Remove(self.number));
         }
     }
 }
 
-impl Keeper {
+impl Backend {
     fn send(&self, request: Request) -> Result<(), ReplicaError> {
         match self {
-            Keeper::Thread(thread) => thread
+            Backend::Thread(thread) => thread
                 .requests
                 .as_ref()
                 .and_then(|requests| requests.send(request).ok())
                 .ok_or(ReplicaError::Stopped),
-            Keeper::Elsewhere(generations) => {
+            Backend::Custom(generations) => {
                 let mut generations = generations.lock().unwrap_or_else(PoisonError::into_inner);
-                request.do_with(&mut *generations);
+                request.execute(&mut *generations);
                 Ok(())
             }
         }
@@ -240,105 +240,103 @@ impl Keeper {
 
     pub(super) async fn ask<T>(
         &self,
-        request: impl FnOnce(Answer<T>) -> Request,
+        request: impl FnOnce(Responder<T>) -> Request,
     ) -> Result<T, ReplicaError> {
-        let (answer, answered) = oneshot::channel();
-        self.send(request(answer))?;
+        let (responder, answered) = oneshot::channel();
+        self.send(request(responder))?;
         answered.await.unwrap_or(Err(ReplicaError::Stopped))
     }
 
-    pub(super) fn generation(&self, number: u64, fate: Fate) -> Arc<Generation> {
+    pub(super) fn generation(&self, number: u64, retention: Retention) -> Arc<Generation> {
         Arc::new(Generation {
             number,
-            fate: Mutex::new(fate),
-            keeper: self.clone(),
+            retention: Mutex::new(retention),
+            backend: self.clone(),
         })
     }
 
-    /// Up to so many bytes of a generation's stream.
     pub(super) async fn read(
         &self,
         generation: u64,
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<u8>, ReplicaError> {
-        let read = |answer| Request::Read {
+        let read = |responder| Request::Read {
             generation,
             offset,
             bytes_max,
-            answer,
+            responder,
         };
         self.ask(read).await
     }
 }
 
 impl Recovery {
-    /// Hands a database to a thread of its own.
+    /// Moves the database to its own thread, which ends when all handles are dropped.
     pub(super) fn serve(
         database: Database,
-        lock: Arc<FolderLock>,
+        lock: Arc<DirectoryLock>,
         arriving: Option<Arriving>,
     ) -> Result<Recovery, ReplicaError> {
         let (requests, receiver) = mpsc::sync_channel(REQUESTS_MAX);
         let thread = database.serve(receiver)?;
-        let keeper = Keeper::Thread(Arc::new(KeeperThread {
+        let backend = Backend::Thread(Arc::new(DatabaseThread {
             requests: Some(requests),
             thread: Some(thread),
             _lock: lock,
         }));
         Ok(Recovery {
-            arrivals: Arrivals::new(&keeper, arriving),
-            keeper,
+            partial: PartialSlot::new(&backend, arriving),
+            backend,
         })
     }
 
-    /// Keeps them elsewhere than in a folder.
+    /// Creates a store on a custom backend.
     #[must_use]
     pub fn elsewhere(generations: Arc<Mutex<dyn Generations>>) -> Recovery {
         let arriving = {
             let generations = generations.lock().unwrap_or_else(PoisonError::into_inner);
             generations.arriving()
         };
-        let keeper = Keeper::Elsewhere(generations);
+        let backend = Backend::Custom(generations);
         Recovery {
-            arrivals: Arrivals::new(&keeper, arriving),
-            keeper,
+            partial: PartialSlot::new(&backend, arriving),
+            backend,
         }
     }
 
-    /// The snapshot that was found at opening.
+    /// A reader for the snapshot loaded at startup.
     pub(crate) fn reader(&self, generation: u64, manifest: &Manifest) -> SnapshotReader {
         SnapshotReader {
-            generation: self.keeper.generation(generation, Fate::Whole),
+            generation: self.backend.generation(generation, Retention::Complete),
             bytes: manifest.bytes,
             checksum: manifest.checksum,
         }
     }
 
-    /// Begins a generation, to be filled by a walk of the pool. Dropped before it is finished, it
-    /// is removed.
+    /// Starts a locally built snapshot, which is deleted if dropped before completion.
     ///
     /// # Errors
     /// The disk failed.
     pub async fn begin(&self) -> Result<SnapshotWriter, ReplicaError> {
-        let begin = |answer| Request::Begin {
+        let begin = |responder| Request::Begin {
             arriving: None,
-            answer,
+            responder,
         };
-        let number = self.keeper.ask(begin).await?;
-        let generation = self.keeper.generation(number, Fate::Goes);
+        let number = self.backend.ask(begin).await?;
+        let generation = self.backend.generation(number, Retention::Discard);
         Ok(SnapshotWriter::new(generation, None))
     }
 
-    /// Marks the folder as one that was put back, durably; why its member must stop.
+    /// Durably marks the directory as rolled back, and returns the error that stops the node.
     pub(crate) async fn put_back(&self, found: PutBack) -> ReplicaError {
-        let mark = |answer| Request::PutBack { found, answer };
-        // Where the mark cannot be written the disk's fault stops the member.
-        self.keeper.ask(mark).await.unwrap_or_else(|fault| fault)
+        let mark = |responder| Request::PutBack { found, responder };
+        // If the marker cannot be written, the disk error stops the node instead.
+        self.backend.ask(mark).await.unwrap_or_else(|fault| fault)
     }
 }
 
-/// Takes the stream of a snapshot, in pieces of any length.
+/// Writes a snapshot stream in pieces of any length.
 #[derive(Debug)]
 pub struct SnapshotWriter {
     generation: Arc<Generation>,
@@ -346,36 +344,36 @@ pub struct SnapshotWriter {
     chunks: u64,
     bytes: u64,
     checksum: crc32fast::Hasher,
-    /// For what a peer sends: only the last connection that brings it may write.
-    turn: Option<Turn>,
+    /// Set for received snapshots: only the newest connection may write.
+    permit: Option<WritePermit>,
 }
 
 impl SnapshotWriter {
-    pub(super) fn new(generation: Arc<Generation>, turn: Option<Turn>) -> SnapshotWriter {
+    pub(super) fn new(generation: Arc<Generation>, permit: Option<WritePermit>) -> SnapshotWriter {
         SnapshotWriter {
             generation,
             pending: Vec::new(),
             chunks: 0,
             bytes: 0,
             checksum: crc32fast::Hasher::new(),
-            turn,
+            permit,
         }
     }
 
-    /// Takes note of a piece of the stream that is there already.
-    pub(super) fn passes(&mut self, piece: &[u8]) {
+    /// Advances past data that is already stored.
+    pub(super) fn skip_stored(&mut self, piece: &[u8]) {
         self.bytes += piece.len() as u64;
         self.chunks = self.bytes.div_ceil(CHUNK_BYTES as u64);
         self.checksum.update(piece);
     }
 
-    /// Bytes of the stream that it was given, or that were there.
+    /// The stream length so far, including resumed data.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Adds the next piece of the stream; at most a chunk of it is held back.
+    /// Appends to the stream, buffering at most one chunk.
     ///
     /// # Errors
     /// The disk failed.
@@ -393,23 +391,23 @@ impl SnapshotWriter {
     }
 
     async fn store(&mut self, stream: Vec<u8>) -> Result<(), ReplicaError> {
-        let _held = match &self.turn {
-            Some(turn) => Some(turn.take().await?),
+        let _held = match &self.permit {
+            Some(permit) => Some(permit.take().await?),
             None => None,
         };
         let first = self.chunks;
         let generation = self.generation.number;
         self.chunks += stream.len().div_ceil(CHUNK_BYTES) as u64;
-        let write = |answer| Request::Write {
+        let write = |responder| Request::Write {
             generation,
             first,
             stream,
-            answer,
+            responder,
         };
-        self.generation.keeper.ask(write).await
+        self.generation.backend.ask(write).await
     }
 
-    /// Ends the stream. What is read from then on is no snapshot before its manifest is there.
+    /// Ends the stream. It becomes a snapshot only once its manifest is written.
     ///
     /// # Errors
     /// The disk failed.
@@ -426,7 +424,7 @@ impl SnapshotWriter {
     }
 }
 
-/// A snapshot's stream, readable from any place; what openraft passes around as its data.
+/// Random access to a snapshot stream; openraft's snapshot data type.
 #[derive(Clone, Debug)]
 pub struct SnapshotReader {
     pub(super) generation: Arc<Generation>,
@@ -441,7 +439,7 @@ impl PartialEq for SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Length of the stream.
+    /// Stream length in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -453,11 +451,10 @@ impl SnapshotReader {
         self.checksum
     }
 
-    /// What the stream holds from `offset` on: at most `bytes_max` and [`READ_BYTES_MAX`], and
-    /// nothing only at its end.
+    /// Reads from `offset`, up to `bytes_max` and [`READ_BYTES_MAX`]. Empty only at the end.
     ///
     /// # Errors
-    /// The disk failed, or a chunk is damaged.
+    /// The disk failed, or a chunk is corrupt.
     pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<u8>, ReplicaError> {
         let left = self.bytes.saturating_sub(offset);
         let bytes_max = bytes_max
@@ -466,58 +463,26 @@ impl SnapshotReader {
         if bytes_max == 0 {
             return Ok(Vec::new());
         }
-        let Generation { number, keeper, .. } = &*self.generation;
-        keeper.read(*number, offset, bytes_max).await
+        let Generation {
+            number, backend, ..
+        } = &*self.generation;
+        backend.read(*number, offset, bytes_max).await
     }
 
-    /// Makes the generation a snapshot: durable with its manifest, before this returns.
+    /// Durably writes the manifest, which completes the snapshot.
     pub(crate) async fn complete(&self, manifest: Manifest) -> Result<(), ReplicaError> {
-        let complete = |answer| Request::Complete {
+        let complete = |responder| Request::Complete {
             generation: self.generation.number,
             manifest: Box::new(manifest),
-            answer,
+            responder,
         };
-        self.generation.keeper.ask(complete).await?;
-        *self.generation.fate() = Fate::Whole;
+        self.generation.backend.ask(complete).await?;
+        *self.generation.retention() = Retention::Complete;
         Ok(())
     }
 
-    /// A newer one is durable: this one goes when its last reader is done.
+    /// Deletes this snapshot after its last reader. A newer one must be durable.
     pub(crate) fn supersede(&self) {
-        *self.generation.fate() = Fate::Goes;
-    }
-}
-
-/// Makes a pool of a stream that comes in pieces, and checks that it is the whole of it.
-#[derive(Debug, Default)]
-pub(crate) struct RowRestore {
-    reader: RowReader,
-    restore: Restore,
-    checksum: crc32fast::Hasher,
-    pub(crate) rows: u64,
-    bytes: u64,
-}
-
-impl RowRestore {
-    pub(crate) fn push(&mut self, piece: &[u8]) -> Result<(), String> {
-        self.bytes += piece.len() as u64;
-        self.checksum.update(piece);
-        self.reader.push(piece);
-        while let Some(row) = self.reader.next_row().map_err(|why| why.to_string())? {
-            self.rows += 1;
-            self.restore.push(row).map_err(|why| why.to_string())?;
-        }
-        Ok(())
-    }
-
-    pub(crate) fn finish(self, manifest: &Manifest) -> Result<Pool, String> {
-        let found = (self.rows, self.bytes, self.checksum.finalize());
-        let wanted = (manifest.rows, manifest.bytes, manifest.checksum);
-        if found != wanted || !self.reader.is_empty() {
-            return Err(format!(
-                "rows, bytes and checksum are {found:?}, but {wanted:?} were written"
-            ));
-        }
-        self.restore.finish().map_err(|why| why.to_string())
+        *self.generation.retention() = Retention::Discard;
     }
 }

@@ -1,4 +1,4 @@
-//! What the members' wall clocks say to a new leader (S36).
+//! How a new leader picks its time from the nodes' wall clocks (S36).
 
 use crate::harness::{Cluster, launch, node_of, propose};
 use fermata_replica::environment::{Environment, WallClock};

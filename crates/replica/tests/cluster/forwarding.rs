@@ -1,4 +1,4 @@
-//! Requests that one edge hands to another's.
+//! Request forwarding to the leader.
 
 use crate::harness::{self, Cluster, DEADLINE, eventually};
 use fermata_replica::{FORWARDED_BYTES_MAX, ForwardError, ForwardedHandler};

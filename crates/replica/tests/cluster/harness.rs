@@ -1,4 +1,4 @@
-//! Clusters in one process: members on loopback, each with a folder of its own.
+//! In-process clusters on loopback, with a data directory per node.
 #![expect(clippy::expect_used, reason = "it is part of tests")]
 
 use fermata_calendar::Zone;

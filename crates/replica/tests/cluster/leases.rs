@@ -1,4 +1,4 @@
-//! Who is heard, who is not, and what follows (S41, S42, S46).
+//! Lease renewal and expiry (S41, S42, S46).
 
 use crate::harness::{
     Cluster, DEADLINE, eventually, holder, launch, leads, node_of, propose, server,

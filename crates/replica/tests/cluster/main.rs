@@ -1,17 +1,17 @@
-//! Members of one cluster, in one process: what they agree on, who leads, who comes and goes.
+//! In-process cluster tests: replication, leadership and membership.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
 
 mod clocks;
+mod divergence;
 mod forwarding;
 mod harness;
 mod leases;
 mod members;
+mod peer_status;
 mod proposals;
 mod resuming;
-mod same_state;
 mod snapshots;
 mod spans;
-mod standing;
 mod upgrades;
 mod wire;

@@ -1,4 +1,4 @@
-//! Coming in, going out, and being somebody else.
+//! Joining, removal and identity checks.
 
 use crate::harness::{self, Cluster, DEADLINE, applied, eventually, launch, node_of, propose};
 use fermata_replica::format::wire::{Greeting, Hello, Purpose, frame};
@@ -109,7 +109,7 @@ async fn what_cannot_be_a_member_is_refused() {
         let Err(MembershipError::Invalid(why)) = leader.add_member(given).await else {
             panic!("it is refused");
         };
-        assert!(why.starts_with(named), "{why}");
+        assert!(why.starts_with(&format!("invalid {named}:")), "{why}");
     }
     assert_eq!(
         leader.transfer(None).await,
@@ -224,13 +224,19 @@ async fn who_is_wrong_here_is_told_so() {
         Greeting::Welcome { .. } => panic!("it was welcome"),
     };
     let other = greet(&replica, &hello(Some(own + 1), 2, Some(1))).await;
-    assert!(refused(other).contains("not of"), "another cluster");
+    assert!(
+        refused(other).contains("belongs to cluster"),
+        "another cluster"
+    );
     let wrong = greet(&replica, &hello(Some(own), 2, Some(3))).await;
-    assert_eq!(refused(wrong), "this is member 1, not 3");
+    assert_eq!(refused(wrong), "this is node 1, not 3");
     let twin = greet(&replica, &hello(Some(own), 1, Some(1))).await;
-    assert!(refused(twin).contains("two members have one id"));
+    assert!(refused(twin).contains("duplicate node id"));
     let stranger = greet(&replica, &hello(None, 2, Some(1))).await;
-    assert_eq!(refused(stranger), "only a member may ask this");
+    assert_eq!(
+        refused(stranger),
+        "this connection type requires a cluster id"
+    );
     let right = greet(&replica, &hello(Some(own), 2, Some(1))).await;
     assert_eq!(right.expect("an answer"), Greeting::Welcome { node: 1 });
 

@@ -1,4 +1,4 @@
-//! Proposing, failing over and coming back, in clusters of one and three.
+//! Proposals, failover and restart in clusters of one and three nodes.
 
 use crate::harness::{Cluster, DEADLINE, applied, eventually, launch, leads, node_of, propose};
 use fermata_pool::command::{Command, Launch};
@@ -354,7 +354,10 @@ async fn a_start_that_cannot_be_changes_nothing() {
     let fresh = cluster.config(7, Start::Restart);
     let data = fresh.data.clone();
     let error = Replica::open(fresh).await.err().expect("nothing is there");
-    assert!(error.to_string().contains("holds no member"), "{error}");
+    assert!(
+        error.to_string().contains("contains no node data"),
+        "{error}"
+    );
 
     let mut taken = cluster.config(7, Start::Bootstrap);
     taken.peer_listen = cluster.running[&1].peer_address();

@@ -1,4 +1,4 @@
-//! A log that grows is cut behind a snapshot, and who needs what was cut gets the snapshot.
+//! The log is purged behind a snapshot, and lagging followers receive that snapshot.
 
 use crate::harness::{Cluster, PARAMS_BYTES, eventually, large, launch, propose};
 

@@ -1,4 +1,4 @@
-//! Rates that decide about a start are traced, once, by the member that leads (S44).
+//! Each rate limit check is traced once, by the leader (S44).
 
 use crate::harness::{Cluster, propose};
 use fermata_pool::command::{Command, Executor, Launch, Override};

@@ -1,7 +1,7 @@
-//! Programs are replaced one node at a time: the format of the state rises once every member says
-//! that it knows the newer one, and who does not know it is no member any more.
+//! Rolling upgrades: the state format rises once every node supports it, and older binaries are
+//! rejected afterwards.
 //!
-//! Other binaries are simulated by the format that a member claims to support.
+//! Other binaries are simulated by the format that a node claims to support.
 
 use crate::harness::{Cluster, DEADLINE, eventually, launch, propose};
 use fermata_pool::Pool;
@@ -102,7 +102,7 @@ async fn who_does_not_know_the_format_is_not_let_in() {
         panic!("it was let in");
     };
     let said = refused.to_string();
-    assert!(said.contains(&format!("has the format {NEWER}")), "{said}");
+    assert!(said.contains(&format!("has format {NEWER}")), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

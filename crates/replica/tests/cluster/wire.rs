@@ -1,5 +1,4 @@
-//! The bytes between members: bounds are checked first, damage is found, and version 1 stays
-//! what it is.
+//! Peer frames: size limits, corruption detection and the frozen version 1 encoding.
 
 use fermata_replica::format::FormatError;
 use fermata_replica::format::log::{LogId, MembershipRecord, Vote};

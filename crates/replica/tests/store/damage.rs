@@ -1,4 +1,4 @@
-//! What a crash leaves is repaired; anything else is refused, and the file is named.
+//! Torn writes are repaired. Other corruption is rejected with the file's name.
 
 use super::{
     OWNER, append, copy_folder, entries, entry, membership, open, run, save_vote, wal_file,

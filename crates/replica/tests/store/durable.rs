@@ -1,7 +1,6 @@
-//! Durable means synced: seen from outside, in the system calls of a process of its own.
+//! Checks with `strace` that writes are synced before they are acknowledged.
 //!
-//! The test starts itself again under `strace`; the child does one thing after the other and
-//! marks each acknowledgement by a write to a file of its own.
+//! The test reruns itself as a child, which marks each acknowledgement by writing to a file.
 
 use super::snapshots::{apply, build, launching};
 use super::{append, entry, open, save_vote};

@@ -1,7 +1,7 @@
-//! Bytes that were written once stay readable for ever.
+//! Released encodings stay readable.
 //!
-//! `fixtures/v1/*.hex` hold what version 1 wrote. Files are only ever added: a test that fails
-//! here means that a change of the types changed the bytes, and needs a new version.
+//! `fixtures/v1/*.hex` hold the bytes of version 1, and are never edited. A failure here means that
+//! a type change altered the encoding and needs a new version.
 
 use super::snapshots::{apply, build, digest, launching};
 use super::{entries, entry, id, membership, open, run, wal_file};
@@ -556,7 +556,7 @@ fn a_newer_version_is_named() {
             most: 1
         }
     );
-    assert!(error.to_string().contains("written by a newer one"));
+    assert!(error.to_string().contains("written by a newer binary"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
-//! A full disk: the append that fails is told so, once, nothing after it is taken, and a plain
-//! restart on a disk with space has everything that was acknowledged.
+//! On a full disk, the append fails once and later writes are rejected. A restart with free space
+//! recovers everything that was acknowledged.
 //!
-//! The disk is made small by a limit on the size of files, in a process of its own.
+//! A child process with a file size limit simulates the full disk.
 
 use super::{entries, id, open};
 use fermata_pool::command::{Claim, Command as PoolCommand, Entry};

@@ -1,4 +1,4 @@
-//! What an inspection finds: what a member would, without touching the folder.
+//! Inspection finds what startup would, without modifying the data directory.
 
 use super::snapshots::{apply, build, digest, launching};
 use super::{append, copy_folder, id, open, run, save_vote, wal_file};

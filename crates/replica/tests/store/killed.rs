@@ -1,8 +1,7 @@
-//! Killed at any moment, again and again: what was acknowledged is there.
+//! Acknowledged writes survive repeated crashes.
 //!
-//! A process of its own appends, votes, takes snapshots and purges, and writes down each
-//! acknowledgement; it is killed with SIGKILL after a random number of them. Then the folder is
-//! opened here, compared, and the next process goes on from there.
+//! A child process appends, votes, snapshots and purges, recording each acknowledgement, until it
+//! gets SIGKILL at a random point. The test checks the store and starts the next child.
 
 use super::snapshots::{apply, build, digest, launching, start};
 use super::{append, id, open, run};

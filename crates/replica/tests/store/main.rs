@@ -1,6 +1,6 @@
-//! What one member keeps on its disk: is it a correct Raft store, and what does a crash leave?
+//! Raft conformance and crash recovery of the store.
 //!
-//! One binary for all, as the database takes long to link.
+//! The tests share one binary, because the database is slow to link.
 
 #![allow(
     clippy::unwrap_used,
@@ -8,15 +8,15 @@
     reason = "a test that finds something missing fails"
 )]
 
-mod arriving;
 mod damage;
+mod data_dir;
 mod durable;
-mod folder;
 mod formats;
 mod full_disk;
 mod inspection;
 mod killed;
 mod log;
+mod partial_snapshot;
 mod released;
 mod snapshots;
 mod suite;

@@ -1,5 +1,4 @@
-//! Snapshots: of the state as it was when they were begun, whole or not at all, and there again
-//! after a restart.
+//! Snapshots are point-in-time, atomic and durable.
 
 use super::{append, copy_folder, id, open, run};
 use fermata_pool::command::{Claim, Command, Entry, Launch};

@@ -4,7 +4,7 @@ use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::outward::{self, text, time};
+use super::to_api::{self, text, time};
 
 /// Shown in place of start-action header values, which are not stored.
 const REDACTED: &str = "<redacted>";
@@ -130,14 +130,14 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
         Value::Instant(at) => to_raw_value(&time(*at)),
         Value::Text(text) => to_raw_value(text),
         Value::Texts(texts) => to_raw_value(texts),
-        Value::Json(params) => to_raw_value(&outward::params(params)),
-        Value::Kind(kind) => to_raw_value(&outward::event_type(*kind)),
-        Value::Algo(algo) => to_raw_value(&outward::algorithm(*algo)),
-        Value::ResolveLimits(resolve) => to_raw_value(&outward::resolve_limits(*resolve)),
-        Value::Limits(limits) => to_raw_value(&Vec::from_iter(limits.iter().map(outward::limit))),
-        Value::Nodes(nodes) => to_raw_value(&Vec::from_iter(nodes.iter().map(outward::node))),
+        Value::Json(params) => to_raw_value(&to_api::params(params)),
+        Value::Kind(kind) => to_raw_value(&to_api::event_type(*kind)),
+        Value::Algo(algo) => to_raw_value(&to_api::algorithm(*algo)),
+        Value::ResolveLimits(resolve) => to_raw_value(&to_api::resolve_limits(*resolve)),
+        Value::Limits(limits) => to_raw_value(&Vec::from_iter(limits.iter().map(to_api::limit))),
+        Value::Nodes(nodes) => to_raw_value(&Vec::from_iter(nodes.iter().map(to_api::node))),
         Value::StartAction(action) => {
-            let mut action = outward::start_action(action);
+            let mut action = to_api::start_action(action);
             for value in action.headers.values_mut() {
                 *value = REDACTED.to_owned();
             }

@@ -1,22 +1,19 @@
-//! Pools, windows, overrides and counters as they are answered.
+//! Converts pools, windows, overrides and statistics to API responses.
 
 use fermata_api::pools::{
     Gate, LimitsInForce, Override, OverrideView, PoolView, RateInForce, WindowView,
 };
 use fermata_api::stats::{JobCounts, RateOutcomes, StatsView};
-use fermata_pool::Pool;
-use fermata_pool::command;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Reason;
-use fermata_pool::query;
-use fermata_pool::scope;
 use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Calendar, Instant};
+use fermata_pool::{Pool, command, query, scope};
 
-use super::outward::{align, style, text, time};
-use super::refusals::reason;
+use super::rejections::reason;
+use super::to_api::{align, style, text, time};
 
-/// A pool at an instant, by a calendar.
+/// Converts a pool as of the given time.
 pub(crate) fn pool(
     state: &Pool,
     view: &query::PoolView<'_>,
@@ -41,7 +38,7 @@ pub(crate) fn pool(
     }
 }
 
-/// What a head waits for.
+/// Converts the gate that blocks the head of the queue.
 fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
     match gate {
         scope::Gate::Due => None,
@@ -71,7 +68,7 @@ fn rate(settings: &RateSettings, sizes: Option<&command::Override>) -> RateInFor
     }
 }
 
-/// A window at an instant, and when it allows one more start by a calendar.
+/// Converts a window and predicts when it next allows a start.
 pub(crate) fn window(
     pool: &Pool,
     view: &query::WindowView<'_>,
@@ -96,7 +93,6 @@ pub(crate) fn window(
     }
 }
 
-/// An override with what it is for.
 pub(crate) fn named_override(name: &str, sizes: &command::Override) -> OverrideView {
     OverrideView {
         id: name.to_owned(),
@@ -104,7 +100,6 @@ pub(crate) fn named_override(name: &str, sizes: &command::Override) -> OverrideV
     }
 }
 
-/// An override.
 pub(crate) fn overridden(sizes: &command::Override) -> Override {
     Override {
         count: sizes.count.map(Into::into),
@@ -115,7 +110,6 @@ pub(crate) fn overridden(sizes: &command::Override) -> Override {
     }
 }
 
-/// The counters.
 pub(crate) fn stats(pool: &Pool) -> StatsView {
     let stats = pool.stats();
     let jobs = pool.job_counts();

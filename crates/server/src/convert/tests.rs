@@ -1,4 +1,4 @@
-//! What goes in comes out, and what breaks a rule is named.
+//! Tests of conversion round trips and validation errors.
 
 use fermata_api::events::Event;
 use fermata_api::jobs::LaunchRequest;
@@ -8,11 +8,11 @@ use fermata_api::settings::Settings;
 use fermata_pool::query::Stored;
 use serde_json::{Value, json};
 
-use super::{inward, outward, rates};
+use super::{from_api, rates, to_api};
 
 fn launch(body: Value) -> Result<fermata_pool::command::Launch, fermata_api::problem::Problem> {
     let request: LaunchRequest = serde_json::from_value(body).expect("a well-formed launch");
-    inward::launch(request, "j", 7)
+    from_api::launch(request, "j", 7)
 }
 
 #[test]
@@ -35,12 +35,12 @@ fn an_event_is_shown_as_it_was_put() {
         "resolve_limits": "first_start"
     });
     let body: Event = serde_json::from_value(whole.clone()).expect("a well-formed event");
-    let definition = inward::event(body, "e").expect("an event that keeps the rules");
+    let definition = from_api::event(body, "e").expect("an event that keeps the rules");
     let stored = Stored {
         definition: &definition,
         revision: 4,
     };
-    let mut shown = serde_json::to_value(outward::event(&stored)).expect("JSON");
+    let mut shown = serde_json::to_value(to_api::event(&stored)).expect("JSON");
     assert_eq!(shown["revision"].take(), json!(4));
     shown.as_object_mut().expect("an object").remove("revision");
     assert_eq!(shown, whole);
@@ -53,7 +53,7 @@ fn settings_and_overrides_are_shown_as_they_were_put() {
         lease_s: 7,
         ..Settings::default()
     };
-    let settings = inward::settings(body.clone()).expect("settings in range");
+    let settings = from_api::settings(body.clone()).expect("settings in range");
     let stored = Stored {
         definition: &settings,
         revision: 4,
@@ -62,12 +62,12 @@ fn settings_and_overrides_are_shown_as_they_were_put() {
         revision: Some(4),
         ..body
     };
-    assert_eq!(outward::settings(&stored), shown);
+    assert_eq!(to_api::settings(&stored), shown);
 
     let whole = json!({"count": 0, "window_s": 60, "amount": 3,
                        "expires_at": "2026-03-02T12:00:17.000Z", "note": "until the fair"});
     let body = serde_json::from_value(whole.clone()).expect("a well-formed override");
-    let sizes = inward::sizes(body, "cap:k").expect("an override in range");
+    let sizes = from_api::sizes(body, "cap:k").expect("an override in range");
     let shown = serde_json::to_value(rates::overridden(&sizes)).expect("JSON");
     assert_eq!(shown, whole);
 }
@@ -91,7 +91,7 @@ fn a_launch_keeps_what_was_given_and_nothing_else() {
 fn params_are_the_bytes_that_came() {
     let request: LaunchRequest =
         serde_json::from_str(r#"{"params": {"b":  1.0, "a": 1e2}}"#).expect("a launch");
-    let launch = inward::launch(request, "j", 7).expect("a launch that keeps the rules");
+    let launch = from_api::launch(request, "j", 7).expect("a launch that keeps the rules");
     assert_eq!(
         launch.params.as_deref(),
         Some(br#"{"b":  1.0, "a": 1e2}"#.as_slice())
@@ -133,7 +133,7 @@ fn launches_that_break_a_rule_name_the_field() {
 
 #[test]
 fn definitions_that_break_a_rule_name_the_field() {
-    let event = |body: Value| inward::event(serde_json::from_value(body).expect("an event"), "e");
+    let event = |body: Value| from_api::event(serde_json::from_value(body).expect("an event"), "e");
     let cases = [
         (json!({"id": "f"}), "id"),
         (json!({"category": "a/b"}), "category"),
@@ -154,7 +154,7 @@ fn definitions_that_break_a_rule_name_the_field() {
     }
     let server = |body: Value| {
         let body: ServerBody = serde_json::from_value(body).expect("a server");
-        inward::server(body, "s").map_err(|problem| problem.field)
+        from_api::server(body, "s").map_err(|problem| problem.field)
     };
     assert_eq!(
         server(json!({"groups": ["a", ""]})),
@@ -164,13 +164,13 @@ fn definitions_that_break_a_rule_name_the_field() {
 
 #[test]
 fn incarnations_keep_their_order_as_text() {
-    let text = |incarnation| inward::holder("s", incarnation).incarnation;
+    let text = |incarnation| from_api::holder("s", incarnation).incarnation;
     assert!(text(9) < text(10));
     assert!(text(10) < text(u64::MAX));
     assert!(fermata_pool::id::check_id("incarnation", &text(u64::MAX)).is_ok());
 }
 
-/// The contract names the bounds of the rules in its refusals, so they must be the rules'.
+/// API errors quote these bounds, so they must match the pool's.
 #[test]
 fn the_bounds_of_the_contract_are_those_of_the_rules() {
     use fermata_api::bounds;

@@ -1,4 +1,4 @@
-//! Why a job waits, as it is answered.
+//! Converts the explanation of why a job waits to an API response.
 
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{GateKind, GateView, ServerRoom, WhyView};
@@ -8,11 +8,11 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
-use super::outward::{mode, standing, time};
 use super::rates::{overridden, window};
-use super::refusals::reason;
+use super::rejections::reason;
+use super::to_api::{mode, standing, time};
 
-/// Why the job of this id stands as it does at an instant, or would.
+/// Converts the explanation of an existing job or a dry run.
 pub(crate) fn why(pool: &Pool, id: &str, why: &Why<'_>, seen: (Instant, Calendar<'_>)) -> WhyView {
     let mut shown = WhyView {
         id: id.to_owned(),
@@ -63,7 +63,7 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
         (Some(Gate::Rate(number)), What::Rate { name, .. }) => {
             pool.scope_name(number) == Some(name)
         }
-        // One that is due waits for nothing but its turn.
+        // A job that is due is not blocked by any gate.
         (Some(Gate::Due | Gate::Slot | Gate::Server | Gate::Rate(_)) | None, _) => false,
     }
 }

@@ -161,7 +161,7 @@ async fn words_about_a_single_job_are_refused() {
         );
         if outcome.1 == "stale_attempt" {
             let given = &body["attempt"];
-            let detail = format!("attempt {given} was given; the job is at attempt 1 now");
+            let detail = format!("got attempt {given}, but the current attempt is 1");
             assert_eq!(answer.json()["detail"], detail, "{path}");
             assert_eq!(answer.json()["job"]["attempt"], 1, "{path}");
         }

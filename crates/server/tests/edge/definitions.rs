@@ -335,7 +335,7 @@ async fn a_category_that_an_event_is_in_is_not_deleted() {
     assert_eq!(node.put("/v1/events/e", event).await.status, 200);
     let refused = node.delete("/v1/categories/c").await;
     assert_eq!(refused.outcome(), (409, "in_use".to_owned()));
-    assert_eq!(refused.json()["detail"], "e still uses it");
+    assert_eq!(refused.json()["detail"], "still in use by e");
     assert_eq!(node.put("/v1/events/e", json!({})).await.status, 200);
     assert_eq!(node.delete("/v1/categories/c").await.status, 204);
 }
@@ -453,4 +453,27 @@ async fn the_cluster_and_the_probes_are_answered() {
             .header("fermata-age-ms")
             .is_some_and(|age| age.parse::<u64>().is_ok())
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_event_pool_names_the_pool_that_the_event_uses() {
+    let node = harness::alone().await;
+    let keyed = json!({"limits": [{"type": "job", "amount": 1, "cap_key": "salesforce"}]});
+    assert_eq!(
+        node.put("/v1/categories/c", keyed.clone()).await.status,
+        200
+    );
+    let shared = r#"event "sync" uses pool "cap:salesforce""#;
+    let idle = "a pool exists while it has jobs, a window or an override";
+    for (event, hint) in [
+        (keyed, shared),
+        (json!({"category": "c"}), shared),
+        (json!({}), idle),
+    ] {
+        assert_eq!(node.put("/v1/events/sync", event).await.status, 200);
+        let missing = node.get("/v1/pools/event:sync").await;
+        assert_eq!(missing.outcome(), (404, "unknown_pool".to_owned()));
+        let detail = format!(r#"pool "event:sync" not found; {hint}"#);
+        assert_eq!(missing.json()["detail"], detail);
+    }
 }

@@ -46,7 +46,7 @@ async fn a_worker_that_drains_is_given_nothing_and_what_it_did_not_confirm_goes_
     assert_eq!(server(&node).await, json!([true, true, true]));
     let job = node.get("/v1/jobs/starting").await.json();
     let meta = job["meta"].to_string();
-    assert!(meta.contains("its server takes nothing new"), "{meta}");
+    assert!(meta.contains("its server is draining"), "{meta}");
 
     // Said again, it is no news; a start that was on its way is refused.
     let stale = json!([{"job": "starting", "attempt": 1}]);
@@ -134,7 +134,7 @@ async fn a_server_that_runs_something_is_not_deleted() {
     let node = node().await;
     let refused = node.delete("/v1/servers/s1").await;
     assert_eq!(refused.outcome(), (409, "in_use".to_owned()));
-    assert_eq!(refused.json()["detail"], "active still uses it");
+    assert_eq!(refused.json()["detail"], "still in use by active");
     assert_eq!(states(&node).await, ["active", "starting"]);
 
     let end = json!([{"job": "active", "attempt": 1, "code": 0}]);

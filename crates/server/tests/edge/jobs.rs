@@ -281,7 +281,7 @@ async fn a_shut_rate_says_when_to_come_back() {
     let refused = answer.json();
     assert_eq!(
         refused["detail"],
-        "job b was aborted: rate_limited; rate:mail has none left of 1 starts per 604800 s"
+        "job \"b\" was aborted: rate_limited; rate:mail has used all 1 starts per 604800 s"
     );
     assert!((604_000..=604_800).contains(&after), "{after}");
     assert!(
@@ -313,7 +313,7 @@ async fn a_token_bucket_tells_the_pace_that_it_keeps() {
     let policy = refused.header("ratelimit-policy");
     assert_eq!(policy, Some("\"cap:k1\";q=1;w=1801"));
     let detail = refused.json()["detail"].to_string();
-    let says = "cap:k1 has none left of 2 starts per 3601 s, at most 1 at once";
+    let says = "cap:k1 has used all 2 starts per 3601 s, burst 1";
     assert!(detail.contains(says), "{detail}");
 
     let held = json!({"count": 0});

@@ -70,6 +70,12 @@ const TABLE: &[Row] = &[
         forbidden: &["tokio"],
     },
     Row {
+        package: "fermata-supervisor",
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
+    },
+    Row {
         package: "fermata",
         allowed: &[
             "fermata-api",
@@ -77,6 +83,7 @@ const TABLE: &[Row] = &[
             "fermata-server",
             "fermata-audit",
             "fermata-replica",
+            "fermata-supervisor",
         ],
         allowed_in_tests: &[],
         forbidden: &[],
@@ -123,12 +130,12 @@ const RESTRICTED_NAMES: &[RestrictedName] = &[
     RestrictedName {
         word: "sled",
         directory: "crates/",
-        files: &["crates/replica/src/store/recovery.rs"],
+        files: &["crates/replica/src/store/database/mod.rs"],
     },
     RestrictedName {
         word: "fermata_replica",
         directory: "crates/fermata/",
-        files: &["crates/fermata/src/inspect.rs"],
+        files: &["crates/fermata/src/commands/inspect.rs"],
     },
 ];
 

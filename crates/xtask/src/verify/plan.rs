@@ -200,6 +200,9 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
 fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
     let (driver, fermata) = (build.binary("chaos")?, build.binary("fermata")?);
     let list = stdout_of(Command::new(driver).arg("--list"))?;
+    if list.is_empty() {
+        return Err(io::Error::other("the chaos driver lists no scenario"));
+    }
     let scenarios = list.lines().filter_map(|line| line.split('\t').next());
     let jobs = scenarios.map(|scenario| {
         let name = format!("scripts/chaos/{scenario}");

@@ -1,12 +1,12 @@
-//! A snapshot that breaks off on its way goes on from there, as long as it is the very same one.
+//! An interrupted transfer resumes, provided that the snapshot is the same.
 
-mod road;
-mod shelf;
+mod faulty_disk;
+mod faulty_transport;
 
 use crate::harness::{Cluster, DEADLINE, eventually, large, leads, propose};
+use faulty_disk::{FaultyDisk, MemorySnapshots};
+use faulty_transport::{FaultyTransport, Sending};
 use fermata_replica::{NodeId, ReplicaError, Start};
-use road::{Road, Sending};
-use shelf::{Shelf, Shelved};
 use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 
@@ -15,10 +15,10 @@ const JOBS: usize = 200;
 /// After so many parts a sending is cut.
 const CUT_AFTER: u64 = 5;
 
-/// A leader alone, on a road, whose log begins behind a snapshot.
-async fn alone(road: &Road) -> Cluster {
+/// A leader alone, on a transport, whose log begins behind a snapshot.
+async fn alone(transport: &FaultyTransport) -> Cluster {
     let mut cluster = Cluster::empty();
-    cluster.lives_in(1, road.environment());
+    cluster.lives_in(1, transport.environment());
     let started = cluster.start(1, Start::Bootstrap).await;
     started.expect("it starts");
     fill(&cluster, "j").await;
@@ -39,14 +39,14 @@ async fn fill(cluster: &Cluster, name: &str) {
     .await;
 }
 
-async fn cut(road: &Road) {
-    eventually("the sending is cut", || road.is_cut()).await;
+async fn cut(transport: &FaultyTransport) {
+    eventually("the sending is cut", || transport.is_cut()).await;
 }
 
 /// The member has everything, and the sendings that it took, of which the first was cut.
-async fn arrived(cluster: &Cluster, road: &Road) -> Vec<Sending> {
+async fn arrived(cluster: &Cluster, transport: &FaultyTransport) -> Vec<Sending> {
     cluster.agrees().await;
-    let sendings = road.sendings();
+    let sendings = transport.sendings();
     assert_eq!(sendings[0].parts, CUT_AFTER);
     let whole = sendings[0].parts_of_all();
     assert!(whole > CUT_AFTER + 2, "{whole} parts are too few to be cut");
@@ -69,28 +69,28 @@ fn went_on(first: &Sending, second: &Sending) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sending_that_breaks_goes_on_where_it_broke_off() {
-    let road = Road::default();
-    let mut cluster = alone(&road).await;
-    road.cut_after(CUT_AFTER);
+    let transport = FaultyTransport::default();
+    let mut cluster = alone(&transport).await;
+    transport.cut_after(CUT_AFTER);
     cluster.join(2).await.expect("it joins");
-    cut(&road).await;
-    road.open();
-    let sendings = arrived(&cluster, &road).await;
+    cut(&transport).await;
+    transport.open();
+    let sendings = arrived(&cluster, &transport).await;
     assert_eq!(sendings.len(), 2);
     went_on(&sendings[0], &sendings[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_that_was_killed_goes_on_with_what_it_has() {
-    let road = Road::default();
-    let mut cluster = alone(&road).await;
-    road.cut_after(CUT_AFTER);
+    let transport = FaultyTransport::default();
+    let mut cluster = alone(&transport).await;
+    transport.cut_after(CUT_AFTER);
     cluster.join(2).await.expect("it joins");
-    cut(&road).await;
+    cut(&transport).await;
     cluster.kill(2).await;
     cluster.restart(2).await;
-    road.open();
-    let sendings = arrived(&cluster, &road).await;
+    transport.open();
+    let sendings = arrived(&cluster, &transport).await;
     assert_eq!(sendings.len(), 2);
     went_on(&sendings[0], &sendings[1]);
 
@@ -98,19 +98,19 @@ async fn a_receiver_that_was_killed_goes_on_with_what_it_has() {
     cluster.kill(2).await;
     cluster.restart(2).await;
     cluster.agrees().await;
-    assert_eq!(road.sendings().len(), 2);
+    assert_eq!(transport.sendings().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_snapshot_begins_at_its_first_byte() {
-    let road = Road::default();
-    let mut cluster = alone(&road).await;
-    road.cut_after(CUT_AFTER);
+    let transport = FaultyTransport::default();
+    let mut cluster = alone(&transport).await;
+    transport.cut_after(CUT_AFTER);
     cluster.join(2).await.expect("it joins");
-    cut(&road).await;
+    cut(&transport).await;
     fill(&cluster, "k").await;
-    road.open();
-    let sendings = arrived(&cluster, &road).await;
+    transport.open();
+    let sendings = arrived(&cluster, &transport).await;
     let [first, second] = &sendings[..] else {
         panic!("{} sendings", sendings.len());
     };
@@ -120,44 +120,44 @@ async fn another_snapshot_begins_at_its_first_byte() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flipped_bit_in_what_has_arrived_has_all_of_it_sent_again() {
-    let road = Road::default();
-    let mut cluster = alone(&road).await;
-    road.cut_after(CUT_AFTER);
+    let transport = FaultyTransport::default();
+    let mut cluster = alone(&transport).await;
+    transport.cut_after(CUT_AFTER);
     let folder = TempDir::new().expect("a folder");
-    let shelf = Arc::new(Mutex::new(Shelf::default()));
-    let disk = Shelved {
+    let snapshots = Arc::new(Mutex::new(MemorySnapshots::default()));
+    let disk = FaultyDisk {
         folder: folder.path().to_owned(),
-        shelf: Arc::clone(&shelf),
+        snapshots: Arc::clone(&snapshots),
     };
     cluster.join_with(2, disk).await;
-    cut(&road).await;
+    cut(&transport).await;
     eventually("a part has arrived", || {
-        shelf.lock().expect("no panic").try_damage()
+        snapshots.lock().expect("no panic").try_damage()
     })
     .await;
-    road.open();
-    let sendings = arrived(&cluster, &road).await;
+    transport.open();
+    let sendings = arrived(&cluster, &transport).await;
     let [first, second, third] = &sendings[..] else {
         panic!("{} sendings", sendings.len());
     };
     went_on(first, second);
     assert_eq!(third.outline, first.outline);
     assert_eq!((third.from(), third.parts), (0, third.parts_of_all()));
-    let left = shelf.lock().expect("no panic").count();
+    let left = snapshots.lock().expect("no panic").count();
     assert_eq!(left, 1, "what was damaged is gone");
 }
 
 /// It was taken for a broken connection: the member was sent the same for ever, and told nobody why.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fails_while_a_snapshot_arrives_stops_the_member() {
-    let road = Road::default();
-    let mut cluster = alone(&road).await;
+    let transport = FaultyTransport::default();
+    let mut cluster = alone(&transport).await;
     let folder = TempDir::new().expect("a folder");
-    let shelf = Arc::new(Mutex::new(Shelf::default()));
-    shelf.lock().expect("no panic").fail();
-    let disk = Shelved {
+    let snapshots = Arc::new(Mutex::new(MemorySnapshots::default()));
+    snapshots.lock().expect("no panic").fail();
+    let disk = FaultyDisk {
         folder: folder.path().to_owned(),
-        shelf,
+        snapshots,
     };
     let joined = cluster.join_with(2, disk).await;
     let cause = tokio::time::timeout(DEADLINE, joined.failed()).await;
@@ -167,10 +167,10 @@ async fn a_disk_that_fails_while_a_snapshot_arrives_stops_the_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_leader_goes_on_with_the_same_snapshot() {
-    let road = Road::default();
+    let transport = FaultyTransport::default();
     let mut cluster = Cluster::empty();
     for node in [1, 3] {
-        cluster.lives_in(node, road.environment());
+        cluster.lives_in(node, transport.environment());
     }
     cluster.grow(3).await;
     lead(&cluster, 1).await;
@@ -179,12 +179,12 @@ async fn the_next_leader_goes_on_with_the_same_snapshot() {
     cluster.agrees().await;
     let heir = cluster.running[&3].clone();
     heir.take_snapshot().await.expect("it is taken");
-    road.cut_after(CUT_AFTER);
+    transport.cut_after(CUT_AFTER);
     cluster.restart(2).await;
-    cut(&road).await;
+    cut(&transport).await;
     lead(&cluster, 3).await;
-    road.open();
-    let sendings = arrived(&cluster, &road).await;
+    transport.open();
+    let sendings = arrived(&cluster, &transport).await;
     went_on(&sendings[0], sendings.last().expect("some"));
 }
 
@@ -202,14 +202,14 @@ async fn lead(cluster: &Cluster, node: NodeId) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_does_not_know_the_question_is_sent_all_of_it() {
-    let road = Road::default();
-    let mut cluster = alone(&road).await;
-    road.cut_after(CUT_AFTER);
+    let transport = FaultyTransport::default();
+    let mut cluster = alone(&transport).await;
+    transport.cut_after(CUT_AFTER);
     cluster.join(2).await.expect("it joins");
-    cut(&road).await;
-    road.knows_no_question();
-    road.open();
-    let sendings = arrived(&cluster, &road).await;
+    cut(&transport).await;
+    transport.knows_no_question();
+    transport.open();
+    let sendings = arrived(&cluster, &transport).await;
     let last = sendings.last().expect("some");
     assert!(!last.asked);
     assert_eq!((last.from(), last.parts), (0, last.parts_of_all()));

@@ -1,0 +1,356 @@
+//! Launching and querying jobs, and the reports that executors send.
+
+mod launch;
+mod priority;
+
+use serde::{Deserialize, Serialize};
+
+use crate::bounds;
+use crate::integer;
+use crate::limits::SourcedLimit;
+use crate::params::Params;
+use crate::problem::{ErrorCode, Problem, RetryWith};
+use crate::query::Consistency;
+use crate::time::Timestamp;
+
+pub use launch::{
+    BatchAnswer, BatchItem, LaunchBatch, LaunchQuery, LaunchRequest, LaunchResult, Launches,
+};
+pub use priority::Priority;
+
+/// A node of a running workflow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `job` and `node`")]
+pub struct WorkflowNode {
+    /// The parent: a workflow job that has not ended.
+    pub job: String,
+    /// The node, by its id in the parent's snapshot of the workflow.
+    pub node: String,
+}
+
+/// Who executes a job (S13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Executor {
+    /// A worker on a server that the cluster picks.
+    Server,
+    /// The client that launched the job. It must renew the job's lease.
+    Caller,
+}
+
+/// The query of `GET /v1/jobs/{id}`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JobQuery {
+    /// Delays the response until the job reaches this point.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait: Option<Wait>,
+    /// The maximum wait in seconds, up to [`crate::bounds::WAIT_S_MAX`]. A timeout returns 202.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 0, { bounds::WAIT_S_MAX }>"
+    )]
+    pub timeout_s: Option<u64>,
+    /// The read consistency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
+
+/// The point that a long poll waits for. A final state ends every wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wait {
+    /// It has been started: `starting` or later.
+    Start,
+    /// It has ended.
+    End,
+}
+
+/// The query of `GET /v1/jobs`. A job must match all filters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JobsQuery {
+    /// Jobs in this state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<JobState>,
+    /// Jobs of this pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// Jobs of this event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
+    /// Jobs whose current attempt is on this server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// The page size, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 1, { bounds::PAGE_ITEMS_MAX as u64 }>"
+    )]
+    pub limit: Option<u32>,
+    /// Pagination cursor from the previous page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The read consistency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
+
+/// A job's state. `complete` and `aborted` are final.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    /// Not due yet: launched with a delay, or before a retry.
+    Delayed,
+    /// Waiting for a slot, a rate limit or a server.
+    Queued,
+    /// Started, and not yet confirmed by its executor.
+    Starting,
+    /// Confirmed by its executor.
+    Active,
+    /// Ended by its executor, with a code.
+    Complete,
+    /// Ended by the cluster, with an [`AbortReason`].
+    Aborted,
+}
+
+impl JobState {
+    /// Whether the job has ended.
+    #[must_use]
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Complete | Self::Aborted)
+    }
+
+    /// Whether this state satisfies `wait`.
+    #[must_use]
+    pub fn has_come(self, wait: Wait) -> bool {
+        match wait {
+            Wait::Start => !matches!(self, Self::Delayed | Self::Queued),
+            Wait::End => self.is_final(),
+        }
+    }
+}
+
+/// Why a job was aborted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AbortReason {
+    /// A rate limit was exhausted (S16).
+    RateLimited,
+    /// The pool had no free slot (S16).
+    ConcurrencyLimited,
+    /// The queue was full (S16).
+    QueueFull,
+    /// No server could take it (S16, S18).
+    NoServer,
+    /// Its server was silent for the whole lease, or restarted (S42).
+    ServerLost,
+    /// Its attempts were not confirmed in time (S15).
+    StartTimeout,
+    /// Its caller did not renew its lease (S46).
+    LeaseExpired,
+    /// It was cancelled (S48).
+    Cancelled,
+    /// Its event was deleted while it waited (S10).
+    EventMissing,
+    /// It exceeded its time limit (S50).
+    TimeLimit,
+}
+
+impl AbortReason {
+    /// Returns the error code for a job that was denied admission, or `None` for one that was
+    /// admitted and aborted later.
+    #[must_use]
+    pub fn refuses_launch(self) -> Option<ErrorCode> {
+        match self {
+            Self::RateLimited => Some(ErrorCode::RateLimited),
+            Self::ConcurrencyLimited => Some(ErrorCode::ConcurrencyLimited),
+            Self::QueueFull => Some(ErrorCode::QueueFull),
+            Self::NoServer => Some(ErrorCode::NoServer),
+            Self::EventMissing => Some(ErrorCode::EventMissing),
+            Self::ServerLost
+            | Self::StartTimeout
+            | Self::LeaseExpired
+            | Self::Cancelled
+            | Self::TimeLimit => None,
+        }
+    }
+}
+
+impl JobView {
+    /// Converts the job to the result of its launch.
+    ///
+    /// # Errors
+    /// The job was denied admission. Its id stays in use, so a retry needs a new one (S40).
+    pub fn launched(self) -> Result<Self, Box<Problem>> {
+        let Some(code) = self.reason.and_then(AbortReason::refuses_launch) else {
+            return Ok(self);
+        };
+        let mut problem = Problem::new(code, format!("job \"{}\" was aborted: {code}", self.id));
+        problem.retry_with = Some(RetryWith::NewId);
+        problem.job = Some(Box::new(self));
+        Err(Box::new(problem))
+    }
+}
+
+/// A position in the replicated log. Launches and starts are numbered separately, so a launch and a
+/// start in the same entry are not ordered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LogPlace {
+    /// Index of the log entry.
+    pub index: u64,
+    /// The number of the launch or start within the entry, from 0.
+    pub ordinal: u32,
+}
+
+/// A job in a response.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct JobView {
+    /// The id.
+    pub id: String,
+    /// The event from which it was launched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
+    /// The state.
+    pub state: JobState,
+    /// The exit code of a `complete` job; 0 is success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<i32>,
+    /// Why an `aborted` job ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<AbortReason>,
+    /// The executor's description of the result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// The pool (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`. Absent until the job's
+    /// limits are resolved (S8), because they can select the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// The priority.
+    pub priority: Priority,
+    /// Who executes it.
+    pub executor: Executor,
+    /// The workflow node from which it was launched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow: Option<WorkflowNode>,
+    /// The number of the current or last attempt; 0 before the first start.
+    pub attempt: u32,
+    /// The server of the current or last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// Whether the active job has been asked to stop (S48, S50).
+    #[serde(default)]
+    pub cancel: bool,
+    /// The number of jobs ahead of a `queued` job; 0 for the head. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<u64>,
+    /// When it was launched.
+    pub launched_at: Timestamp,
+    /// The launch sequence number, which orders jobs of equal priority (S19).
+    pub launch_number: u64,
+    /// When a `delayed` job becomes due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due_at: Option<Timestamp>,
+    /// The committed start time of the current or last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// The log position of that start, usable as a fencing token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_index: Option<LogPlace>,
+    /// When the attempt was confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_at: Option<Timestamp>,
+    /// When the job ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<Timestamp>,
+    /// The caller's lease in seconds, for jobs that a caller executes (S46).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_s: Option<u64>,
+    /// Its limits, each with its source (S7).
+    #[serde(default)]
+    pub limits: Vec<SourcedLimit>,
+    /// Its parameters; absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub params: Option<Params>,
+    /// Its meta log, oldest first; absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub meta: Vec<MetaLine>,
+}
+
+impl JobView {
+    /// Whether the job completed with code 0.
+    #[must_use]
+    pub fn has_succeeded(&self) -> bool {
+        self.state == JobState::Complete && self.code == Some(0)
+    }
+}
+
+/// A line of a job's meta log (S11, S35).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetaLine {
+    /// When it was written.
+    pub at: Timestamp,
+    /// A human-readable message.
+    pub text: String,
+}
+
+/// The executor's confirmation of an attempt: `POST /v1/jobs/{id}/started` (S13, S14).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `attempt`")]
+pub struct StartedRequest {
+    /// The attempt.
+    pub attempt: u32,
+}
+
+/// Renews the caller's lease: `POST /v1/jobs/{id}/heartbeat` (S46).
+///
+/// The lease of an unfinished job is renewed regardless of `attempt`. If that is not the current
+/// attempt, the request fails with `stale_attempt` and the sender must stop it. If the job has
+/// ended, it fails with `final`. Both errors include the job.
+///
+/// An executor on a server has no lease of its own, but may send this to learn whether it must
+/// stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+pub struct HeartbeatRequest {
+    /// The attempt that the caller runs; absent while it waits for its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u32>,
+}
+
+/// Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the [`JobView`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `attempt` and `code`")]
+pub struct CompletedRequest {
+    /// The attempt.
+    pub attempt: u32,
+    /// The exit code; 0 is success.
+    pub code: i32,
+    /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+}
+
+/// The response to `started` and `heartbeat`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptAnswer {
+    /// The job's state.
+    pub state: JobState,
+    /// Its current attempt.
+    pub attempt: u32,
+    /// The lease in seconds, counted from when the request was sent (S41). Absent for a job on a
+    /// server, which uses the server's lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_s: Option<u64>,
+    /// Whether the executor must stop and report completion (S48, S50). The job keeps its slot
+    /// until then.
+    pub cancel: bool,
+}

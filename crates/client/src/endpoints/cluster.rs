@@ -1,0 +1,63 @@
+//! Cluster membership, leadership transfer and the audit log.
+
+use fermata_api::audit::AuditRecord;
+use fermata_api::cluster::{ClusterView, MemberBody, TransferRequest};
+use fermata_api::query::{Page, PageQuery};
+use fermata_api::routes;
+use http::Method;
+
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+/// The cluster.
+impl Client {
+    /// Returns a page of the audit log, newest first.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn audit(&self, query: &PageQuery) -> Result<Page<AuditRecord>, ClientError> {
+        self.page(routes::AUDIT, query).await
+    }
+
+    /// Returns the responding node's view of the cluster.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn cluster(&self) -> Result<ClusterView, ClientError> {
+        self.get(routes::CLUSTER.to_owned()).await
+    }
+
+    /// Adds a node.
+    ///
+    /// # Errors
+    /// Codes include `membership_conflict`. Not retried after an unknown outcome.
+    pub async fn add_member(&self, member: &MemberBody) -> Result<ClusterView, ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::MEMBERS)
+            .json(member)?
+            .once_only();
+        self.send(&call).await?.value()
+    }
+
+    /// Removes a node.
+    ///
+    /// # Errors
+    /// Codes include `unknown_member` and `membership_conflict`. Not retried after an unknown
+    /// outcome.
+    pub async fn remove_member(&self, id: u64) -> Result<(), ClientError> {
+        let target = routes::path(routes::MEMBER, &id.to_string());
+        let call = ApiRequest::new(Method::DELETE, target).once_only();
+        self.send(&call).await?.accepted()
+    }
+
+    /// Transfers leadership to node `to`, or to the most up-to-date follower.
+    ///
+    /// # Errors
+    /// Codes include `unknown_member`. Not retried after an unknown outcome.
+    pub async fn transfer(&self, to: Option<u64>) -> Result<ClusterView, ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::TRANSFER)
+            .json(&TransferRequest { to })?
+            .once_only();
+        self.send(&call).await?.value()
+    }
+}

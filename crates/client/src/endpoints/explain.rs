@@ -1,0 +1,56 @@
+//! Dry runs and explanations of why a job waits. These are read-only and safe to retry.
+
+use fermata_api::jobs::{LaunchBatch, LaunchQuery, LaunchRequest};
+use fermata_api::routes;
+use fermata_api::why::{DryRunAnswer, WhyView};
+use http::Method;
+
+use super::query_string;
+use crate::batches::with_id;
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+impl Client {
+    /// Predicts the outcome of a launch without consuming capacity or an id.
+    ///
+    /// # Errors
+    /// The error that would reject the launch, such as `event_missing`. A predicted abort is a
+    /// successful result.
+    pub async fn dry_run(&self, launch: LaunchRequest) -> Result<WhyView, ClientError> {
+        let call = ApiRequest::new(Method::POST, dry_run()?).json(&with_id(launch))?;
+        self.send(&call).await?.value()
+    }
+
+    /// Predicts the outcome of a batch of up to [`fermata_api::bounds::BATCH_JOBS_MAX`] launches.
+    /// Each sees the capacity that earlier ones would use.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. Errors of individual jobs are in their results.
+    pub async fn dry_run_batch(
+        &self,
+        launches: Vec<LaunchRequest>,
+    ) -> Result<DryRunAnswer, ClientError> {
+        let batch = LaunchBatch {
+            jobs: launches.into_iter().map(with_id).collect(),
+        };
+        let call = ApiRequest::new(Method::POST, dry_run()?).json(&batch)?;
+        self.send(&call).await?.value()
+    }
+
+    /// Explains why a job is waiting, with the state of each gate.
+    ///
+    /// # Errors
+    /// Codes include `unknown_job`.
+    pub async fn why(&self, id: &str) -> Result<WhyView, ClientError> {
+        self.get(routes::path(routes::JOB_WHY, id)).await
+    }
+}
+
+fn dry_run() -> Result<String, ClientError> {
+    let query = LaunchQuery {
+        dry_run: Some(true),
+        ..LaunchQuery::default()
+    };
+    Ok(format!("{}{}", routes::JOBS, query_string(&query)?))
+}

@@ -1,0 +1,83 @@
+//! Typed methods for the API's endpoints. All follow the leader and observe the client's deadline.
+
+mod cluster;
+mod definitions;
+mod explain;
+mod jobs;
+mod long_poll;
+mod pools;
+mod replace;
+mod servers;
+mod upgrade;
+
+use std::fmt::Display;
+
+use fermata_api::query::Page;
+use fermata_api::routes;
+use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+impl Client {
+    async fn get<T: DeserializeOwned>(&self, target: String) -> Result<T, ClientError> {
+        self.send(&ApiRequest::new(Method::GET, target))
+            .await?
+            .value()
+    }
+
+    async fn page<Q: Serialize, T: DeserializeOwned>(
+        &self,
+        route: &str,
+        query: &Q,
+    ) -> Result<Page<T>, ClientError> {
+        self.get(format!("{route}{}", query_string(query)?)).await
+    }
+
+    async fn put<B: Serialize, T: DeserializeOwned>(
+        &self,
+        target: String,
+        body: &B,
+    ) -> Result<T, ClientError> {
+        let call = ApiRequest::new(Method::PUT, target).json(body)?;
+        self.send(&call).await?.value()
+    }
+
+    async fn post<B: Serialize, T: DeserializeOwned>(
+        &self,
+        target: String,
+        body: &B,
+    ) -> Result<T, ClientError> {
+        let call = ApiRequest::new(Method::POST, target).json(body)?;
+        self.send(&call).await?.value()
+    }
+
+    async fn delete(&self, target: String) -> Result<(), ClientError> {
+        self.send(&ApiRequest::new(Method::DELETE, target))
+            .await?
+            .accepted()
+    }
+}
+
+/// Encodes a flat struct as a query string, which is empty if no field is set.
+fn query_string<T: Serialize>(query: &T) -> Result<String, ClientError> {
+    let fields = serde_json::to_value(query)
+        .map_err(|error| ClientError::InvalidRequest(error.to_string()))?;
+    let mut text = String::new();
+    for (name, value) in fields.as_object().into_iter().flatten() {
+        let value: &dyn Display = match value {
+            Value::Null => continue,
+            Value::String(value) => value,
+            value => value,
+        };
+        text.push(if text.is_empty() { '?' } else { '&' });
+        text.push_str(name);
+        text.push('=');
+        text.push_str(&routes::encode(&value.to_string()));
+    }
+    Ok(text)
+}

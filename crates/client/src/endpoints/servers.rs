@@ -1,0 +1,97 @@
+//! Server definitions and worker polls.
+
+use std::time::Duration;
+
+use fermata_api::query::{Page, PageQuery};
+use fermata_api::routes;
+use fermata_api::servers::{LeaveRequest, PollAnswer, PollRequest, ServerBody, ServerView};
+use http::Method;
+
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+/// Servers.
+impl Client {
+    /// Creates or replaces a server. If `revision` is set, it must match the stored one.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `revision_conflict`.
+    pub async fn put_server(
+        &self,
+        id: &str,
+        server: &ServerBody,
+    ) -> Result<ServerView, ClientError> {
+        self.put(routes::path(routes::SERVER, id), server).await
+    }
+
+    /// Returns a server.
+    ///
+    /// # Errors
+    /// Codes include `unknown_server`.
+    pub async fn server(&self, id: &str) -> Result<ServerView, ClientError> {
+        self.get(routes::path(routes::SERVER, id)).await
+    }
+
+    /// Returns a page of servers, by id.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn servers(&self, query: &PageQuery) -> Result<Page<ServerView>, ClientError> {
+        self.page(routes::SERVERS, query).await
+    }
+
+    /// Deletes the server.
+    ///
+    /// # Errors
+    /// Codes include `unknown_server`, and `in_use` while a job runs on it.
+    pub async fn delete_server(&self, id: &str) -> Result<(), ClientError> {
+        self.delete(routes::path(routes::SERVER, id)).await
+    }
+
+    /// Sends one poll without retries, because the lease counts from the time of sending.
+    ///
+    /// The timeout is the poll's `wait_ms` plus `answer_timeout`. After a failure, the next poll
+    /// goes to another node. Polls do not count toward [`crate::ClientOptions::connections_max`].
+    ///
+    /// # Errors
+    /// Codes include `unknown_server` and `superseded`.
+    pub async fn poll_once(
+        &self,
+        server: &str,
+        poll: &PollRequest,
+        answer_timeout: Duration,
+    ) -> Result<PollAnswer, ClientError> {
+        let hold = Duration::from_millis(poll.wait_ms.unwrap_or(0));
+        let call = ApiRequest::new(Method::POST, routes::path(routes::SERVER_POLL, server))
+            .json(poll)?
+            .long_poll(hold)
+            .unlimited();
+        self.send_once(&call, answer_timeout).await?.value()
+    }
+
+    /// Disables a server and asks its worker to finish the running jobs and leave.
+    ///
+    /// # Errors
+    /// Codes include `unknown_server`.
+    pub async fn drain_server(&self, id: &str) -> Result<ServerView, ClientError> {
+        let nothing = serde_json::Map::new();
+        self.post(routes::path(routes::SERVER_DRAIN, id), &nothing)
+            .await
+    }
+
+    /// Reports that a worker is leaving. The server goes offline immediately, and its remaining
+    /// attempts are requeued or lost.
+    ///
+    /// # Errors
+    /// Codes include `unknown_server` and `superseded`.
+    pub async fn leave_server(
+        &self,
+        id: &str,
+        incarnation: u64,
+    ) -> Result<ServerView, ClientError> {
+        let leave = LeaveRequest { incarnation };
+        self.post(routes::path(routes::SERVER_LEAVE, id), &leave)
+            .await
+    }
+}

@@ -1,0 +1,78 @@
+//! Format upgrades, and the requests that need format 2.
+
+use fermata_api::audit::{AuditEntry, AuditQuery};
+use fermata_api::cluster::{FormatView, NodeView, UpgradeRequest};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::query::{Page, PageQuery};
+use fermata_api::routes;
+
+use crate::error::ClientError;
+use crate::transport::Client;
+
+impl Client {
+    /// Returns the cluster's format and the nodes that hold it back.
+    ///
+    /// # Errors
+    /// `membership_conflict` if the responding node supports only format 1.
+    pub async fn cluster_format(&self) -> Result<FormatView, ClientError> {
+        let response = self.get(routes::FORMAT.to_owned()).await;
+        self.explain_old_nodes(2, response).await
+    }
+
+    /// Raises the cluster's format, even if nodes run with `--hold-format`. Older binaries cannot
+    /// be used afterwards. Safe to repeat.
+    ///
+    /// # Errors
+    /// `membership_conflict`, naming the nodes that are too old or unreachable.
+    pub async fn upgrade_cluster(&self) -> Result<FormatView, ClientError> {
+        let request = UpgradeRequest::default();
+        let response = self.post(routes::UPGRADE.to_owned(), &request).await;
+        self.explain_old_nodes(2, response).await
+    }
+
+    /// Like [`Client::audit`], with the before and after values of each change.
+    ///
+    /// # Errors
+    /// `membership_conflict` on format 1, naming the nodes that hold the cluster back.
+    pub async fn audit_values(&self, query: &PageQuery) -> Result<Page<AuditEntry>, ClientError> {
+        let mut query = AuditQuery::from(query.clone());
+        query.values = Some(true);
+        let response = self.page(routes::AUDIT, &query).await;
+        self.explain_old_nodes(2, response).await
+    }
+
+    /// A node that predates a feature only reports an unknown route or field. Replaces that error
+    /// with one that names the nodes to upgrade.
+    async fn explain_old_nodes<T>(
+        &self,
+        format: u32,
+        response: Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let code = response.as_ref().err().and_then(ClientError::code);
+        if !matches!(code, Some(ErrorCode::NotFound | ErrorCode::UnknownField)) {
+            return response;
+        }
+        let Ok(cluster) = self.cluster().await else {
+            return response;
+        };
+        let describe = |node: &NodeView| match node.format_max {
+            None => Some(format!("node {} is unreachable", node.id)),
+            Some(max) if max < format => Some(format!(
+                "node {} runs a binary that supports only format {max}",
+                node.id
+            )),
+            Some(_) => None,
+        };
+        let blockers: Vec<String> = cluster.nodes.iter().filter_map(describe).collect();
+        if cluster.format >= format || blockers.is_empty() {
+            return response;
+        }
+        let detail = format!(
+            "this request needs format {format}, but the cluster is on format {}: {}",
+            cluster.format,
+            blockers.join("; ")
+        );
+        let problem = Problem::new(ErrorCode::MembershipConflict, detail);
+        Err(ClientError::Refused(Box::new(problem)))
+    }
+}

@@ -1,0 +1,465 @@
+//! The background task that acquires, renews and releases a permit.
+//!
+//! ```text
+//! launch ──► wait ──► confirm ──► held ──► ended
+//!    ▲         │ the lease lapsed   │ lost
+//!    └─────────┘                    └──► stop renewing, report the completion
+//! ```
+
+use std::time::Duration;
+
+use fermata_api::bounds::{DURATION_S_MAX, LIMITS_MAX};
+use fermata_api::jobs::{
+    AbortReason, CompletedRequest, Executor, JobState, JobView, LaunchRequest, Wait,
+};
+use fermata_api::limits::{Limit, RetryLimit};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::why::WhyView;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tracing::{debug, info, warn};
+use uuid::Uuid;
+
+use super::renewal::Renewal;
+use super::{Permit, PermitError, PermitOptions, PermitStop, end, withdrawn};
+use crate::error::{Cause, ClientError};
+use crate::notify;
+use crate::transport::Client;
+
+/// The duration of each long poll for the start.
+const HOLD: Duration = Duration::from_secs(10);
+/// The timeout for withdrawing a job.
+const WITHDRAW_MAX: Duration = Duration::from_secs(2);
+/// How long withdrawal may delay a timed-out caller. It then continues in the background.
+const WITHDRAW_LATE_MAX: Duration = Duration::from_millis(250);
+/// The timeout for asking why the job was blocked.
+const WHY_MAX: Duration = Duration::from_millis(250);
+const LEASE_MIN: Duration = Duration::from_secs(1);
+/// The longest lease (S3).
+const LEASE_MAX: Duration = Duration::from_secs(DURATION_S_MAX);
+/// The stop margin is at most the lease divided by this.
+const STOP_SHARE: u32 = 3;
+
+pub(super) type Grant = oneshot::Sender<Result<Permit, PermitError>>;
+
+/// Acquires a permit.
+pub(super) struct PermitTask {
+    client: Client,
+    launch: LaunchRequest,
+    /// Whether the caller chose the id, in which case it must not be replaced.
+    has_own_id: bool,
+    options: PermitOptions,
+    lease: Duration,
+    begun: Instant,
+    /// The id of a job that may exist in the cluster.
+    pending: Option<String>,
+    /// The launch in flight, if any. A cancellation must wait for it, or it would find no job.
+    launching: JoinSet<Result<JobView, ClientError>>,
+    /// Whether any node has responded.
+    has_responded: bool,
+    /// The error of the last request, if it failed.
+    failure: Option<ClientError>,
+}
+
+/// Renews an acquired permit.
+struct HeldPermit {
+    client: Client,
+    job: JobView,
+    renewal: Renewal,
+    lease: Duration,
+    stop_margin: Duration,
+}
+
+/// The result of waiting for a start.
+enum WaitOutcome {
+    Confirmed(JobView),
+    Ended(JobView),
+    /// The job no longer exists.
+    Forgotten,
+}
+
+impl PermitTask {
+    pub(super) fn new(client: Client, launch: LaunchRequest, options: PermitOptions) -> Self {
+        let lease = options.lease.clamp(LEASE_MIN, LEASE_MAX);
+        let lease_s = lease.as_secs() + u64::from(lease.subsec_nanos() != 0);
+        // Disable inherited retries: no one would execute another attempt.
+        let mut limits = launch.limits;
+        limits.retain(|limit| !matches!(limit, Limit::Retry(_)));
+        if limits.len() < LIMITS_MAX {
+            limits.push(RetryLimit::new(0, 0).into());
+        }
+        Self {
+            client,
+            has_own_id: launch.id.is_some(),
+            launch: LaunchRequest {
+                executor: Some(Executor::Caller),
+                lease_s: Some(lease_s),
+                limits,
+                ..launch
+            },
+            options,
+            lease: Duration::from_secs(lease_s),
+            begun: Instant::now(),
+            pending: None,
+            launching: JoinSet::new(),
+            has_responded: false,
+            failure: None,
+        }
+    }
+
+    pub(super) async fn run(mut self, mut grant: Grant, given_up: oneshot::Receiver<()>) {
+        let got = tokio::select! {
+            got = self.get() => got,
+            Ok(()) = given_up => Err(PermitError::GivenUp),
+            () = grant.closed() => Err(PermitError::ShutDown),
+        };
+        match got {
+            Ok(held) => held.run(grant).await,
+            Err(error) => {
+                // Do not make a timed-out caller wait for unresponsive nodes.
+                let is_late = matches!(
+                    error,
+                    PermitError::TimedOut { .. } | PermitError::Unreachable { .. }
+                );
+                let time = if is_late {
+                    WITHDRAW_LATE_MAX
+                } else {
+                    WITHDRAW_MAX
+                };
+                let mut withdrawing = std::pin::pin!(self.withdraw());
+                let withdrawn = timeout(time, &mut withdrawing).await;
+                // The caller may be gone.
+                let _ = grant.send(Err(error));
+                if withdrawn.is_err() {
+                    withdrawing.await;
+                }
+            }
+        }
+    }
+
+    async fn get(&mut self) -> Result<HeldPermit, PermitError> {
+        let Some(wait) = self.options.wait else {
+            return self.acquire().await;
+        };
+        // A wait that overflows the clock is unlimited.
+        let Some(ends) = self.begun.checked_add(wait) else {
+            return self.acquire().await;
+        };
+        match timeout_at(ends, self.acquire()).await {
+            Ok(got) => got,
+            Err(_) if self.has_responded && self.failure.is_none() => {
+                let why = self.why().await.map(Box::new);
+                Err(PermitError::TimedOut { wait, why })
+            }
+            Err(_) => Err(self.unreachable()),
+        }
+    }
+
+    /// Asks why the job is blocked, with a short timeout.
+    async fn why(&self) -> Option<WhyView> {
+        let why = self.client.why(self.pending.as_ref()?);
+        timeout(WHY_MAX, why).await.ok()?.ok()
+    }
+
+    async fn acquire(&mut self) -> Result<HeldPermit, PermitError> {
+        loop {
+            let (job, sent) = self.launched().await?;
+            let renewal = Renewal::new(self.client.clone(), job.id.clone(), self.lease, sent);
+            let waited = tokio::select! {
+                waited = self.confirmed(job, &renewal) => waited?,
+                problem = renewal.run(None) => match problem.job {
+                    Some(job) => WaitOutcome::Ended(*job),
+                    None => WaitOutcome::Forgotten,
+                },
+            };
+            match waited {
+                WaitOutcome::Confirmed(job) => {
+                    return Ok(HeldPermit {
+                        client: self.client.clone(),
+                        job,
+                        renewal,
+                        lease: self.lease,
+                        stop_margin: self.stop_margin(),
+                    });
+                }
+                WaitOutcome::Ended(job) => self.relaunch_after(job)?,
+                WaitOutcome::Forgotten => self.relaunch()?,
+            }
+        }
+    }
+
+    /// Launches the job, retrying with the same id. Also returns when the first attempt was sent,
+    /// because retries do not renew the lease.
+    async fn launched(&mut self) -> Result<(JobView, Instant), PermitError> {
+        let new_id = || Uuid::now_v7().to_string();
+        let id = self.launch.id.get_or_insert_with(new_id).clone();
+        let sent = Instant::now();
+        let mut is_unknown = false;
+        loop {
+            self.pending = Some(id.clone());
+            let (client, launch) = (self.client.clone(), self.launch.clone());
+            self.launching
+                .spawn(async move { client.launch(launch).await });
+            let Some(Ok(launched)) = self.launching.join_next().await else {
+                return Err(PermitError::ShutDown);
+            };
+            match launched {
+                Ok(job) => {
+                    self.on_response();
+                    return Ok((job, sent));
+                }
+                Err(error) => {
+                    is_unknown |= matches!(error, ClientError::Unknown { .. });
+                    if !is_unknown {
+                        self.pending = None;
+                    }
+                    self.failed(error)?;
+                }
+            }
+        }
+    }
+
+    /// Waits for the start, confirms it, and waits until more than the stop margin is left of the
+    /// lease.
+    async fn confirmed(
+        &mut self,
+        mut job: JobView,
+        renewal: &Renewal,
+    ) -> Result<WaitOutcome, PermitError> {
+        loop {
+            job = match job.state {
+                JobState::Complete | JobState::Aborted => return Ok(WaitOutcome::Ended(job)),
+                JobState::Queued | JobState::Delayed if self.options.gives_up_queued => {
+                    return Err(PermitError::Queued(self.why().await.map(Box::new)));
+                }
+                JobState::Starting | JobState::Active
+                    if self.confirm(&job.id, job.attempt).await? =>
+                {
+                    let mut status = renewal.status();
+                    let least = self.stop_margin();
+                    // The sender is borrowed, so the channel cannot close.
+                    let _ = status
+                        .wait_for(|status| status.sent.elapsed() + least < self.lease)
+                        .await;
+                    job.state = JobState::Active;
+                    return Ok(WaitOutcome::Confirmed(job));
+                }
+                _ => match self.wait_for_start(&job.id).await? {
+                    Some(job) => job,
+                    None => return Ok(WaitOutcome::Forgotten),
+                },
+            }
+        }
+    }
+
+    /// Long-polls for the start. Returns `None` if the job no longer exists.
+    async fn wait_for_start(&mut self, id: &str) -> Result<Option<JobView>, PermitError> {
+        loop {
+            match self.client.job_and_wait(id, Wait::Start, HOLD).await {
+                Ok(job) => {
+                    self.on_response();
+                    return Ok(Some(job));
+                }
+                Err(error) if error.code() == Some(ErrorCode::UnknownJob) => return Ok(None),
+                Err(error) => self.failed(error)?,
+            }
+        }
+    }
+
+    /// Confirms an attempt. Returns false if it must not run and the job needs to be read again.
+    async fn confirm(&mut self, id: &str, attempt: u32) -> Result<bool, PermitError> {
+        loop {
+            match self.client.started(id, attempt).await {
+                Ok(answer) => {
+                    self.on_response();
+                    return Ok(answer.state == JobState::Active && answer.attempt == attempt);
+                }
+                Err(error) => match error.code() {
+                    Some(ErrorCode::StaleAttempt | ErrorCode::Final | ErrorCode::UnknownJob) => {
+                        return Ok(false);
+                    }
+                    // The cluster is reachable and still running the start action.
+                    _ if error.cause().is_some_and(Cause::is_start_action_pending) => {
+                        self.on_response();
+                    }
+                    _ => self.failed(error)?,
+                },
+            }
+        }
+    }
+
+    /// Handles a job that ended while waiting. Relaunches it if this process was unresponsive for
+    /// too long.
+    fn relaunch_after(&mut self, job: JobView) -> Result<(), PermitError> {
+        let was_absent = matches!(
+            job.reason,
+            Some(AbortReason::LeaseExpired | AbortReason::StartTimeout)
+        );
+        if was_absent && !self.has_own_id {
+            return self.relaunch();
+        }
+        self.pending = None;
+        Err(PermitError::Ended(Box::new(job)))
+    }
+
+    fn relaunch(&mut self) -> Result<(), PermitError> {
+        let lost = self.pending.take().unwrap_or_default();
+        if self.has_own_id {
+            let detail = format!("job \"{lost}\" not found");
+            let problem = Problem::new(ErrorCode::UnknownJob, detail);
+            return Err(PermitError::Refused(Box::new(problem)));
+        }
+        warn!(
+            job = lost,
+            "lease expired while waiting; relaunching the job"
+        );
+        self.launch.id = None;
+        Ok(())
+    }
+
+    fn on_response(&mut self) {
+        self.has_responded = true;
+        if self.failure.take().is_some() {
+            info!("the cluster is reachable again");
+        }
+    }
+
+    /// Records a failed request. Returns `Ok` if it should be retried.
+    fn failed(&mut self, error: ClientError) -> Result<(), PermitError> {
+        match error {
+            // The client's own connections are busy, which is not a cluster failure.
+            ClientError::Unavailable {
+                cause: Cause::Busy, ..
+            } => Ok(()),
+            error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. }) => {
+                if self.failure.is_none() && !self.options.gives_up_unreachable {
+                    warn!(%error, "cannot reach the cluster; retrying");
+                }
+                self.failure = Some(error);
+                if self.options.gives_up_unreachable {
+                    return Err(self.unreachable());
+                }
+                Ok(())
+            }
+            ClientError::Refused(problem) => {
+                self.pending = None;
+                Err(PermitError::refused(problem))
+            }
+            error => Err(PermitError::Client(error)),
+        }
+    }
+
+    fn unreachable(&mut self) -> PermitError {
+        PermitError::Unreachable {
+            waited: self.begun.elapsed(),
+            cause: self.failure.take(),
+        }
+    }
+
+    fn stop_margin(&self) -> Duration {
+        self.options.stop_margin.min(self.lease / STOP_SHARE)
+    }
+
+    /// Cancels the pending job. If that fails, its lease expires.
+    async fn withdraw(&mut self) {
+        let Some(id) = self.pending.take() else {
+            return;
+        };
+        let withdrawn = async {
+            if let Some(Ok(Err(refused @ ClientError::Refused(_)))) =
+                self.launching.join_next().await
+            {
+                // Any job with this id belongs to someone else.
+                return Err(refused);
+            }
+            let job = self.client.cancel(&id).await?;
+            if job.state != JobState::Active {
+                return Ok(job);
+            }
+            // The job was confirmed in the meantime and keeps its slot until it is completed.
+            self.client.completed(&id, &withdrawn(job.attempt)).await
+        };
+        if let Ok(Err(error)) = timeout(WITHDRAW_MAX, withdrawn).await {
+            debug!(%error, job = id, "cannot withdraw the job");
+        }
+    }
+}
+
+impl HeldPermit {
+    /// Delivers the permit and renews it until it is released.
+    async fn run(self, grant: Grant) {
+        let (release, released) = oneshot::channel();
+        let (stop, told) = watch::channel(None);
+        let permit = Permit {
+            client: self.client.clone(),
+            job: self.job.clone(),
+            lease: self.lease,
+            status: self.renewal.status(),
+            stop: told,
+            ending: Some(withdrawn(self.job.attempt)),
+            release: Some(release),
+        };
+        // If the caller is gone, the permit is dropped and thereby released.
+        let _ = grant.send(Ok(permit));
+        // A closed channel means that the holder reported the completion itself.
+        let Ok(completed) = self.keep(released, &stop).await else {
+            return;
+        };
+        if let Err(error) = end(&self.client, &self.job.id, &completed).await {
+            warn!(%error, job = self.job.id, "cannot report the permit's completion");
+        }
+    }
+
+    async fn keep(
+        &self,
+        mut released: oneshot::Receiver<CompletedRequest>,
+        stop: &watch::Sender<Option<PermitStop>>,
+    ) -> Result<CompletedRequest, oneshot::error::RecvError> {
+        let mut status = self.renewal.status();
+        let mut renewing = std::pin::pin!(self.renewal.run(Some(self.job.attempt)));
+        loop {
+            let now = *status.borrow_and_update();
+            if now.is_cancelled {
+                notify::raise(stop, Some(PermitStop::Cancelled));
+            }
+            let told = *stop.borrow();
+            let ends = now.sent + self.lease;
+            let next = match told {
+                Some(PermitStop::Lapsing) => ends,
+                _ => ends - self.stop_margin,
+            };
+            tokio::select! {
+                biased;
+                completed = &mut released => return completed,
+                () = sleep_until(next), if told < Some(PermitStop::Lost) => {
+                    let is_over = Instant::now() >= ends;
+                    let why = if is_over { PermitStop::Lost } else { PermitStop::Lapsing };
+                    notify::raise(stop, Some(why));
+                }
+                problem = &mut renewing, if told < Some(PermitStop::Lost) => {
+                    // The holder's own completion may still be in flight.
+                    if !is_own_end(&problem) {
+                        warn!(job = self.job.id, %problem, "permit lost");
+                    }
+                    notify::raise(stop, Some(PermitStop::Lost));
+                }
+                // The sender is borrowed, so the channel cannot close.
+                _ = status.changed() => {}
+            }
+        }
+    }
+}
+
+/// Whether a renewal failed because the holder completed the job. Only the holder can complete it,
+/// and a job that is asked to stop stays active until then.
+fn is_own_end(refused: &Problem) -> bool {
+    let job = refused.job.as_ref().filter(|job| job.state.is_final());
+    job.is_some_and(|job| {
+        job.state == JobState::Complete
+            || matches!(
+                job.reason,
+                Some(AbortReason::Cancelled | AbortReason::TimeLimit)
+            )
+    })
+}

@@ -1,0 +1,439 @@
+//! Sends requests: node selection, timeouts and retries.
+
+pub(crate) mod backoff;
+mod nodes;
+pub(crate) mod options;
+pub(crate) mod request;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fermata_api::headers as names;
+use fermata_api::problem::ErrorCode;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use serde::de::DeserializeOwned;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{debug, warn};
+
+use crate::error::{Cause, ClientError};
+use crate::response::{decode, decode_problem, exact_code};
+use crate::transport::backoff::{BACKOFF_MIN, jitter, next_backoff};
+use crate::transport::nodes::{Nodes, Origin};
+use crate::transport::options::{ClientOptions, TIME_MAX};
+use crate::transport::request::{ApiRequest, RequestClass, RetryPolicy, request};
+
+/// Maximum size of a response body.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum bytes of a response quoted in an error.
+const QUOTE_BYTES_MAX: usize = 256;
+/// The minimum response timeout, even for very short leases.
+pub(crate) const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+/// Maximum concurrent lease renewals. They have their own limit, so that a lease cannot expire
+/// behind other requests.
+const RENEWALS_MAX: usize = 32;
+/// Idle time before TCP keepalive starts. It detects a host that loses power during a long poll.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(3);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const KEEPALIVE_RETRIES: u32 = 3;
+/// How long an unused connection is kept.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// A client for one cluster. Clones share connections and the known leader.
+#[derive(Clone, Debug)]
+pub struct Client {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    http: hyper_util::client::legacy::Client<HttpConnector, Full<Bytes>>,
+    nodes: Nodes,
+    options: ClientOptions,
+    slots: Semaphore,
+    long_poll_slots: Semaphore,
+    renewal_slots: Semaphore,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Deadlines {
+    /// The end of the long poll. A retry on another node waits only for the remainder.
+    held: Instant,
+    /// The end of all attempts.
+    all: Instant,
+}
+
+/// A final response, successful or not.
+#[derive(Debug)]
+pub(crate) struct ApiResponse {
+    url: String,
+    status: StatusCode,
+    pub(crate) body: Bytes,
+}
+
+/// A failed attempt that may be retried.
+struct AttemptError {
+    cause: Cause,
+    /// Whether the request may have been applied anyway.
+    is_unknown: bool,
+}
+
+impl Shared {
+    /// Waits for a free slot. Returns `None` on timeout.
+    async fn acquire(
+        &self,
+        class: RequestClass,
+        ends: Instant,
+    ) -> Option<Option<SemaphorePermit<'_>>> {
+        let slots = match class {
+            RequestClass::Ordinary => &self.slots,
+            RequestClass::LongPoll => &self.long_poll_slots,
+            RequestClass::Renewal => &self.renewal_slots,
+            RequestClass::Unlimited => return Some(None),
+        };
+        let taken = timeout_at(ends, slots.acquire()).await.ok()?;
+        taken.ok().map(Some)
+    }
+}
+
+impl Deadlines {
+    fn new(call: &ApiRequest, deadline: Duration) -> Self {
+        let held = Instant::now() + call.hold;
+        Self {
+            held,
+            all: held + deadline.min(TIME_MAX),
+        }
+    }
+}
+
+impl ApiResponse {
+    fn is_of_another_cluster(&self) -> bool {
+        self.status == StatusCode::MISDIRECTED_REQUEST
+    }
+
+    /// Decodes the body, or returns the server's error.
+    pub(crate) fn value<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+        self.accepted()?;
+        decode(&self.body).map_err(|error| self.unexpected(&error))
+    }
+
+    /// Checks for success without decoding a value.
+    pub(crate) fn accepted(&self) -> Result<(), ClientError> {
+        if self.status.is_success() {
+            return Ok(());
+        }
+        match decode_problem(self.status, &self.body) {
+            Ok(problem) => Err(ClientError::Refused(Box::new(problem))),
+            Err(error) => Err(self.unexpected(&error)),
+        }
+    }
+
+    fn unexpected(&self, error: &serde_json::Error) -> ClientError {
+        let start = &self.body[..self.body.len().min(QUOTE_BYTES_MAX)];
+        ClientError::Unexpected {
+            url: self.url.clone(),
+            status: self.status.as_u16(),
+            detail: format!("{error}, in {:?}", String::from_utf8_lossy(start)),
+        }
+    }
+}
+
+impl Client {
+    /// Creates a client from node URLs. One reachable node is enough to discover the others.
+    /// Connections are opened on the first request.
+    ///
+    /// # Errors
+    /// The list is empty, or a URL is not `http://HOST:PORT`.
+    pub fn connect<I, S>(urls: I) -> Result<Self, ClientError>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<str>,
+    {
+        Self::connect_with(urls, ClientOptions::default())
+    }
+
+    /// Like [`Client::connect`], with options.
+    ///
+    /// # Errors
+    /// The list is empty, or a URL is not `http://HOST:PORT`.
+    pub fn connect_with<I, S>(urls: I, options: ClientOptions) -> Result<Self, ClientError>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<str>,
+    {
+        let options = ClientOptions {
+            deadline: options.deadline.min(TIME_MAX),
+            answer_timeout: options.answer_timeout.min(TIME_MAX),
+            connect_timeout: options.connect_timeout.min(TIME_MAX),
+            connections_max: options.connections_max.clamp(1, Semaphore::MAX_PERMITS),
+        };
+        let mut connector = HttpConnector::new();
+        connector.set_connect_timeout(Some(options.connect_timeout));
+        connector.set_nodelay(true);
+        connector.set_keepalive(Some(KEEPALIVE_IDLE));
+        connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
+        connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
+        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .pool_max_idle_per_host(options.connections_max)
+            .build(connector);
+        Ok(Self {
+            shared: Arc::new(Shared {
+                http,
+                nodes: Nodes::new(urls)?,
+                options,
+                slots: Semaphore::new(options.connections_max),
+                long_poll_slots: Semaphore::new(options.connections_max),
+                renewal_slots: Semaphore::new(RENEWALS_MAX),
+            }),
+        })
+    }
+
+    /// Returns the effective options, after clamping.
+    #[must_use]
+    pub fn options(&self) -> ClientOptions {
+        self.shared.options
+    }
+
+    /// Whether all long-poll slots are in use.
+    pub(crate) fn long_polls_saturated(&self) -> bool {
+        self.shared.long_poll_slots.available_permits() == 0
+    }
+
+    /// Retries the request until it gets a final response or the deadline passes.
+    pub(crate) async fn send(&self, call: &ApiRequest) -> Result<ApiResponse, ClientError> {
+        call.validate()?;
+        let began = Instant::now();
+        let ends = Deadlines::new(call, self.shared.options.deadline);
+        let mut pause = BACKOFF_MIN;
+        let mut is_unknown = false;
+        let mut has_warned = !call.warns_on_failure;
+        let mut before: Option<Cause> = None;
+        loop {
+            let failure = match self.attempt(call, ends).await {
+                // A rejection by another cluster does not resolve an unknown outcome in ours.
+                Ok(answer) if is_unknown && answer.is_of_another_cluster() => AttemptError {
+                    cause: Cause::OtherCluster { url: answer.url },
+                    is_unknown,
+                },
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            };
+            is_unknown |= failure.is_unknown;
+            let is_over = Instant::now() + pause >= ends.all
+                || (is_unknown && call.repeat == RetryPolicy::OnceOnly);
+            let cause = match (failure.cause, before) {
+                // A node's error is more useful than "no free slot".
+                (Cause::Busy, Some(before)) => before,
+                // The start action was still running, and the last attempt just ran out of time.
+                (Cause::Timeout { .. }, Some(before)) if before.is_start_action_pending() => before,
+                (cause, _) => cause,
+            };
+            if is_over {
+                return Err(final_error(cause, is_unknown, began.elapsed()));
+            }
+            if has_warned {
+                debug!(%cause, target = call.target, "retrying the request");
+            } else {
+                has_warned = true;
+                warn!(%cause, "cannot reach the cluster; retrying");
+            }
+            before = Some(cause);
+            sleep(jitter(pause)).await;
+            pause = next_backoff(pause);
+        }
+    }
+
+    /// Sends the request once, to the presumed leader.
+    ///
+    /// An unknown error code gets no fallback here: a refused poll or renewal stops running jobs.
+    pub(crate) async fn send_once(
+        &self,
+        call: &ApiRequest,
+        answer_timeout: Duration,
+    ) -> Result<ApiResponse, ClientError> {
+        call.validate()?;
+        let began = Instant::now();
+        let ends = Deadlines::new(call, answer_timeout);
+        let attempt = self.attempt(call, ends).await;
+        let answer = attempt
+            .map_err(|failure| final_error(failure.cause, failure.is_unknown, began.elapsed()))?;
+        if !answer.status.is_success() {
+            exact_code(&answer.body).map_err(|error| answer.unexpected(&error))?;
+        }
+        Ok(answer)
+    }
+
+    async fn attempt(
+        &self,
+        call: &ApiRequest,
+        ends: Deadlines,
+    ) -> Result<ApiResponse, AttemptError> {
+        let shared = &*self.shared;
+        let Some(_slot) = shared.acquire(call.class, ends.all).await else {
+            return Err(AttemptError {
+                cause: Cause::Busy,
+                is_unknown: false,
+            });
+        };
+        // Choose the node after queueing, since another request may have found the leader.
+        let url = shared.nodes.target();
+        let now = Instant::now();
+        // The response timeout is added to the remaining long-poll time.
+        let hold = ends.held.saturating_duration_since(now);
+        let left = ends.all.saturating_duration_since(now);
+        let time = left.min(shared.options.answer_timeout + hold);
+        let mut request = request(call, &url, hold, time);
+        // Keep other clusters from applying the request.
+        if let Some(cluster) = shared.nodes.cluster() {
+            request.headers_mut().insert(names::CLUSTER, cluster);
+        }
+        let result = match timeout(time, self.exchange(request, &url)).await {
+            Ok(result) => result,
+            Err(_) => Err(AttemptError {
+                cause: Cause::Timeout {
+                    url: url.clone(),
+                    timeout: time,
+                },
+                is_unknown: true,
+            }),
+        };
+        // `exchange` has already recorded the failure and leader hint of an error response.
+        if let Err(failure) = &result
+            && !matches!(failure.cause, Cause::Answered { .. })
+        {
+            let is_unreachable = match failure.cause {
+                Cause::Connect { .. } | Cause::OtherCluster { .. } => true,
+                // The attempt may have timed out before the connect timeout.
+                Cause::Timeout { .. } => !shared.nodes.has_responded(&url),
+                _ => false,
+            };
+            if is_unreachable {
+                shared.nodes.unreachable(&url);
+            }
+            shared.nodes.failed(&url);
+        }
+        result
+    }
+
+    async fn exchange(
+        &self,
+        request: Request<Full<Bytes>>,
+        url: &str,
+    ) -> Result<ApiResponse, AttemptError> {
+        let shared = &*self.shared;
+        let response = shared.http.request(request).await.map_err(|source| {
+            let url = url.to_owned();
+            let is_unknown = !source.is_connect();
+            let source = source.into();
+            let cause = match is_unknown {
+                true => Cause::Broken { url, source },
+                false => Cause::Connect { url, source },
+            };
+            AttemptError { cause, is_unknown }
+        })?;
+        let header = |name| response.headers().get(name)?.to_str().ok();
+        let status = response.status();
+        // Only a 421 shows that another cluster did not apply the request.
+        let is_refused = status == StatusCode::MISDIRECTED_REQUEST;
+        let origin = shared
+            .nodes
+            .origin(url, response.headers().get(names::CLUSTER));
+        let leader = match origin {
+            Origin::Ours => {
+                shared.nodes.responded(url);
+                if let Some(members) = header(names::MEMBERS) {
+                    shared.nodes.set_members(members);
+                }
+                header(names::LEADER).map(str::to_owned)
+            }
+            Origin::Replacement if is_refused => {
+                // Return the error, but try another node next time.
+                shared.nodes.failed(url);
+                None
+            }
+            Origin::Replacement | Origin::Other => {
+                return Err(AttemptError {
+                    cause: Cause::OtherCluster {
+                        url: url.to_owned(),
+                    },
+                    is_unknown: !is_refused,
+                });
+            }
+        };
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
+            .collect()
+            .await
+            .map_err(|source| AttemptError {
+                cause: Cause::Broken {
+                    url: url.to_owned(),
+                    source,
+                },
+                is_unknown: true,
+            })?
+            .to_bytes();
+        let answer = ApiResponse {
+            url: url.to_owned(),
+            status,
+            body,
+        };
+        let failure = retryable_error(&answer);
+        if failure.is_some() {
+            shared.nodes.failed(url);
+        }
+        match leader {
+            // Ignore a hint that points to the node that just failed.
+            Some(leader) if failure.is_none() || leader != url => {
+                shared.nodes.set_leader_hint(&leader);
+            }
+            _ => {}
+        }
+        failure.map_or(Ok(answer), Err)
+    }
+}
+
+/// Builds the error for a request without a final response.
+fn final_error(cause: Cause, is_unknown: bool, waited: Duration) -> ClientError {
+    if is_unknown {
+        ClientError::Unknown {
+            launched: Vec::new(),
+            waited,
+            cause,
+        }
+    } else {
+        ClientError::Unavailable { waited, cause }
+    }
+}
+
+/// Returns an error if the request may succeed later or on another node.
+fn retryable_error(answer: &ApiResponse) -> Option<AttemptError> {
+    if !answer.status.is_server_error() {
+        return None;
+    }
+    let problem = decode_problem(answer.status, &answer.body).ok();
+    let code = problem.as_ref().and(exact_code(&answer.body).ok());
+    let is_unknown = match code {
+        Some(
+            ErrorCode::NotLeader
+            | ErrorCode::NoLeader
+            | ErrorCode::Overloaded
+            | ErrorCode::StartActionPending,
+        ) => false,
+        // An unknown or internal error may have occurred after the commit.
+        Some(ErrorCode::UnknownOutcome | ErrorCode::Internal) | None => true,
+        // A definite rejection, such as `no_server` or `cluster_full`.
+        Some(_) => return None,
+    };
+    let cause = Cause::Answered {
+        url: answer.url.clone(),
+        status: answer.status.as_u16(),
+        code,
+        detail: problem.map_or_else(String::new, |problem| problem.to_string()),
+    };
+    Some(AttemptError { cause, is_unknown })
+}

@@ -1,0 +1,151 @@
+//! Describes an API request and builds the HTTP request for each attempt.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fermata_api::headers as names;
+use http::{Method, Request, header};
+use http_body_util::Full;
+use serde::Serialize;
+
+use crate::error::ClientError;
+use crate::transport::nodes::URL_BYTES_MAX;
+use crate::transport::options::TIME_MAX;
+
+/// Maximum size of the path and query. With the node's URL, it must fit the `http` crate's limit of
+/// 65,534 bytes.
+const TARGET_BYTES_MAX: usize = 60 * 1024;
+const _: () = assert!(URL_BYTES_MAX + TARGET_BYTES_MAX < 65_000);
+
+/// Whether a request may be retried after an unknown outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RetryPolicy {
+    /// A duplicate has no further effect.
+    Idempotent,
+    /// A duplicate could affect changes made in between.
+    OnceOnly,
+}
+
+/// Selects the concurrency limit that applies to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RequestClass {
+    Ordinary,
+    LongPoll,
+    Renewal,
+    /// The sender enforces its own limit.
+    Unlimited,
+}
+
+/// A request that can be sent to any node.
+#[derive(Clone, Debug)]
+pub(crate) struct ApiRequest {
+    pub(crate) method: Method,
+    /// Path and query.
+    pub(crate) target: String,
+    pub(crate) body: Option<Bytes>,
+    pub(crate) repeat: RetryPolicy,
+    /// The long-poll duration, or zero.
+    pub(crate) hold: Duration,
+    /// The `wait` query parameter. Each attempt adds its own `timeout_s`.
+    pub(crate) waits_for: Option<String>,
+    pub(super) class: RequestClass,
+    /// Whether to log a warning for the first failed attempt.
+    pub(crate) warns_on_failure: bool,
+}
+
+impl ApiRequest {
+    pub(crate) fn new(method: Method, target: impl Into<String>) -> Self {
+        Self {
+            method,
+            target: target.into(),
+            body: None,
+            repeat: RetryPolicy::Idempotent,
+            hold: Duration::ZERO,
+            waits_for: None,
+            class: RequestClass::Ordinary,
+            warns_on_failure: false,
+        }
+    }
+
+    pub(crate) fn json<T: Serialize>(mut self, body: &T) -> Result<Self, ClientError> {
+        let json = serde_json::to_vec(body)
+            .map_err(|error| ClientError::InvalidRequest(error.to_string()))?;
+        self.body = Some(Bytes::from(json));
+        Ok(self)
+    }
+
+    pub(crate) fn once_only(mut self) -> Self {
+        self.repeat = RetryPolicy::OnceOnly;
+        self
+    }
+
+    pub(crate) fn renewal(mut self) -> Self {
+        self.class = RequestClass::Renewal;
+        self
+    }
+
+    /// Exempts the request from the concurrency limits.
+    pub(crate) fn unlimited(mut self) -> Self {
+        self.class = RequestClass::Unlimited;
+        self
+    }
+
+    pub(crate) fn warn_on_failure(mut self) -> Self {
+        self.warns_on_failure = true;
+        self
+    }
+
+    pub(crate) fn long_poll(mut self, hold: Duration) -> Self {
+        self.hold = hold.min(TIME_MAX);
+        if !hold.is_zero() {
+            self.class = RequestClass::LongPoll;
+        }
+        self
+    }
+
+    /// Rejects an id or cursor that is too long for a URL.
+    pub(super) fn validate(&self) -> Result<(), ClientError> {
+        let bytes = self.target.len();
+        if bytes <= TARGET_BYTES_MAX {
+            return Ok(());
+        }
+        let what = format!(
+            "its path and query have {bytes} bytes, at most {TARGET_BYTES_MAX} are allowed"
+        );
+        Err(ClientError::InvalidRequest(what))
+    }
+}
+
+pub(super) fn request(
+    call: &ApiRequest,
+    url: &str,
+    hold: Duration,
+    time: Duration,
+) -> Request<Full<Bytes>> {
+    let mut request = Request::new(Full::new(call.body.clone().unwrap_or_default()));
+    *request.method_mut() = call.method.clone();
+    let mut uri = format!("{url}{}", call.target);
+    if let Some(waits_for) = &call.waits_for {
+        let timeout_s = rounded_seconds(hold);
+        uri = format!("{uri}?timeout_s={timeout_s}&{waits_for}");
+    }
+    #[expect(
+        clippy::expect_used,
+        reason = "the base URL was parsed, the path percent-encoded, and their lengths are bounded"
+    )]
+    let uri = uri.parse().expect("a checked base and an encoded path");
+    *request.uri_mut() = uri;
+    let headers = request.headers_mut();
+    let time_ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+    headers.insert(names::TIMEOUT_MS, time_ms.into());
+    if call.body.is_some() {
+        let json = http::HeaderValue::from_static(names::JSON);
+        headers.insert(header::CONTENT_TYPE, json);
+    }
+    request
+}
+
+/// Rounds to the nearest second, the unit of `timeout_s`.
+pub(crate) fn rounded_seconds(hold: Duration) -> u64 {
+    (hold + Duration::from_millis(500)).as_secs()
+}

@@ -1,0 +1,353 @@
+//! The worker's event loop: runs executors, enforces the lease and shuts down.
+
+mod polling;
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fermata_api::servers::{AttemptRef, PollAnswer, StopReason};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
+use tokio::time::{Instant, sleep_until, timeout};
+use tracing::{error, info, warn};
+
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::worker::handle::{Departure, WorkerError, WorkerOptions};
+use crate::worker::lease::{Lease, LeaseEnd, Stage};
+use crate::worker::ledger::Ledger;
+use crate::worker::run::{self, Ending, Run, Stop, StopSignal};
+use crate::worker::shutdown::{self, Phase, Shutdown};
+
+/// The timeout of the leave request.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
+
+pub(super) struct EventLoop<F> {
+    client: Client,
+    options: WorkerOptions,
+    execute: Arc<F>,
+    ledger: Ledger,
+    /// Polls in flight and running executors.
+    tasks: JoinSet<TaskOutput>,
+    /// Maps tasks to attempts, because a panic reports only the task id.
+    attempts: HashMap<Id, AttemptRef>,
+    executors: HashMap<AttemptRef, Executor>,
+    lease: Option<Lease>,
+    lease_sender: watch::Sender<Option<LeaseEnd>>,
+    /// The long-poll duration, known after the first response.
+    wait: Duration,
+    answer_timeout: Duration,
+    long_poll: Slot,
+    report: Slot,
+    /// The number of the last poll.
+    polls: u64,
+    /// When polls started failing; `None` if the last one succeeded.
+    failing_since: Option<Instant>,
+    /// Whether the current failure has been logged.
+    has_warned: bool,
+    shutdown: Shutdown,
+}
+
+/// Tracks one poll in flight.
+#[derive(Default)]
+struct Slot {
+    is_taken: bool,
+    /// The delay before the next poll; zero after progress.
+    pause: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PollKind {
+    LongPoll,
+    Report,
+}
+
+enum TaskOutput {
+    Polled {
+        kind: PollKind,
+        /// Whether the poll reported a drain.
+        draining: bool,
+        sent: Instant,
+        result: Result<PollAnswer, ClientError>,
+    },
+    Ended(AttemptRef, Ending),
+}
+
+struct Executor {
+    stop: watch::Sender<Option<Stop>>,
+    task: AbortHandle,
+}
+
+impl<F, E> EventLoop<F>
+where
+    F: Fn(Run) -> E + Send + Sync + 'static,
+    E: Future<Output = Ending> + Send + 'static,
+{
+    pub(super) fn new(
+        client: Client,
+        options: WorkerOptions,
+        execute: F,
+        lease_sender: watch::Sender<Option<LeaseEnd>>,
+    ) -> Self {
+        Self {
+            answer_timeout: client.options().answer_timeout,
+            client,
+            options,
+            execute: Arc::new(execute),
+            ledger: Ledger::default(),
+            tasks: JoinSet::new(),
+            attempts: HashMap::new(),
+            executors: HashMap::new(),
+            lease: None,
+            lease_sender,
+            wait: Duration::ZERO,
+            long_poll: Slot::default(),
+            report: Slot::default(),
+            polls: 0,
+            failing_since: None,
+            has_warned: false,
+            shutdown: Shutdown::default(),
+        }
+    }
+
+    pub(super) async fn work(
+        &mut self,
+        mut phases: watch::Receiver<Phase>,
+    ) -> Result<Departure, WorkerError> {
+        loop {
+            let is_late = self.shutdown.is_over(Instant::now());
+            if self.shutdown.is_draining() && (self.ledger.is_empty() || is_late) {
+                return Ok(self.leave().await);
+            }
+            self.send_polls();
+            let lapse = self.lease.as_ref().and_then(Lease::next);
+            let next = self.shutdown.next();
+            tokio::select! {
+                // Handle shutdown and lease expiry before new work.
+                biased;
+                phase = shutdown::after(&mut phases, self.shutdown.phase()) => self.enter(phase),
+                () = sleep_until(lapse.unwrap_or_else(Instant::now)), if lapse.is_some() => {
+                    self.enforce_lease();
+                }
+                () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
+                    if let Some((phase, why)) = self.shutdown.timed_out(Instant::now()) {
+                        warn!(in_hand = self.ledger.len(), "{why}");
+                        self.enter(phase);
+                    }
+                }
+                Some(joined) = self.tasks.join_next_with_id() => self.joined(joined)?,
+            }
+        }
+    }
+
+    /// Advances the shutdown to `phase`.
+    fn enter(&mut self, phase: Phase) {
+        let before = self.shutdown.phase();
+        let timeout = match phase {
+            Phase::Draining => self.options.drain_timeout,
+            Phase::Stopping => self.options.stop_timeout,
+            Phase::Working | Phase::Killing => None,
+        };
+        if !self.shutdown.enter(phase, timeout) {
+            return;
+        }
+        // The next poll reports the drain, which requeues the unconfirmed offers.
+        self.ledger.discard_offers();
+        let (running, in_hand) = (self.executors.len(), self.ledger.len());
+        if let Some(stop) = self.shutdown.stop() {
+            warn!(running, in_hand, "stopping running jobs");
+            for executor in self.executors.values() {
+                executor.request_stop(stop);
+            }
+            if before < Phase::Stopping {
+                self.shutdown.stopped += running;
+            }
+        } else {
+            info!(running, in_hand, "draining");
+        }
+        self.shutdown.ends_after(self.executors.is_empty());
+        // Report the drain without backoff.
+        self.report.pause = Duration::ZERO;
+    }
+
+    /// Sends the leave request with a timeout, so that an unreachable cluster cannot block the
+    /// exit.
+    async fn leave(&mut self) -> Departure {
+        let server = &self.options.server;
+        let leaving = self.client.leave_server(server, self.options.incarnation);
+        match timeout(LEAVE_TIME_MAX, leaving).await {
+            Ok(Ok(_)) => info!(server, "left the cluster"),
+            Ok(Err(error)) => warn!(%error, server, "leave request failed"),
+            Err(_) => warn!(server, "leave request timed out"),
+        }
+        Departure {
+            stopped: self.shutdown.stopped,
+            unreported: self.ledger.len(),
+        }
+    }
+
+    fn joined(&mut self, joined: Result<(Id, TaskOutput), JoinError>) -> Result<(), WorkerError> {
+        match joined {
+            Ok((
+                _,
+                TaskOutput::Polled {
+                    kind,
+                    draining,
+                    sent,
+                    result,
+                },
+            )) => {
+                self.shutdown.is_drain_reported |= draining && result.is_ok();
+                self.polled(kind, sent, result)
+            }
+            Ok((id, TaskOutput::Ended(attempt, ending))) => {
+                self.attempts.remove(&id);
+                self.ended(&attempt, ending);
+                Ok(())
+            }
+            Err(error) => {
+                // Poll tasks never panic and are never aborted.
+                if let Some(attempt) = self.attempts.remove(&error.id()) {
+                    let what = if error.is_panic() {
+                        "the executor panicked"
+                    } else {
+                        "the executor was dropped at the end of the lease"
+                    };
+                    error!(job = attempt.job, attempt = attempt.attempt, "{what}");
+                    self.ended(&attempt, Ending::killed(what));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn ended(&mut self, attempt: &AttemptRef, ending: Ending) {
+        self.executors.remove(attempt);
+        self.ledger.ended(attempt, ending);
+        self.shutdown.ends_after(self.executors.is_empty());
+        if self.executors.is_empty() && self.shutdown.is_draining() && self.failing_since.is_some()
+        {
+            let ends = self.ledger.len();
+            info!(ends, "all jobs have ended; waiting to report their results");
+        }
+    }
+
+    fn execute(&mut self, attempt: &AttemptRef) -> bool {
+        let Some(offer) = self.ledger.confirmed(attempt) else {
+            return false;
+        };
+        // An attempt that was confirmed during shutdown is committed, so it still needs a
+        // completion.
+        let told = self.shutdown.stop();
+        self.shutdown.stopped += usize::from(told.is_some());
+        let (stop, signal) = watch::channel(told);
+        let overdue = run::overdue(signal.clone());
+        let run = Run {
+            offer,
+            incarnation: self.options.incarnation,
+            stop: StopSignal::new(signal),
+            lease: self.lease_sender.subscribe(),
+        };
+        let execute = Arc::clone(&self.execute);
+        let key = attempt.clone();
+        let task = self.tasks.spawn(async move {
+            if let Some(why) = run.skip_reason() {
+                return TaskOutput::Ended(key, Ending::killed(why));
+            }
+            let ending = tokio::select! {
+                biased;
+                // Call it inside the task, so that a panic fails only this attempt.
+                ending = async { execute(run).await } => ending,
+                () = overdue => {
+                    let what = "the executor was dropped: it ignored the stop request";
+                    error!(job = key.job, attempt = key.attempt, "{what}");
+                    Ending::killed(what)
+                }
+            };
+            TaskOutput::Ended(key, ending)
+        });
+        self.attempts.insert(task.id(), attempt.clone());
+        let executor = Executor { stop, task };
+        self.executors.insert(attempt.clone(), executor);
+        self.shutdown.ends_after(false);
+        true
+    }
+
+    fn ordered_to_stop(&mut self, attempt: &AttemptRef, reason: StopReason) -> bool {
+        let stop = match reason {
+            StopReason::Cancelled => Stop::Cancelled,
+            StopReason::TimeLimit => Stop::TimeLimit,
+            StopReason::Stale => Stop::Stale,
+        };
+        let was_dropped = reason == StopReason::Stale && self.ledger.discard(attempt);
+        let was_told = self
+            .executors
+            .get(attempt)
+            .is_some_and(|executor| executor.request_stop(stop));
+        // An attempt that has already ended is not listed again, so no backoff is needed.
+        was_dropped || was_told || !self.ledger.has(attempt)
+    }
+
+    /// Stops executors as the lease expires.
+    fn enforce_lease(&mut self) {
+        let Some(lease) = &mut self.lease else {
+            return;
+        };
+        if Instant::now() < lease.kills {
+            return;
+        }
+        if lease.stage == Stage::Running {
+            lease.stage = Stage::Signalled;
+            if !self.executors.is_empty() {
+                let running = self.executors.len();
+                error!(running, "lease expiring; killing running jobs");
+            }
+            for executor in self.executors.values() {
+                executor.request_stop(Stop::LeaseExpired);
+            }
+        } else if Instant::now() >= lease.ends {
+            lease.stage = Stage::Dropped;
+            for executor in self.executors.values() {
+                executor.task.abort();
+            }
+            self.forget_offers();
+        }
+    }
+
+    /// Drops offers after the lease expires, unless a confirmation in flight may still renew it.
+    fn forget_offers(&mut self) {
+        let is_over = self.lease.is_some_and(|it| it.stage == Stage::Dropped);
+        if is_over && !self.report.is_taken {
+            self.ledger.forget_offers();
+        }
+    }
+
+    /// Stops all executors after a fatal error, and drops those still running when the lease
+    /// expires.
+    pub(super) async fn dismiss(&mut self) {
+        for executor in self.executors.values() {
+            executor.request_stop(Stop::Dismissed);
+        }
+        let ends = self.lease.map_or_else(Instant::now, |lease| lease.ends);
+        while !self.executors.is_empty() {
+            tokio::select! {
+                Some(joined) = self.tasks.join_next_with_id() => {
+                    // Ignore late poll responses.
+                    if !matches!(joined, Ok((_, TaskOutput::Polled { .. }))) {
+                        let _ = self.joined(joined);
+                    }
+                }
+                () = sleep_until(ends) => return self.tasks.shutdown().await,
+            }
+        }
+    }
+}
+
+impl Executor {
+    /// Returns whether the stop reason changed.
+    fn request_stop(&self, stop: Stop) -> bool {
+        run::request_stop(&self.stop, stop)
+    }
+}

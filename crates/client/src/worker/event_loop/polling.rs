@@ -1,0 +1,262 @@
+//! Sends polls and applies their responses.
+
+use std::fmt::Display;
+use std::future::Future;
+use std::time::Duration;
+
+use fermata_api::bounds::{DURATION_S_MAX, POLL_WAIT_MS_MAX};
+use fermata_api::jobs::JobState;
+use fermata_api::problem::ErrorCode;
+use fermata_api::servers::{AttemptRef, AttemptResult, PollAnswer, PollRequest};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use super::{EventLoop, PollKind, TaskOutput};
+use crate::error::ClientError;
+use crate::transport::RESPONSE_TIMEOUT_MIN;
+use crate::transport::backoff::{BACKOFF_MIN, jitter};
+use crate::worker::handle::WorkerError;
+use crate::worker::lease::{Lease, LeaseEnd, Stage};
+use crate::worker::run::{Ending, Run};
+use crate::worker::shutdown::Phase;
+
+/// Longer leases are clamped to this (S3).
+const LEASE_MAX: Duration = Duration::from_secs(DURATION_S_MAX);
+/// The maximum delay after a failed poll. It is higher than for other requests, because a thousand
+/// workers would burden nodes during an election.
+const POLL_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long polls must fail before a warning. This covers a failover or a hint to an unreachable
+/// node.
+const WARN_AFTER: Duration = Duration::from_secs(5);
+
+impl<F, E> EventLoop<F>
+where
+    F: Fn(Run) -> E + Send + Sync + 'static,
+    E: Future<Output = Ending> + Send + 'static,
+{
+    pub(super) fn send_polls(&mut self) {
+        let draining = self.shutdown.is_draining();
+        if !self.long_poll.is_taken {
+            self.long_poll.is_taken = true;
+            // After a failure, skip the wait to renew the lease quickly.
+            let wait = if self.failing_since.is_some() {
+                Duration::ZERO
+            } else {
+                self.wait
+            };
+            // Another poll in flight may return a different lease.
+            let is_sole = !self.report.is_taken && self.long_poll.pause.is_zero();
+            let lease = self.lease.filter(|_| is_sole);
+            let poll = PollRequest {
+                wait_ms: Some(millis(wait)),
+                lease_ms: lease.map(|lease| millis(lease.ends - lease.sent)),
+                ..self.poll(draining)
+            };
+            self.send_poll(PollKind::LongPoll, poll, self.long_poll.pause);
+        }
+        let must_report_drain = draining && !self.shutdown.is_drain_reported;
+        if !self.report.is_taken && (self.ledger.has_reports() || must_report_drain) {
+            self.report.is_taken = true;
+            let poll = PollRequest {
+                started: self.ledger.confirm(),
+                completed: self.ledger.completions(),
+                wait_ms: Some(0),
+                ..self.poll(draining)
+            };
+            self.send_poll(PollKind::Report, poll, self.report.pause);
+        }
+    }
+
+    /// Builds the next poll with the attempts currently held.
+    fn poll(&mut self, draining: bool) -> PollRequest {
+        self.polls += 1;
+        PollRequest {
+            incarnation: self.options.incarnation,
+            number: Some(self.polls),
+            holds: self.ledger.holds(),
+            draining,
+            ..PollRequest::default()
+        }
+    }
+
+    fn send_poll(&mut self, kind: PollKind, poll: PollRequest, pause: Duration) {
+        let client = self.client.clone();
+        let server = self.options.server.clone();
+        let answer_timeout = self.answer_timeout;
+        self.tasks.spawn(async move {
+            if !pause.is_zero() {
+                sleep(jitter(pause)).await;
+            }
+            let sent = Instant::now();
+            let result = client.poll_once(&server, &poll, answer_timeout).await;
+            let draining = poll.draining;
+            TaskOutput::Polled {
+                kind,
+                draining,
+                sent,
+                result,
+            }
+        });
+    }
+
+    pub(super) fn polled(
+        &mut self,
+        kind: PollKind,
+        sent: Instant,
+        result: Result<PollAnswer, ClientError>,
+    ) -> Result<(), WorkerError> {
+        let made_progress = match result {
+            Ok(answer) => {
+                // Recovery counts as progress, so the next poll needs no backoff.
+                let was_failing = self.failing_since.take().is_some();
+                if std::mem::take(&mut self.has_warned) {
+                    info!("polling recovered");
+                }
+                self.on_response(sent, answer) || was_failing
+            }
+            Err(ClientError::Refused(problem)) if problem.code == ErrorCode::Superseded => {
+                return Err(WorkerError::Superseded(problem));
+            }
+            Err(ClientError::Refused(problem)) if !self.is_recoverable(problem.code) => {
+                return Err(WorkerError::Refused(problem));
+            }
+            Err(error @ (ClientError::InvalidRequest(_) | ClientError::InvalidUrl { .. })) => {
+                return Err(WorkerError::Invalid(error));
+            }
+            Err(error) => {
+                self.failed(&error);
+                false
+            }
+        };
+        // A poll that waited needs no backoff even without progress, as when a stop order is
+        // repeated.
+        let held_for = (self.wait / 2).min(POLL_BACKOFF_MAX);
+        let was_held =
+            kind == PollKind::LongPoll && !self.wait.is_zero() && sent.elapsed() >= held_for;
+        let slot = match kind {
+            PollKind::LongPoll => &mut self.long_poll,
+            PollKind::Report => &mut self.report,
+        };
+        slot.is_taken = false;
+        slot.pause = if made_progress || was_held {
+            Duration::ZERO
+        } else {
+            (slot.pause * 2).clamp(BACKOFF_MIN, POLL_BACKOFF_MAX)
+        };
+        self.forget_offers();
+        Ok(())
+    }
+
+    /// Whether the worker continues after a poll is rejected with this code.
+    fn is_recoverable(&self, code: ErrorCode) -> bool {
+        match code {
+            // Only this poll is affected, so running jobs continue.
+            ErrorCode::BodyTooLarge => true,
+            // The worker's own cluster may return while the lease lasts.
+            ErrorCode::WrongCluster => self.lease.is_some_and(|it| it.stage != Stage::Dropped),
+            _ => false,
+        }
+    }
+
+    /// Records a failed poll, and warns once if failures persist.
+    fn failed(&mut self, error: &ClientError) {
+        let cause = error.cause().map_or(error as &dyn Display, |cause| cause);
+        let since = *self.failing_since.get_or_insert_with(Instant::now);
+        if !self.has_warned && since.elapsed() >= WARN_AFTER {
+            self.has_warned = true;
+            warn!(%cause, "polls are failing; retrying");
+        } else {
+            debug!(%cause, "poll failed");
+        }
+    }
+
+    /// Applies a poll response. Returns whether it made progress.
+    fn on_response(&mut self, sent: Instant, answer: PollAnswer) -> bool {
+        let length = Duration::from_millis(answer.lease_ms).min(LEASE_MAX);
+        let lease = Lease::new(sent, length, self.options.kill_margin);
+        if Instant::now() >= lease.kills {
+            warn!("ignoring a poll response whose lease has already expired");
+            return false;
+        }
+        let mut made_progress = self.lease.is_none();
+        if self.lease.is_none_or(|old| old.sent < sent) {
+            self.lease = Some(lease);
+            let Lease { kills, ends, .. } = lease;
+            self.lease_sender
+                .send_replace(Some(LeaseEnd { kills, ends }));
+        }
+        let wait_ms = (answer.server_timeout_ms / 3).min(POLL_WAIT_MS_MAX);
+        self.wait = Duration::from_millis(wait_ms);
+        let answer_timeout = self.client.options().answer_timeout;
+        self.answer_timeout = answer_timeout.min(self.wait.max(RESPONSE_TIMEOUT_MIN));
+        for result in answer.completed {
+            made_progress |= self.on_completion_result(&result);
+        }
+        for result in answer.started {
+            made_progress |= self.on_confirmation_result(&result);
+        }
+        for order in answer.stop {
+            let attempt = AttemptRef {
+                job: order.job,
+                attempt: order.attempt,
+            };
+            made_progress |= self.ordered_to_stop(&attempt, order.reason);
+        }
+        if answer.drain && !self.shutdown.is_draining() {
+            info!("the cluster requested a drain");
+            self.enter(Phase::Draining);
+            made_progress = true;
+        }
+        if !self.shutdown.is_draining() {
+            made_progress |= self.ledger.offered(answer.launches);
+        }
+        made_progress
+    }
+
+    /// Returns whether the result is definite. That counts as progress even if a stop order has
+    /// already removed the attempt.
+    fn on_completion_result(&mut self, result: &AttemptResult) -> bool {
+        match result.error {
+            None => {}
+            Some(
+                code @ (ErrorCode::StaleAttempt
+                | ErrorCode::Final
+                | ErrorCode::UnknownJob
+                | ErrorCode::NotActive),
+            ) => {
+                let what = "completion rejected or already recorded";
+                warn!(job = result.job, attempt = result.attempt, %code, "{what}");
+            }
+            Some(_) => return false,
+        }
+        self.ledger.acknowledged(&attempt_of(result));
+        true
+    }
+
+    fn on_confirmation_result(&mut self, result: &AttemptResult) -> bool {
+        let attempt = attempt_of(result);
+        match (result.error, result.state) {
+            (None, Some(JobState::Active)) => self.execute(&attempt),
+            (Some(ErrorCode::StaleAttempt | ErrorCode::Final | ErrorCode::UnknownJob), _) => {
+                info!(
+                    job = attempt.job,
+                    attempt = attempt.attempt,
+                    "confirmation rejected; skipping the attempt"
+                );
+                self.ledger.discard(&attempt)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn attempt_of(result: &AttemptResult) -> AttemptRef {
+    AttemptRef {
+        job: result.job.clone(),
+        attempt: result.attempt,
+    }
+}

@@ -1,0 +1,68 @@
+//! Workers: poll for jobs, confirm and execute them, and report their results.
+//!
+//! You supply the executor, an async function from a [`Run`] to an [`Ending`]. The worker
+//! guarantees the following:
+//!
+//! - An attempt runs at most once, and only after the cluster has accepted its confirmation.
+//!   Duplicate offers are recognized by job and log position (S13, S14).
+//! - A completion is reported until it is acknowledged.
+//! - The lease counts from when the last successful poll was *sent* (S41). Executors are asked to
+//!   stop shortly before it expires, and dropped when it does.
+//! - An executor that ignores an urgent stop for [`STOP_TIME_MAX`] is dropped, so it cannot block a
+//!   shutdown or the job's next attempt.
+//! - A [`WorkerHandle`] or the cluster can start a drain. The worker then accepts no new jobs,
+//!   finishes the running ones and leaves, so the cluster need not wait for its lease.
+//! - A response whose lease has already expired, for example after a pause, is ignored.
+//!
+//! Up to two polls are in flight. A long poll waits for updates, and a second poll sends
+//! confirmations and completions immediately. Reports therefore never wait for the long poll or
+//! interrupt it.
+//!
+//! ```no_run
+//! use fermata_client::Client;
+//! use fermata_client::api::servers::ServerBody;
+//! use fermata_client::worker::{Ending, Run, WorkerOptions};
+//!
+//! # async fn handle(_: Run) -> Ending { Ending::default() }
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let client = Client::connect(["http://127.0.0.1:7400"])?;
+//! // Register the server, unless an operator has already done so.
+//! let server = ServerBody {
+//!     groups: vec!["main".to_owned()],
+//!     max_jobs: Some(4),
+//!     ..ServerBody::default()
+//! };
+//! client.register_server("w1", &server).await?;
+//! let worker = client.worker(WorkerOptions::new("w1"));
+//! let ends = worker.handle();
+//! tokio::spawn(async move {
+//!     if tokio::signal::ctrl_c().await.is_ok() {
+//!         ends.drain();
+//!     }
+//!     // Ctrl-C no longer terminates the process, so handle a second one too.
+//!     if tokio::signal::ctrl_c().await.is_ok() {
+//!         ends.kill();
+//!     }
+//! });
+//! worker.run(handle).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! # Caveats
+//!
+//! - The lease uses the monotonic clock, which stops during system suspend.
+//! - An executor must clean up when dropped; use `kill_on_drop` for child processes. An executor
+//!   that blocks its thread cannot be dropped.
+
+mod event_loop;
+mod handle;
+mod lease;
+mod ledger;
+mod registration;
+mod run;
+mod shutdown;
+
+pub use handle::{Departure, Worker, WorkerError, WorkerHandle, WorkerOptions};
+pub use lease::LeaseEnd;
+pub use run::{CODE_KILLED, Ending, Run, RunControl, STOP_TIME_MAX, Stop, StopSignal};
+pub use shutdown::REPORT_TIME_MAX;

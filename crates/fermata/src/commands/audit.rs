@@ -1,0 +1,96 @@
+//! `fermata audit`: shows the audit log.
+
+use fermata_api::audit::{AuditEntry, AuditRecord, FieldValues};
+
+use super::pagination::{ListArgs, next_page_hint};
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::output::table::{Cell, cell, maybe, table};
+use crate::process::runtime::block_on;
+use crate::text::printable;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The audit log records every change to an event, category, server or setting, and every override,
+window reset and membership change. The newest come first. The cluster keeps the last 10000 records.
+
+Examples:
+  fermata audit
+  fermata audit --values
+  fermata audit --limit 1000 --output json")]
+pub(crate) struct AuditArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(flatten)]
+    list: ListArgs,
+    /// Show the old and new value of each changed field (needs data format 2)
+    #[arg(long)]
+    values: bool,
+}
+
+pub(crate) fn run(args: &AuditArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    if args.values {
+        let pages = async |query| client.audit_values(&query).await;
+        let page = block_on(args.list.fetch_unfiltered(pages))?;
+        return printer.show(&page, |_| {
+            page.items.iter().map(with_values).collect::<String>() + &next_page_hint(&page)
+        });
+    }
+    let page = block_on(
+        args.list
+            .fetch_unfiltered(async |query| client.audit(&query).await),
+    )?;
+    printer.show(&page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(row).collect();
+        let heading = ["TIME", "ACTOR", "ACTION", "TARGET", "REVISION", "CHANGE"];
+        table(printer, heading, &rows) + &next_page_hint(&page)
+    })
+}
+
+fn row(record: &AuditRecord) -> [Cell; 6] {
+    [
+        cell(record.at),
+        maybe(record.actor.as_ref()),
+        cell(record.action.words()),
+        maybe(record.target.as_ref()),
+        maybe(record.revision),
+        maybe(record.change.as_ref()),
+    ]
+}
+
+/// A heading for the record, then one line for each field.
+fn with_values(entry: &AuditEntry) -> String {
+    let record = &entry.record;
+    let mut lines = vec![format!(
+        "{}  {}  {}  {}",
+        record.at,
+        record.actor.as_deref().unwrap_or("-"),
+        record.action.words(),
+        record.target.as_deref().unwrap_or_default()
+    )];
+    match entry.before.as_ref().or(entry.after.as_ref()) {
+        Some(fields) => lines.extend(fields.keys().map(|name| {
+            let before = value(entry.before.as_ref(), name);
+            let after = value(entry.after.as_ref(), name);
+            format!("    {name}: {before} -> {after}")
+        })),
+        None => lines.extend(record.change.iter().map(|change| format!("    {change}"))),
+    }
+    lines.extend(
+        entry
+            .omitted
+            .iter()
+            .map(|name| format!("    {name}: (too large to record)")),
+    );
+    lines
+        .iter()
+        .map(|line| printable(line.trim_end()).into_owned() + "\n")
+        .collect()
+}
+
+fn value<'a>(fields: Option<&'a FieldValues>, name: &str) -> &'a str {
+    let json = fields.and_then(|fields| fields.get(name));
+    json.map_or("null", |json| json.get())
+}

@@ -1,0 +1,145 @@
+//! `fermata cluster`: cluster status and membership changes.
+
+use clap::Subcommand;
+use fermata_api::cluster::{ClusterView, MemberBody, NodeView, Role};
+
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, maybe, table};
+use crate::process::runtime::block_on;
+use crate::text::{json_name, printable};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ClusterArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: ClusterAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum ClusterAction {
+    /// Show the nodes, the leader and replication progress
+    Status,
+    /// Add a node (`fermata serve --join` does this automatically)
+    #[command(after_help = "\
+Example:
+  fermata cluster add --id 4 --peer 10.0.0.4:7401 --client-url http://10.0.0.4:7400")]
+    Add {
+        /// Node id; must never have been used in this cluster
+        #[arg(long, value_name = "NUMBER")]
+        id: u64,
+        /// Address that other nodes connect to
+        #[arg(long, value_name = "HOST:PORT")]
+        peer: String,
+        /// URL that clients connect to
+        #[arg(long, value_name = "URL")]
+        client_url: String,
+    },
+    /// Remove a node, even if it is down
+    Remove {
+        /// Node id
+        id: u64,
+    },
+    /// Transfer leadership to another node
+    Transfer {
+        /// Id of the new leader [default: the most up-to-date node]
+        #[arg(long, value_name = "NODE")]
+        to: Option<u64>,
+    },
+    /// Raise the cluster's data format, ending the rollback window
+    #[command(after_help = "\
+Needed only if a node runs with `fermata serve --hold-format`; otherwise the format rises
+automatically. Every node must be reachable and run the new binary. This cannot be undone: older
+binaries no longer start afterwards.")]
+    Upgrade,
+}
+
+pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        let view = match &args.action {
+            ClusterAction::Status => client.cluster().await?,
+            ClusterAction::Add {
+                id,
+                peer,
+                client_url,
+            } => {
+                let member = MemberBody {
+                    id: *id,
+                    peer_address: peer.clone(),
+                    client_url: client_url.clone(),
+                };
+                client.add_member(&member).await?
+            }
+            ClusterAction::Remove { id } => {
+                client.remove_member(*id).await?;
+                client.cluster().await?
+            }
+            ClusterAction::Transfer { to } => client.transfer(*to).await?,
+            ClusterAction::Upgrade => {
+                let view = client.upgrade_cluster().await?;
+                return printer.show(&view, |_| {
+                    format!("The cluster is on format {}.\n", view.format)
+                });
+            }
+        };
+        printer.show(&view, |printer| details(&view, printer))
+    })
+}
+
+fn details(view: &ClusterView, printer: Printer) -> String {
+    let leader = match view.leader {
+        Some(leader) => printer.paint(Tone::Good, &format!("node {leader} is the leader")),
+        None => printer.paint(Tone::Bad, "no leader"),
+    };
+    let quorum = if view.has_quorum {
+        "quorum confirmed"
+    } else {
+        "no quorum"
+    };
+    let head = format!(
+        "cluster {}, term {}, format {}: {leader}, {quorum} (reported by node {})\n\n",
+        view.cluster_id, view.term, view.format, view.node
+    );
+    let rows: Vec<_> = view.nodes.iter().map(row).collect();
+    let heading = [
+        "NODE", "ROLE", "VOTER", "TERM", "LOG", "APPLIED", "LAG", "CLIENTS", "PEERS", "ZONE",
+        "TZDB", "SKEW", "VERSION",
+    ];
+    let warnings: String = view
+        .warnings
+        .iter()
+        .map(|warning| {
+            let label = printer.paint(Tone::Bad, "warning");
+            format!("\n{label}: {}", printable(&warning.detail))
+        })
+        .collect();
+    let end = if warnings.is_empty() { "" } else { "\n" };
+    head + &table(printer, heading, &rows) + &warnings + end
+}
+
+fn row(node: &NodeView) -> [Cell; 13] {
+    let tone = match node.role {
+        Role::Leader => Tone::Good,
+        Role::Follower => Tone::Plain,
+        Role::Candidate | Role::Learner => Tone::Busy,
+        Role::Unreachable => Tone::Bad,
+    };
+    [
+        cell(node.id),
+        Cell::new(tone, json_name(&node.role)),
+        cell(if node.voter { "yes" } else { "no" }),
+        maybe(node.term),
+        maybe(node.last_index),
+        maybe(node.applied),
+        maybe(node.lag),
+        maybe(node.client_url.as_ref()),
+        cell(&node.peer_address),
+        maybe(node.time_zone.as_ref()),
+        maybe(node.tzdb.as_ref()),
+        maybe(node.clock_skew_ms.map(|skew_ms| format!("{skew_ms} ms"))),
+        maybe(node.version.as_ref()),
+    ]
+}

@@ -1,0 +1,330 @@
+//! `fermata demo`: shows that limits hold through a leader failure.
+//!
+//! Three nodes and two workers run as child processes on loopback, with durable state in a
+//! temporary directory. Two events share a concurrency and rate limit under the key `salesforce`.
+//! While jobs run, the demo kills the leader mid-window, restarts it and transfers leadership.
+//!
+//! The progress display and the final audit use only what workers and clients recorded, never the
+//! cluster's own counters.
+//!
+//! # Caveats
+//!
+//! - Setting the wall clock during the demo disturbs its schedule, but not the cluster.
+//! - If the demo gets SIGKILL, its child processes keep running.
+
+mod cluster;
+mod journal;
+mod load;
+mod progress;
+
+use std::io::BufReader;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fermata_audit::{History, HistoryError, Report, check};
+use fermata_client::ClientError;
+use fermata_supervisor::ShutdownSignals;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::config::time::now_us;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use cluster::LocalCluster;
+use journal::Journals;
+use load::Load;
+use progress::{Progress, Update, WindowStats};
+
+const POOL: &str = "cap:salesforce";
+/// Concurrency limit.
+const AMOUNT: u64 = 5;
+/// Starts per window.
+const RATE: u64 = 30;
+/// Windows are aligned to UTC.
+const WINDOW_S: u32 = 10;
+const WINDOW_US: i64 = WINDOW_S as i64 * 1_000_000;
+const JOBS: usize = 200;
+/// About three times the normal duration.
+const DEMO_S_MAX: u64 = 240;
+const POLL_MS: u64 = 100;
+/// Delay before a closed window is printed, since workers record a job after its start is
+/// committed.
+const LINE_FINAL_US: i64 = 500_000;
+const STEP_S_MAX: u64 = 30;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DemoArgs {
+    /// Random seed; each run prints the one it used
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) seed: Option<u64>,
+    /// Keep the directory with the nodes' data and logs and the workers' journals
+    #[arg(long)]
+    pub(crate) keep: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DemoError {
+    #[error("cannot {action}")]
+    System {
+        action: String,
+        source: std::io::Error,
+    },
+    #[error("{name} exited unexpectedly; its log ends with:\n{log}")]
+    Ended { name: String, log: String },
+    #[error("timed out after {seconds} s waiting for {what}")]
+    Timeout { what: String, seconds: u64 },
+    #[error("cluster request failed")]
+    Client(#[from] ClientError),
+    #[error("cannot parse {}", path.display())]
+    Journal { path: PathBuf, source: HistoryError },
+    #[error("the audit failed")]
+    AuditFailed,
+    #[error("interrupted by a signal; all demo processes were stopped")]
+    Interrupted,
+}
+
+/// Runs the demo and stops its processes, whether it succeeds or not.
+pub(crate) fn run(args: &DemoArgs, printer: Printer) -> Result<(), CommandError> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .map_err(CommandError::cannot("start the runtime"))?;
+    let seed = args
+        .seed
+        .unwrap_or_else(|| u64::from(std::process::id()) ^ now_us().unsigned_abs());
+    let mut signals = runtime.block_on(async { ShutdownSignals::new() })?;
+    let mut progress = Progress::new(printer);
+    let mut cluster = LocalCluster::new().map_err(demo_failed)?;
+    let ended = runtime.block_on(async {
+        let scenario = timeout(
+            Duration::from_secs(DEMO_S_MAX),
+            run_scenario(&mut cluster, &mut progress, seed),
+        );
+        let ended = tokio::select! {
+            ended = scenario => ended.unwrap_or_else(|_| Err(timed_out("the demo to finish", DEMO_S_MAX))),
+            _ = signals.next() => Err(DemoError::Interrupted),
+        };
+        cluster.close().await;
+        ended
+    });
+    let was_interrupted = matches!(ended, Err(DemoError::Interrupted));
+    if args.keep || (ended.is_err() && !was_interrupted) {
+        let folder = cluster.keep();
+        progress.print(&Update::Kept { folder: &folder })?;
+    }
+    ended.map_err(demo_failed)
+}
+
+fn demo_failed(error: DemoError) -> CommandError {
+    CommandError::Demo(Box::new(error))
+}
+
+fn timed_out(what: &str, seconds: u64) -> DemoError {
+    DemoError::Timeout {
+        what: what.to_owned(),
+        seconds,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    KillLeader,
+    Restart,
+    TransferLeadership,
+}
+
+/// Steps by their offset in microseconds from the first full window. Each falls mid-window, while
+/// both rate and backlog remain.
+const STEPS: [(i64, Step); 3] = [
+    (2_000_000, Step::KillLeader),
+    (WINDOW_US + 2_000_000, Step::Restart),
+    (2 * WINDOW_US + 2_000_000, Step::TransferLeadership),
+];
+
+async fn run_scenario(
+    cluster: &mut LocalCluster,
+    progress: &mut Progress,
+    seed: u64,
+) -> Result<(), DemoError> {
+    let begun = Instant::now();
+    progress.print_or_ignore(&Update::Opening { seed });
+    cluster.start_nodes().await?;
+    let load = Arc::new(Load::new(cluster.client()?, seed));
+    load.define().await?;
+    cluster.start_workers().await?;
+    progress.print_or_ignore(&Update::Ready {
+        folder: cluster.folder(),
+        nodes: cluster.urls(),
+        workers: cluster.workers(),
+    });
+    let launching = tokio::spawn(Arc::clone(&load).launch_all());
+    let watched = watch(cluster, progress, &load).await;
+    launching.abort();
+    watched?;
+    let memory_kib = cluster.resident_kib_max();
+    load.read_ends().await?;
+    cluster.stop().await;
+    progress.print_or_ignore(&Update::Done {
+        jobs: JOBS,
+        seconds: begun.elapsed().as_secs(),
+        memory_mib: memory_kib.map(|kib| kib / 1_024),
+    });
+    let report = audit(cluster, &load)?;
+    progress.print_or_ignore(&Update::Audit { report: &report });
+    let is_complete = report.counts.accepted == u64::try_from(JOBS).unwrap_or(u64::MAX);
+    if report.holds() && is_complete {
+        Ok(())
+    } else {
+        Err(DemoError::AuditFailed)
+    }
+}
+
+/// Prints progress and runs the scheduled steps until all jobs have finished.
+async fn watch(
+    cluster: &mut LocalCluster,
+    progress: &mut Progress,
+    load: &Load,
+) -> Result<(), DemoError> {
+    let mut journals = Journals::new(cluster.journals());
+    let mut window_us = now_us().div_euclid(WINDOW_US) * WINDOW_US;
+    let first_us = window_us + WINDOW_US;
+    let mut steps = STEPS.iter().copied().peekable();
+    let mut killed = None;
+    progress.heading();
+    loop {
+        journals.read_new()?;
+        cluster.check()?;
+        load.check()?;
+        cluster.measure();
+        let now_us = now_us();
+        let leader = cluster.leader().await;
+        let line = |from_us| line(&journals, load, from_us, leader);
+        if now_us >= window_us + WINDOW_US + LINE_FINAL_US {
+            progress.print_or_ignore(&Update::Window(&line(window_us)));
+            window_us += WINDOW_US;
+        }
+        let ended = journals.ended();
+        if ended >= JOBS && load.accepted() >= JOBS {
+            progress.print_or_ignore(&Update::Window(&line(window_us)));
+            return Ok(());
+        }
+        progress.live(&line(now_us.div_euclid(WINDOW_US) * WINDOW_US));
+        if let Some((_, step)) = steps.next_if(|(at_us, _)| now_us >= first_us + at_us) {
+            match step {
+                Step::KillLeader => killed = Some(kill_leader(cluster, progress, load).await?),
+                Step::Restart => restart(cluster, progress, killed).await?,
+                Step::TransferLeadership => transfer_leadership(cluster, progress).await?,
+            }
+        }
+        sleep(Duration::from_millis(POLL_MS)).await;
+    }
+}
+
+fn line(journals: &Journals, load: &Load, from_us: i64, leader: Option<u64>) -> WindowStats {
+    let to_us = from_us + WINDOW_US;
+    WindowStats {
+        from_us,
+        starts: journals.starts_within(from_us, to_us),
+        running: journals.running(),
+        at_once_max: journals.at_once_max(from_us, to_us),
+        waiting: load.accepted().saturating_sub(journals.begun()),
+        ended: journals.ended(),
+        leader,
+    }
+}
+
+/// Kills the leader, then waits for a new leader and a successful launch.
+async fn kill_leader(
+    cluster: &mut LocalCluster,
+    progress: &mut Progress,
+    load: &Load,
+) -> Result<u64, DemoError> {
+    let leader = until("a leader", async || cluster.leader().await).await?;
+    let begun = Instant::now();
+    cluster.kill(leader).await?;
+    progress.print_or_ignore(&Update::Killed { node: leader });
+    let next = until("a new leader", async || {
+        cluster.leader().await.filter(|next| *next != leader)
+    })
+    .await?;
+    let leads_after = begun.elapsed();
+    let what = "a launch to succeed after the failover";
+    let answered = until(what, async || load.answered_since(begun)).await?;
+    progress.print_or_ignore(&Update::NewLeader {
+        node: next,
+        after_ms: leads_after.as_millis(),
+        launch_after_ms: answered.as_millis(),
+    });
+    Ok(leader)
+}
+
+/// Restarts the killed node from its data directory and waits for it to catch up.
+async fn restart(
+    cluster: &mut LocalCluster,
+    progress: &mut Progress,
+    node: Option<u64>,
+) -> Result<(), DemoError> {
+    let Some(node) = node else {
+        return Ok(());
+    };
+    let begun = Instant::now();
+    cluster.restart(node)?;
+    let entries = until("the node to catch up", async || {
+        cluster.caught_up(node).await
+    })
+    .await?;
+    progress.print_or_ignore(&Update::Restarted {
+        node,
+        after_ms: begun.elapsed().as_millis(),
+        entries,
+    });
+    Ok(())
+}
+
+async fn transfer_leadership(
+    cluster: &LocalCluster,
+    progress: &mut Progress,
+) -> Result<(), DemoError> {
+    let from = until("a leader", async || cluster.leader().await).await?;
+    let begun = Instant::now();
+    cluster.client()?.transfer(None).await?;
+    let to = until("a new leader", async || {
+        cluster.leader().await.filter(|next| *next != from)
+    })
+    .await?;
+    progress.print_or_ignore(&Update::LeadershipTransferred {
+        from,
+        to,
+        after_ms: begun.elapsed().as_millis(),
+    });
+    Ok(())
+}
+
+/// Checks the client and worker histories against every invariant.
+fn audit(cluster: &LocalCluster, load: &Load) -> Result<Report, DemoError> {
+    let record = cluster.folder().join("clients.journal");
+    load.write(&record)?;
+    let mut history = History::default();
+    for path in cluster.journals().into_iter().chain([record]) {
+        let file = std::fs::File::open(&path).map_err(|source| DemoError::System {
+            action: format!("read {}", path.display()),
+            source,
+        })?;
+        let read = history.read(BufReader::new(file));
+        read.map_err(|source| DemoError::Journal { path, source })?;
+    }
+    Ok(check(&history))
+}
+
+/// Polls until the closure returns a value or the step times out.
+async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> Result<T, DemoError> {
+    let ends = Instant::now() + Duration::from_secs(STEP_S_MAX);
+    while Instant::now() < ends {
+        if let Some(seen) = poll().await {
+            return Ok(seen);
+        }
+        sleep(Duration::from_millis(POLL_MS / 10)).await;
+    }
+    Err(timed_out(what, STEP_S_MAX))
+}

@@ -1,0 +1,180 @@
+//! `fermata event`: manages event definitions.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use fermata_api::events::{Event, StartAction};
+use fermata_client::Client;
+
+use super::batch::for_each;
+use super::pagination::{ListArgs, next_page_hint};
+use crate::config::arguments::id;
+use crate::config::definitions;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::limits::{limit, limits};
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, enabled, fields, maybe, table};
+use crate::process::runtime::block_on;
+use crate::text::json_name;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct EventArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: EventAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum EventAction {
+    /// Create or replace events from files
+    #[command(after_help = "\
+A file contains one event, a list of events, or an object with an `events` list. In JSON:
+
+  {\"id\": \"salesforce\", \"title\": \"Sync contacts\", \"targets\": [\"main\"],
+   \"limits\": [{\"type\": \"job\", \"amount\": 5, \"rate\": 100, \"window\": 60},
+              {\"type\": \"queue\", \"amount\": 1000}]}
+
+In TOML:
+
+  id = \"salesforce\"
+  [[limits]]
+  type = \"job\"
+  amount = 5
+
+Each event replaces the stored one entirely, so omitted fields get their defaults. Other events are
+unchanged. All files are read and validated before the first event is sent.
+
+`targets` lists servers or groups (`fermata worker --group main`). Without it, any server may run
+the jobs. With `revision`, the event is replaced only if the stored revision matches.
+
+Examples:
+  fermata event apply -f salesforce.json
+  fermata event apply -f events.toml -f more.json
+  generate-events | fermata event apply -f -")]
+    Apply {
+        /// JSON or TOML file, or `-` for stdin; may be repeated
+        #[arg(short, long = "file", value_name = "FILE", required = true)]
+        file: Vec<PathBuf>,
+    },
+    /// List events
+    List(ListArgs),
+    /// Show one event
+    Show {
+        /// Event id
+        #[arg(value_parser = id)]
+        id: String,
+    },
+    /// Delete events; their queued jobs are aborted when they reach the head of the queue
+    Delete {
+        /// Event ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
+}
+
+pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        match &args.action {
+            EventAction::Apply { file } => apply(&client, file, printer).await,
+            EventAction::List(list) => show_list(&client, list, printer).await,
+            EventAction::Show { id } => {
+                let event = client.event(id).await?;
+                printer.show(&event, |printer| details(&event, printer))
+            }
+            EventAction::Delete { id } => {
+                for_each(id, printer.format, async |id| {
+                    let deleted = client.delete_event(id).await;
+                    deleted.map_err(|error| CommandError::for_item("event", id, error))?;
+                    let response = serde_json::json!({ "deleted": id });
+                    printer.show_next(&response, |_| format!("{id} deleted\n"))
+                })
+                .await
+            }
+        }
+    })
+}
+
+async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(), CommandError> {
+    let mut events = Vec::new();
+    for file in files {
+        events.extend(definitions::events(file)?);
+    }
+    for_each(events, printer.format, async |(id, event)| {
+        let event = client.put_event(&id, &event).await;
+        let event = event.map_err(|error| CommandError::for_item("event", &id, error))?;
+        printer.show_next(&event, |printer| {
+            let revision = event.revision.unwrap_or_default();
+            let applied = printer.paint(Tone::Good, "applied");
+            format!("{id} {applied}, revision {revision}\n")
+        })
+    })
+    .await
+}
+
+async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.events(&query).await)
+        .await?;
+    printer.show(&page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(row).collect();
+        let heading = ["EVENT", "ENABLED", "LIMITS", "TARGETS", "CATEGORY", "TITLE"];
+        table(printer, heading, &rows) + &next_page_hint(&page)
+    })
+}
+
+fn row(event: &Event) -> [Cell; 6] {
+    [
+        maybe(event.id.as_ref()),
+        enabled(event.enabled),
+        cell(limits(&event.limits)),
+        cell(event.targets.join(",")),
+        maybe(event.category.as_ref()),
+        maybe(event.title.as_ref()),
+    ]
+}
+
+fn details(event: &Event, printer: Printer) -> String {
+    let one = [
+        ("event", Some(maybe(event.id.as_ref()))),
+        ("title", event.title.as_ref().map(cell)),
+        ("type", Some(cell(json_name(&event.r#type)))),
+        ("enabled", Some(enabled(event.enabled))),
+        ("revision", event.revision.map(cell)),
+        ("category", event.category.as_ref().map(cell)),
+        ("priority", Some(cell(event.priority.get()))),
+        ("targets", Some(cell(event.targets.join(", ")))),
+        ("algo", Some(cell(json_name(&event.algo)))),
+        (
+            "resolve_limits",
+            Some(cell(json_name(&event.resolve_limits))),
+        ),
+        (
+            "params",
+            event.params.as_ref().map(|p| cell(p.as_json().to_owned())),
+        ),
+        (
+            "on_start",
+            event.on_start.as_ref().map(|action| {
+                let StartAction { url, timeout_s, .. } = action;
+                let failing = json_name(&action.on_failure);
+                cell(format!(
+                    "{url} (timeout {timeout_s} s, on failure: {failing})"
+                ))
+            }),
+        ),
+    ];
+    let limit_rows = event.limits.iter().map(|l| ("limit", Some(cell(limit(l)))));
+    let nodes = event.nodes.iter().map(|node| {
+        let text = format!(
+            "{}: {} {}",
+            node.id,
+            node.event.as_deref().unwrap_or_default(),
+            limits(&node.limits)
+        );
+        ("node", Some(cell(text)))
+    });
+    fields(printer, one.into_iter().chain(limit_rows).chain(nodes))
+}

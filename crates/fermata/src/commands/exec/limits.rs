@@ -1,0 +1,240 @@
+//! Converts the flags of `fermata exec` to launch limits (S2, S4).
+
+use clap::ValueEnum;
+use fermata_api::bounds::{AMOUNT_MAX, RATE_MAX, WINDOW_S_MAX};
+use fermata_api::limits::{Align, JobLimit, Limit, Mode, QueueLimit, Style};
+
+use crate::config::arguments::{key, number};
+use crate::config::time::duration_s;
+use crate::error::CommandError;
+
+/// Window lengths that can be aligned to local time (S3).
+const LOCAL_WINDOWS_S: [u64; 4] = [1, 60, 3_600, 86_400];
+
+#[derive(Debug, clap::Args)]
+pub(super) struct LimitArgs {
+    /// Name of the limit; all commands and jobs with the same key share it
+    #[arg(long, value_name = "KEY", value_parser = key)]
+    key: String,
+    /// Maximum number of concurrent commands
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        value_parser = number(1..=AMOUNT_MAX)
+    )]
+    max: Option<u64>,
+    /// Maximum starts per window, such as 100/60 (seconds), 100/1m or 5/1h
+    #[arg(long, value_name = "STARTS/WINDOW", value_parser = rate)]
+    rate: Option<Rate>,
+    /// Rate algorithm: `fixed` resets at clock boundaries, `sliding` limits every interval of the
+    /// window's length, `token_bucket` paces starts
+    #[arg(
+        long,
+        value_enum,
+        value_name = "STYLE",
+        default_value_t,
+        requires = "rate"
+    )]
+    style: StyleArg,
+    /// Align fixed windows to the nodes' local time or to the Unix epoch [default: local for
+    /// windows of 1, 60, 3600 or 86400 s, otherwise utc]
+    #[arg(long, value_enum, value_name = "CLOCK", requires = "rate")]
+    align: Option<AlignArg>,
+    /// Token bucket capacity [default: the number of starts per window]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        requires = "rate",
+        value_parser = number(1..=RATE_MAX)
+    )]
+    burst: Option<u64>,
+    /// Maximum queue length; further commands are rejected
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 1_000,
+        value_parser = number(1..=AMOUNT_MAX)
+    )]
+    queue: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Rate {
+    starts: u64,
+    window_s: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum StyleArg {
+    #[default]
+    Fixed,
+    Sliding,
+    #[value(name = "token_bucket", alias = "token-bucket")]
+    TokenBucket,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum AlignArg {
+    Local,
+    Utc,
+}
+
+impl LimitArgs {
+    /// Rejects flags that do not apply to the chosen style.
+    pub(super) fn validate(&self) -> Result<(), CommandError> {
+        let wrong = match (self.burst, self.align) {
+            (Some(burst), _) if self.style != StyleArg::TokenBucket => {
+                ("--burst", burst.to_string(), "token_bucket")
+            }
+            (_, Some(align)) if self.style != StyleArg::Fixed => {
+                ("--align", format!("{align:?}").to_lowercase(), "fixed")
+            }
+            _ => return Ok(()),
+        };
+        let (name, given, style) = wrong;
+        Err(CommandError::Setting {
+            name,
+            given,
+            allowed: format!("but it requires --style {style}"),
+        })
+    }
+
+    /// The limits for the launch. With `--skip` there is no queue.
+    pub(super) fn limits(&self, is_skipping: bool) -> Vec<Limit> {
+        let style = self.rate.map(|_| match self.style {
+            StyleArg::Fixed => Style::Fixed,
+            StyleArg::Sliding => Style::Sliding,
+            StyleArg::TokenBucket => Style::TokenBucket,
+        });
+        let job = JobLimit {
+            rate: self.rate.map_or(0, |rate| rate.starts),
+            window: self.rate.map(|rate| rate.window_s),
+            style,
+            align: self.align(),
+            burst: self.burst,
+            mode: self.rate.filter(|_| is_skipping).map(|_| Mode::Skip),
+            ..JobLimit::new(self.max.unwrap_or(0)).with_cap_key(&self.key)
+        };
+        let queue = (!is_skipping).then(|| QueueLimit::new(self.queue).into());
+        [job.into()].into_iter().chain(queue).collect()
+    }
+
+    /// Returns `None` if the server's default applies.
+    fn align(&self) -> Option<Align> {
+        let rate = self.rate?;
+        match self.align {
+            Some(AlignArg::Local) => Some(Align::Local),
+            Some(AlignArg::Utc) => Some(Align::Utc),
+            None if self.style != StyleArg::Fixed => None,
+            None if LOCAL_WINDOWS_S.contains(&rate.window_s) => None,
+            None => Some(Align::Utc),
+        }
+    }
+}
+
+/// Parses `100/60` or `100/1m`.
+fn rate(text: &str) -> Result<Rate, String> {
+    let read = || {
+        let (starts, window) = text.split_once('/')?;
+        let starts: Option<u64> = starts.parse().ok();
+        let window_s: Option<u64> = match window.parse() {
+            Ok(seconds) => Some(seconds),
+            Err(_) => duration_s(window).ok(),
+        };
+        Some(Rate {
+            starts: starts.filter(|starts| (1..=RATE_MAX).contains(starts))?,
+            window_s: window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))?,
+        })
+    };
+    read().ok_or_else(|| {
+        format!(
+            "expected 1 to {RATE_MAX} starts per window of 1 to {WINDOW_S_MAX} s (7 days), \
+             such as 100/60, 100/1m or 5/1h"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        limits: LimitArgs,
+    }
+
+    #[test]
+    fn each_prefix_is_these_limits() {
+        let queue = json!({"enabled": true, "type": "queue", "amount": 1_000});
+        let cases = [
+            (
+                "--max 5 --rate 100/60",
+                json!({"amount": 5, "rate": 100, "window": 60, "style": "fixed"}),
+            ),
+            ("--max 1", json!({"amount": 1, "rate": 0})),
+            (
+                "--rate 7/90s",
+                json!({"amount": 0, "rate": 7, "window": 90, "style": "fixed", "align": "utc"}),
+            ),
+            (
+                "--rate 7/1h --align utc",
+                json!({"amount": 0, "rate": 7, "window": 3_600, "style": "fixed", "align": "utc"}),
+            ),
+            (
+                "--rate 7/90 --style sliding",
+                json!({"amount": 0, "rate": 7, "window": 90, "style": "sliding"}),
+            ),
+            (
+                "--rate 7/1m --style token_bucket --burst 2",
+                json!({"amount": 0, "rate": 7, "window": 60, "style": "token_bucket", "burst": 2}),
+            ),
+            (
+                "--rate 7/1m --style token-bucket",
+                json!({"amount": 0, "rate": 7, "window": 60, "style": "token_bucket"}),
+            ),
+        ];
+        for (line, expected) in cases {
+            let args = format!("exec --key k {line}");
+            let parsed = Line::try_parse_from(args.split(' ')).expect(line);
+            let mut job = expected;
+            job["enabled"] = true.into();
+            job["type"] = "job".into();
+            job["cap_key"] = "k".into();
+            let waiting = serde_json::to_value(parsed.limits.limits(false)).expect("JSON");
+            assert_eq!(waiting, json!([job, queue]), "{line}");
+            if job["rate"] != 0 {
+                job["mode"] = "skip".into();
+            }
+            let skipping = serde_json::to_value(parsed.limits.limits(true)).expect("JSON");
+            assert_eq!(skipping, json!([job]), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_rate_has_starts_and_a_window() {
+        let is = |starts, window_s| Ok(Rate { starts, window_s });
+        assert_eq!(rate("100/60"), is(100, 60));
+        assert_eq!(rate("5/2h"), is(5, 7_200));
+        for wrong in [
+            "",
+            "100",
+            "/60",
+            "100/",
+            "0/60",
+            "100/0",
+            "-1/60",
+            "1/m",
+            "1.5/60",
+            "1/60/2",
+            "5/8d",
+            "5/604801",
+            "1000001/60",
+        ] {
+            assert!(rate(wrong).is_err(), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! `fermata job`: submits, lists, watches and cancels jobs.
+
+mod submit;
+mod view;
+mod watch;
+mod why;
+
+use clap::{Subcommand, ValueEnum};
+use fermata_api::jobs::{JobState, JobsQuery};
+use fermata_client::Client;
+
+use super::batch::for_each;
+use super::pagination::{ListArgs, next_page_hint};
+use crate::config::arguments::id;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::output::table::table;
+use crate::process::runtime::block_on;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct JobArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: JobAction,
+}
+
+const WHY_HELP: &str = "\
+A job starts when all its gates are open: a slot in its pool, the pool's rate, each of its rate
+buckets, and a server with free capacity. The head of a queue waits on one gate at a time, the first
+blocked one, but all gates are shown. To check before submitting, use `fermata job submit --dry-run`.
+
+The earliest start assumes that nothing else changes. It is exact if the job only has to wait for
+time to pass, including the expiry of an override. \"not before\" marks a lower bound: other jobs are
+ahead in the queue or at a bucket, or the job's limits are not resolved yet.
+
+Example:
+  fermata job why import-2026-03-02";
+
+#[derive(Debug, Subcommand)]
+enum JobAction {
+    /// Submit one job or several identical jobs
+    Submit(submit::SubmitArgs),
+    /// List jobs
+    List(JobListArgs),
+    /// Show a job with its limits and log
+    Show {
+        /// Job id
+        #[arg(value_parser = id)]
+        id: String,
+    },
+    /// Explain why a job is waiting and when it can start
+    #[command(after_help = WHY_HELP)]
+    Why {
+        /// Job id
+        #[arg(value_parser = id)]
+        id: String,
+    },
+    /// Follow a job until it finishes; exit with 1 if it fails
+    Watch(watch::WatchArgs),
+    /// Cancel jobs; running jobs are stopped by their workers
+    Cancel {
+        /// Job ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
+}
+
+/// A job must match all given filters.
+#[derive(Debug, clap::Args)]
+struct JobListArgs {
+    /// Only jobs in this state
+    #[arg(long, value_enum)]
+    state: Option<StateFilter>,
+    /// Only jobs in this pool
+    #[arg(long)]
+    pool: Option<String>,
+    /// Only jobs of this event
+    #[arg(long)]
+    event: Option<String>,
+    /// Only jobs whose current attempt is on this server
+    #[arg(long)]
+    server: Option<String>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum StateFilter {
+    /// Not due yet
+    Delayed,
+    /// Waiting for a slot, a rate limit or a server
+    Queued,
+    /// Assigned to a server, but not yet confirmed
+    Starting,
+    /// Running
+    Active,
+    /// Finished with an exit code
+    Complete,
+    /// Aborted with a reason
+    Aborted,
+}
+
+impl From<StateFilter> for JobState {
+    fn from(filter: StateFilter) -> Self {
+        match filter {
+            StateFilter::Delayed => Self::Delayed,
+            StateFilter::Queued => Self::Queued,
+            StateFilter::Starting => Self::Starting,
+            StateFilter::Active => Self::Active,
+            StateFilter::Complete => Self::Complete,
+            StateFilter::Aborted => Self::Aborted,
+        }
+    }
+}
+
+pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        match &args.action {
+            JobAction::Submit(submit) => submit::run(&client, submit, printer).await,
+            JobAction::List(list) => show_list(&client, list, printer).await,
+            JobAction::Show { id } => {
+                let job = client.job(id).await?;
+                printer.show(&job, |printer| view::details(&job, printer))
+            }
+            JobAction::Why { id } => {
+                let why = client.why(id).await?;
+                printer.show(&why, |printer| why::details(&why, printer))
+            }
+            JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
+            JobAction::Cancel { id } => {
+                for_each(id, printer.format, async |id| {
+                    let job = client.cancel(id).await;
+                    let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
+                    printer.show_next(&job, |printer| view::line(&job, printer))
+                })
+                .await
+            }
+        }
+    })
+}
+
+async fn show_list(
+    client: &Client,
+    filters: &JobListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let page = filters
+        .list
+        .fetch(async |limit, after| {
+            let query = JobsQuery {
+                state: filters.state.map(JobState::from),
+                pool: filters.pool.clone(),
+                event: filters.event.clone(),
+                server: filters.server.clone(),
+                limit: Some(limit),
+                after,
+                ..JobsQuery::default()
+            };
+            client.jobs(&query).await
+        })
+        .await?;
+    printer.show(&page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(view::row).collect();
+        table(printer, view::HEADING, &rows) + &next_page_hint(&page)
+    })
+}

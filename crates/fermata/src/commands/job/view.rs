@@ -1,0 +1,116 @@
+//! Formats a job as a status line, a table row or a detailed view.
+
+use fermata_api::jobs::{JobState, JobView};
+
+use crate::output::limits::limit;
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, fields, maybe};
+use crate::text::{indented, job_status, json_name, printable};
+
+pub(super) const HEADING: [&str; 8] = [
+    "JOB", "STATE", "RESULT", "POOL", "PRIORITY", "ATTEMPT", "SERVER", "LAUNCHED",
+];
+
+pub(super) fn row(job: &JobView) -> [Cell; 8] {
+    [
+        cell(&job.id),
+        state(job),
+        end(job),
+        maybe(job.pool.as_ref()),
+        cell(job.priority.get()),
+        cell(job.attempt),
+        maybe(job.server.as_ref()),
+        cell(job.launched_at),
+    ]
+}
+
+pub(super) fn line(job: &JobView, printer: Printer) -> String {
+    let state_word = json_name(&job.state);
+    let more = match job.state {
+        JobState::Delayed => job.due_at.map(|due_at| format!("due at {due_at}")),
+        JobState::Queued => job.position.map(|position| match position {
+            0 => "next in queue".to_owned(),
+            ahead => format!("{ahead} ahead"),
+        }),
+        JobState::Starting | JobState::Active => {
+            let server = job.server.as_deref().unwrap_or("its caller");
+            let stopping = if job.cancel { ", stop requested" } else { "" };
+            Some(format!("attempt {} on {server}{stopping}", job.attempt))
+        }
+        JobState::Complete => job.code.map(|code| format!("code {code}")),
+        JobState::Aborted => job.reason.map(|reason| json_name(&reason)),
+    };
+    let more = more.map_or_else(String::new, |more| format!("  {}", printable(&more)));
+    let state_word = printer.paint(tone(job), &state_word);
+    format!("{}  {state_word}{more}\n", job.id)
+}
+
+pub(super) fn details(job: &JobView, printer: Printer) -> String {
+    let node = job.workflow.as_ref();
+    let lines = |text: &str| cell(printable(text));
+    let one = [
+        ("job", Some(cell(&job.id))),
+        ("state", Some(state(job))),
+        ("code", job.code.map(cell)),
+        ("reason", job.reason.map(|reason| cell(json_name(&reason)))),
+        ("event", job.event.as_ref().map(cell)),
+        ("pool", job.pool.as_ref().map(cell)),
+        ("priority", Some(cell(job.priority.get()))),
+        ("position", job.position.map(cell)),
+        ("executor", Some(cell(json_name(&job.executor)))),
+        (
+            "workflow",
+            node.map(|node| cell(format!("{} of {}", node.node, node.job))),
+        ),
+        ("attempt", Some(cell(job.attempt))),
+        ("server", job.server.as_ref().map(cell)),
+        ("stop requested", job.cancel.then(|| cell("yes"))),
+        ("launched", Some(cell(job.launched_at))),
+        ("due", job.due_at.map(cell)),
+        ("started", job.started_at.map(cell)),
+        ("active", job.active_at.map(cell)),
+        ("ended", job.ended_at.map(cell)),
+        ("lease", job.lease_s.map(|s| cell(format!("{s} s")))),
+        ("params", job.params.as_ref().map(|p| lines(p.as_json()))),
+    ];
+    let limits = job.limits.iter().map(|sourced| {
+        let text = format!("{} ({})", limit(&sourced.limit), json_name(&sourced.source));
+        ("limit", Some(cell(text)))
+    });
+    let mut text = fields(printer, one.into_iter().chain(limits));
+    for meta in &job.meta {
+        let at = printer.paint(Tone::Faint, &meta.at.to_string());
+        let what = match meta.text.as_str() {
+            // The log entry omits the result, which is stored on the job.
+            "ended" => format!("the job {}", job_status(job)),
+            other => printable(other).into_owned(),
+        };
+        text.push_str(&format!("{at}  {what}\n"));
+    }
+    if let Some(description) = &job.description {
+        let heading = printer.paint(Tone::Strong, "description");
+        text.push_str(&format!("{heading}\n{}", indented(description)));
+    }
+    text
+}
+
+fn state(job: &JobView) -> Cell {
+    Cell::new(tone(job), json_name(&job.state))
+}
+
+fn end(job: &JobView) -> Cell {
+    match (job.code, job.reason) {
+        (Some(code), _) => cell(format!("code {code}")),
+        (None, Some(reason)) => cell(json_name(&reason)),
+        (None, None) => Cell::default(),
+    }
+}
+
+fn tone(job: &JobView) -> Tone {
+    match job.state {
+        JobState::Delayed | JobState::Queued => Tone::Plain,
+        JobState::Starting | JobState::Active => Tone::Busy,
+        JobState::Complete if job.has_succeeded() => Tone::Good,
+        JobState::Complete | JobState::Aborted => Tone::Bad,
+    }
+}

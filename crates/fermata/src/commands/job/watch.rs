@@ -1,0 +1,105 @@
+//! `fermata job watch`, and the wait behind `job submit --wait`.
+
+use std::time::Duration;
+
+use fermata_api::bounds::DURATION_S_MAX;
+use fermata_api::jobs::{JobState, JobView, Wait};
+use fermata_client::Client;
+use tokio::time::Instant;
+
+use super::view;
+use crate::config::arguments::{id, number};
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+
+/// The long poll returns only when the job finishes, so other changes are polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct WatchArgs {
+    /// Job id
+    #[arg(value_parser = id)]
+    id: String,
+    #[command(flatten)]
+    wait_timeout: WaitTimeout,
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct WaitTimeout {
+    /// Stop waiting after this time and exit with 7 [default: no limit]
+    #[arg(long, value_name = "SECONDS", value_parser = number(1..=DURATION_S_MAX))]
+    timeout: Option<u64>,
+}
+
+impl WaitTimeout {
+    fn left(self, since: Instant) -> Duration {
+        self.timeout.map_or(Duration::MAX, |timeout_s| {
+            Duration::from_secs(timeout_s).saturating_sub(since.elapsed())
+        })
+    }
+
+    fn timed_out(self, job: &JobView) -> CommandError {
+        CommandError::WaitTimedOut {
+            id: job.id.clone(),
+            state: job.state,
+            timeout_s: self.timeout.unwrap_or_default(),
+        }
+    }
+}
+
+pub(super) async fn run(
+    client: &Client,
+    args: &WatchArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let since = Instant::now();
+    let mut job = client.job(&args.id).await?;
+    loop {
+        printer.show_next(&job, |printer| view::line(&job, printer))?;
+        if job.state.is_final() {
+            return succeeded(job);
+        }
+        job = loop {
+            let left = args.wait_timeout.left(since);
+            if left.is_zero() {
+                return Err(args.wait_timeout.timed_out(&job));
+            }
+            let hold = left.min(POLL_INTERVAL);
+            let now = client.job_and_wait(&args.id, Wait::End, hold).await?;
+            if status_key(&now) != status_key(&job) {
+                break now;
+            }
+        };
+    }
+}
+
+/// Waits for the job to start or finish, and leaves its last known state in `job`.
+pub(super) async fn wait(
+    client: &Client,
+    job: &mut JobView,
+    wait: Wait,
+    wait_timeout: WaitTimeout,
+) -> Result<(), CommandError> {
+    if !job.state.has_come(wait) {
+        let hold = wait_timeout.left(Instant::now());
+        *job = client.job_and_wait(&job.id, wait, hold).await?;
+    }
+    match job.state.has_come(wait) {
+        true => Ok(()),
+        false => Err(wait_timeout.timed_out(job)),
+    }
+}
+
+/// Fails if the job has finished unsuccessfully.
+pub(super) fn succeeded(job: JobView) -> Result<(), CommandError> {
+    if job.state.is_final() && !job.has_succeeded() {
+        return Err(CommandError::JobFailed { job: Box::new(job) });
+    }
+    Ok(())
+}
+
+/// The fields whose change triggers a new status line.
+fn status_key(job: &JobView) -> (JobState, u32, Option<u64>, Option<&str>, bool) {
+    let server = job.server.as_deref();
+    (job.state, job.attempt, job.position, server, job.cancel)
+}

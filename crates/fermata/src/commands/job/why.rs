@@ -1,0 +1,200 @@
+//! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
+
+use fermata_api::jobs::{AbortReason, JobState};
+use fermata_api::pools::{Override, WindowView};
+use fermata_api::why::{GateKind, GateView, ServerRoom, WhyView};
+
+use crate::output::limits;
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, maybe, table};
+use crate::text::{json_name, printable};
+
+pub(super) fn details(why: &WhyView, printer: Printer) -> String {
+    let mut text = status_line(why, printer);
+    if why.gates.is_empty() {
+        return text;
+    }
+    text.push('\n');
+    let rows: Vec<_> = why.gates.iter().map(row).collect();
+    text.push_str(&table(
+        printer,
+        ["GATE", "STATUS", "OPENS AT", "DETAILS"],
+        &rows,
+    ));
+    let name = printer.paint(Tone::Strong, "earliest start");
+    text.push_str(&format!("\n{name}  {}\n", earliest(why)));
+    text
+}
+
+fn earliest(why: &WhyView) -> String {
+    match (why.earliest_at, why.aborts_at) {
+        (Some(at), _) if why.earliest_is_exact == Some(true) => at.to_string(),
+        (Some(at), _) => format!("not before {at}"),
+        (None, Some(at)) => {
+            let reason = why
+                .reason
+                .map(|reason| json_name(&reason))
+                .unwrap_or_default();
+            format!("never: it will be aborted at {at} ({reason})")
+        }
+        (None, None) if why.state == JobState::Aborted => "never: it would be aborted".to_owned(),
+        (None, None) if why.reason == Some(AbortReason::EventMissing) => {
+            "never: its event was deleted, so it will be aborted at the head of the queue"
+                .to_owned()
+        }
+        (None, None) => {
+            "unknown: depends on other jobs, servers or a configuration change".to_owned()
+        }
+    }
+}
+
+fn status_line(why: &WhyView, printer: Printer) -> String {
+    let (tone, more) = match why.state {
+        JobState::Delayed => (Tone::Plain, None),
+        JobState::Queued => (Tone::Plain, Some(queue_position(why))),
+        JobState::Starting | JobState::Active => {
+            let server = why.server.as_deref().unwrap_or("its caller");
+            let attempt = why.attempt.unwrap_or_default();
+            (Tone::Busy, Some(format!("attempt {attempt} on {server}")))
+        }
+        JobState::Complete => {
+            let is_success = why.code == Some(0);
+            let tone = if is_success { Tone::Good } else { Tone::Bad };
+            (tone, why.code.map(|code| format!("code {code}")))
+        }
+        JobState::Aborted => (Tone::Bad, why.reason.map(|reason| json_name(&reason))),
+    };
+    let pool = why.pool.as_ref().map(|pool| format!("pool {pool}"));
+    let parts = [more, pool].into_iter().flatten();
+    let more: String = parts.map(|part| format!("  {part}")).collect();
+    let state = printer.paint(tone, &json_name(&why.state));
+    format!("{}  {state}{}\n", why.id, printable(&more))
+}
+
+fn queue_position(why: &WhyView) -> String {
+    match (why.position, &why.behind) {
+        (Some(ahead), Some(head)) => format!("{ahead} ahead, queue head is {head}"),
+        _ => "next in queue".to_owned(),
+    }
+}
+
+fn row(gate: &GateView) -> [Cell; 4] {
+    let (name, details) = match &gate.what {
+        GateKind::Slot {
+            running,
+            amount,
+            holders,
+            r#override,
+        } => {
+            let mut details = match amount {
+                Some(amount) => format!("{running} of {amount} running"),
+                None => format!("{running} running, no limit"),
+            };
+            details.push_str(&list_ids(holders, *running));
+            details.push_str(&overridden(r#override.as_ref()));
+            ("slot".to_owned(), details)
+        }
+        GateKind::Rate {
+            id,
+            mode,
+            max,
+            window,
+            r#override,
+            ahead,
+        } => {
+            let mut details = match window {
+                Some(window) => counted(window),
+                None => format!("0 of {max} starts used"),
+            };
+            if let Some(mode) = mode.filter(|_| !gate.open) {
+                details.push_str(&format!("; mode {}", json_name(&mode)));
+            }
+            details.push_str(&overridden(r#override.as_ref()));
+            if !ahead.is_empty() {
+                details.push_str(&format!("; behind {}", ahead.join(", ")));
+            }
+            (format!("rate {id}"), details)
+        }
+        GateKind::Server { weight, servers } => {
+            let rooms: Vec<_> = servers.iter().map(room).collect();
+            let details = if rooms.is_empty() {
+                "no server matches the job's targets".to_owned()
+            } else {
+                format!("needs capacity {weight}: {}", rooms.join(", "))
+            };
+            ("server".to_owned(), details)
+        }
+    };
+    [
+        cell(name),
+        gate_status(gate),
+        maybe(gate.opens_at),
+        cell(details),
+    ]
+}
+
+fn overridden(it: Option<&Override>) -> String {
+    it.map_or_else(String::new, |it| format!("; overridden {}", it.standing()))
+}
+
+fn gate_status(gate: &GateView) -> Cell {
+    match (gate.open, gate.waited_for) {
+        (true, _) => Cell::new(Tone::Good, "open"),
+        (false, true) => Cell::new(Tone::Bad, "blocked (waiting)"),
+        (false, false) => Cell::new(Tone::Bad, "blocked"),
+    }
+}
+
+/// Lists `ids` and counts the remainder of `all`.
+fn list_ids(ids: &[String], all: u64) -> String {
+    if ids.is_empty() {
+        return String::new();
+    }
+    let more = all.saturating_sub(u64::try_from(ids.len()).unwrap_or(u64::MAX));
+    let more = if more > 0 {
+        format!(" and {more} more")
+    } else {
+        String::new()
+    };
+    format!(": {}{more}", ids.join(", "))
+}
+
+fn counted(window: &WindowView) -> String {
+    let WindowView {
+        count,
+        max,
+        window_s,
+        ..
+    } = window;
+    let what = limits::counted(window.style);
+    let expires = match window.expires_at {
+        Some(at) => format!(", until {at}"),
+        None => String::new(),
+    };
+    // An override of `amount` alone does not affect the rate.
+    let of_rate = |sizes: &Override| sizes.count.is_some() || sizes.window_s.is_some();
+    let overridden = match &window.r#override {
+        Some(sizes) if of_rate(sizes) => ", overridden",
+        _ => "",
+    };
+    let style = json_name(&window.style);
+    format!("{count} of {max} {what} in {window_s} s ({style}){expires}{overridden}")
+}
+
+fn room(server: &ServerRoom) -> String {
+    let ServerRoom {
+        id, room, missing, ..
+    } = server;
+    if !server.online {
+        format!("{id} is offline")
+    } else if !server.enabled {
+        format!("{id} is disabled")
+    } else if *missing > 0 {
+        format!("{id} needs {missing} more")
+    } else {
+        match room {
+            Some(room) => format!("{id} has {room} free"),
+            None => format!("{id} has unlimited capacity"),
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! One module per subcommand, plus the batching and pagination that they share.
+
+pub(crate) mod audit;
+mod batch;
+pub(crate) mod cluster;
+pub(crate) mod completions;
+pub(crate) mod demo;
+pub(crate) mod dev;
+pub(crate) mod event;
+pub(crate) mod exec;
+pub(crate) mod inspect;
+pub(crate) mod internal;
+pub(crate) mod job;
+pub(crate) mod overrides;
+mod pagination;
+pub(crate) mod pool;
+pub(crate) mod serve;
+pub(crate) mod server;
+pub(crate) mod worker;

@@ -1,0 +1,82 @@
+//! Pagination for the list commands.
+
+use std::future::Future;
+
+use fermata_api::bounds::PAGE_ITEMS_MAX;
+use fermata_api::query::{Page, PageQuery};
+use fermata_client::ClientError;
+
+use crate::config::arguments::number;
+use crate::error::CommandError;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ListArgs {
+    /// Maximum number of items to show
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 100,
+        value_parser = number(1..=1_000_000_u32)
+    )]
+    limit: u32,
+    /// Pagination cursor from the previous page
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
+}
+
+impl ListArgs {
+    /// Fetches a list that has no filters.
+    pub(crate) async fn fetch_unfiltered<T, F, P>(&self, page: F) -> Result<Page<T>, CommandError>
+    where
+        F: Fn(PageQuery) -> P,
+        P: Future<Output = Result<Page<T>, ClientError>>,
+    {
+        self.fetch(|limit, after| {
+            page(PageQuery {
+                limit: Some(limit),
+                after,
+                ..PageQuery::default()
+            })
+        })
+        .await
+    }
+
+    /// Fetches pages until `--limit` or the end of the list.
+    pub(crate) async fn fetch<T, F, P>(&self, page: F) -> Result<Page<T>, CommandError>
+    where
+        F: Fn(u32, Option<String>) -> P,
+        P: Future<Output = Result<Page<T>, ClientError>>,
+    {
+        let mut fetched = Page {
+            items: Vec::new(),
+            after: self.after.clone(),
+        };
+        let mut left = self.limit;
+        loop {
+            let next = page(left.min(PAGE_ITEMS_MAX), fetched.after.take()).await?;
+            left = left.saturating_sub(u32::try_from(next.items.len()).unwrap_or(u32::MAX));
+            fetched.items.extend(next.items);
+            fetched.after = next.after;
+            if fetched.after.is_none() || left == 0 {
+                return Ok(fetched);
+            }
+        }
+    }
+}
+
+/// The hint printed below a truncated list.
+pub(crate) fn next_page_hint<T>(page: &Page<T>) -> String {
+    page.after.as_ref().map_or_else(String::new, |after| {
+        format!("\nNext page: --after {}\n", quoted(after))
+    })
+}
+
+/// Quotes for a POSIX shell, since keys are untrusted and the hint is meant to be pasted.
+fn quoted(word: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-@".contains(&byte);
+    if !word.is_empty() && word.bytes().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}

@@ -1,0 +1,216 @@
+//! `fermata pool`: shows pools and resets rate windows.
+
+use clap::{ArgGroup, Subcommand};
+use fermata_api::pools::{Gate, LimitsInForce, PoolView, RateInForce, WindowView};
+use fermata_client::Client;
+
+use super::batch::for_each;
+use super::pagination::{ListArgs, next_page_hint};
+use crate::config::arguments::pool;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::limits::counted;
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, fields, maybe, table};
+use crate::process::runtime::block_on;
+use crate::text::json_name;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A pool is a set of jobs that share limits and a queue. Its id is `cap:KEY`, `event:ID`,
+`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`.
+
+Examples:
+  fermata pool list
+  fermata pool show event:salesforce
+  fermata pool windows                  # current usage of pools and rate buckets
+  fermata pool reset event:salesforce   # make the full rate available again")]
+pub(crate) struct PoolArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: PoolAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum PoolAction {
+    /// List pools
+    List(ListArgs),
+    /// List the open rate windows of pools and rate buckets, with their counts
+    Windows(ListArgs),
+    /// Show one pool
+    Show {
+        /// Pool id
+        #[arg(value_parser = pool)]
+        id: String,
+    },
+    /// Discard a rate window and its count; the next start opens a new one
+    #[command(group = ArgGroup::new("which").required(true).args(["id", "all"]))]
+    Reset {
+        /// Pool or rate bucket ids
+        #[arg(value_parser = pool)]
+        id: Vec<String>,
+        /// Reset every window and bucket
+        #[arg(long)]
+        all: bool,
+    },
+}
+
+pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        match &args.action {
+            PoolAction::List(list) => show_list(&client, list, printer).await,
+            PoolAction::Windows(list) => show_windows(&client, list, printer).await,
+            PoolAction::Show { id } => {
+                let pool = client.pool(id).await?;
+                printer.show(&pool, |printer| details(&pool, printer))
+            }
+            PoolAction::Reset { all: true, .. } => {
+                client.reset_windows().await?;
+                let response = serde_json::json!({ "reset": "all" });
+                printer.show_next(&response, |_| "all windows reset\n".to_owned())
+            }
+            PoolAction::Reset { id, .. } => {
+                for_each(id, printer.format, async |id| {
+                    let reset = client.reset_window(id).await;
+                    reset.map_err(|error| CommandError::for_item("window", id, error))?;
+                    let response = serde_json::json!({ "reset": id });
+                    printer.show_next(&response, |_| format!("{id} reset\n"))
+                })
+                .await
+            }
+        }
+    })
+}
+
+async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.pools(&query).await)
+        .await?;
+    printer.show(&page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(row).collect();
+        let heading = [
+            "POOL",
+            "RUNNING",
+            "WAITING",
+            "DELAYED",
+            "STARTS",
+            "WINDOW ENDS",
+            "WAITS FOR",
+        ];
+        table(printer, heading, &rows) + &next_page_hint(&page)
+    })
+}
+
+async fn show_windows(
+    client: &Client,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.windows(&query).await)
+        .await?;
+    printer.show(&page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(window_row).collect();
+        let heading = [
+            "ID", "COUNT", "WINDOW", "STYLE", "ENDS AT", "NEXT AT", "OVERRIDE",
+        ];
+        table(printer, heading, &rows) + &next_page_hint(&page)
+    })
+}
+
+fn window_row(window: &WindowView) -> [Cell; 7] {
+    let WindowView { count, max, .. } = window;
+    [
+        cell(&window.id),
+        cell(format!("{count}/{max} {}", counted(window.style))),
+        cell(format!("{} s", window.window_s)),
+        cell(json_name(&window.style)),
+        maybe(window.expires_at),
+        maybe(window.next_at),
+        maybe(window.r#override.as_ref()),
+    ]
+}
+
+fn row(pool: &PoolView) -> [Cell; 7] {
+    let LimitsInForce { amount, queue, .. } = pool.limits;
+    [
+        cell(&pool.id),
+        of(pool.running, amount),
+        of(pool.waiting, queue),
+        cell(pool.delayed),
+        pool.window.as_ref().map(starts).unwrap_or_default(),
+        maybe(pool.window.as_ref().and_then(|window| window.expires_at)),
+        pool.waits_for.as_ref().map(gate).unwrap_or_default(),
+    ]
+}
+
+/// Formats a count with its limit, if any.
+fn of(count: u64, most: Option<u64>) -> Cell {
+    match most {
+        Some(most) if count >= most => Cell::new(Tone::Busy, format!("{count}/{most}")),
+        Some(most) => cell(format!("{count}/{most}")),
+        None => cell(count),
+    }
+}
+
+fn starts(window: &WindowView) -> Cell {
+    of(window.count, Some(window.max))
+}
+
+fn gate(gate: &Gate) -> Cell {
+    let text = match gate {
+        Gate::Slot => "a slot",
+        Gate::Window => "its rate",
+        Gate::Rate { id } => id,
+        Gate::Server => "a server",
+    };
+    Cell::new(Tone::Busy, text)
+}
+
+fn details(pool: &PoolView, printer: Printer) -> String {
+    let LimitsInForce {
+        amount,
+        queue,
+        rate,
+    } = pool.limits;
+    let window = pool.window.as_ref();
+    let set = pool.r#override.as_ref();
+    fields(
+        printer,
+        [
+            ("pool", Some(cell(&pool.id))),
+            ("running", Some(of(pool.running, amount))),
+            ("waiting", Some(of(pool.waiting, queue))),
+            ("delayed", Some(cell(pool.delayed))),
+            ("rate", rate.map(|rate| cell(rate_in_force(&rate)))),
+            ("head", pool.head.as_ref().map(cell)),
+            ("waits for", pool.waits_for.as_ref().map(gate)),
+            ("override", set.map(cell)),
+            ("starts", window.map(starts)),
+            (
+                "expires at",
+                window.and_then(|window| window.expires_at).map(cell),
+            ),
+            (
+                "next at",
+                window.and_then(|window| window.next_at).map(cell),
+            ),
+        ],
+    )
+}
+
+fn rate_in_force(rate: &RateInForce) -> String {
+    let RateInForce {
+        count, window_s, ..
+    } = rate;
+    let align = rate
+        .align
+        .as_ref()
+        .map_or_else(String::new, |align| format!(", {}", json_name(align)));
+    format!(
+        "{count} per {window_s} s ({}{align})",
+        json_name(&rate.style)
+    )
+}

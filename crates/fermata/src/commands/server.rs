@@ -1,0 +1,225 @@
+//! `fermata server`: lists, enables, disables and drains servers.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use fermata_api::bounds::DURATION_S_MAX;
+use fermata_api::problem::ErrorCode;
+use fermata_api::servers::{ServerBody, ServerView};
+use fermata_client::Client;
+use tokio::time::{Instant, sleep};
+
+use super::batch::for_each;
+use super::pagination::{ListArgs, next_page_hint};
+use crate::config::arguments::{id, number};
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, enabled, maybe, table};
+use crate::process::runtime::block_on;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  fermata server list
+  fermata server disable w1        # finish running jobs, but accept no new ones
+  fermata server drain w1 --wait   # also stop the worker, and wait for it to exit
+  fermata server enable w1         # accept jobs again")]
+pub(crate) struct ServerArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: ServerAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum ServerAction {
+    /// List servers
+    List(ListArgs),
+    /// Allow servers to accept new jobs
+    Enable {
+        /// Server ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
+    /// Disable servers and have their workers exit after finishing running jobs
+    ///
+    /// Returns immediately unless --wait is given. Jobs that a worker has not confirmed are
+    /// requeued. Jobs still running after the worker's --drain-timeout-s are stopped. The server
+    /// stays disabled until `fermata server enable`, even if its worker restarts.
+    Drain {
+        /// Server ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+        /// Wait until the servers have no jobs and their workers have exited
+        #[arg(long)]
+        wait: bool,
+        /// Stop waiting after this time and exit with 7
+        #[arg(
+            long,
+            value_name = "SECONDS",
+            requires = "wait",
+            value_parser = number(1..=DURATION_S_MAX)
+        )]
+        timeout: Option<u64>,
+    },
+    /// Stop assigning jobs to servers; running jobs continue
+    Disable {
+        /// Server ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
+}
+
+pub(crate) fn run(args: &ServerArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        match &args.action {
+            ServerAction::List(list) => show_list(&client, list, printer).await,
+            ServerAction::Enable { id } => set_enabled(&client, id, true, printer).await,
+            ServerAction::Drain { id, wait, timeout } => {
+                let mut asked = Vec::new();
+                for id in id {
+                    let server = client.drain_server(id).await;
+                    asked.push(server.map_err(|error| CommandError::for_item("server", id, error)));
+                }
+                // Report failures before waiting for the other servers.
+                asked.sort_by_key(Result::is_ok);
+                let end = wait.then_some(WaitTimeout {
+                    since: Instant::now(),
+                    timeout_s: *timeout,
+                });
+                let show = async |server| show_drained(&client, server?, end, printer).await;
+                for_each(asked, printer.format, show).await
+            }
+            ServerAction::Disable { id } => set_enabled(&client, id, false, printer).await,
+        }
+    })
+}
+
+async fn set_enabled(
+    client: &Client,
+    ids: &[String],
+    is_enabled: bool,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let for_item = |id, error| CommandError::for_item("server", id, error);
+    for_each(ids, printer.format, async |id: &String| {
+        let server = loop {
+            let server = client
+                .server(id)
+                .await
+                .map_err(|error| for_item(id, error))?;
+            let body = ServerBody {
+                groups: server.groups,
+                max_jobs: server.max_jobs,
+                enabled: is_enabled,
+                revision: Some(server.revision),
+            };
+            match client.put_server(id, &body).await {
+                // Retry after a concurrent update, such as the worker registering again.
+                Err(error) if error.code() == Some(ErrorCode::RevisionConflict) => {}
+                server => break server.map_err(|error| for_item(id, error))?,
+            }
+        };
+        printer.show_next(&server, |_| {
+            let state = if is_enabled { "enabled" } else { "disabled" };
+            format!("{id} {state}\n")
+        })
+    })
+    .await
+}
+
+#[derive(Clone, Copy)]
+struct WaitTimeout {
+    since: Instant,
+    timeout_s: Option<u64>,
+}
+
+async fn show_drained(
+    client: &Client,
+    mut server: ServerView,
+    wait_timeout: Option<WaitTimeout>,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let waited = match wait_timeout {
+        Some(wait_timeout) => wait(client, &mut server, wait_timeout).await,
+        None => Ok(()),
+    };
+    // The drain continues even if the wait failed.
+    printer.show_next(&server, |_| {
+        let id = &server.id;
+        if is_drained(&server) {
+            format!("{id} drained\n")
+        } else {
+            let running = server.starting + server.active;
+            format!("{id} draining, unfinished jobs: {running}\n")
+        }
+    })?;
+    waited
+}
+
+/// Waits for the drain, and leaves the last known state in `server`.
+async fn wait(
+    client: &Client,
+    server: &mut ServerView,
+    WaitTimeout { since, timeout_s }: WaitTimeout,
+) -> Result<(), CommandError> {
+    while !is_drained(server) {
+        if let Some(timeout_s) = timeout_s
+            && since.elapsed() >= Duration::from_secs(timeout_s)
+        {
+            return Err(CommandError::NotDrained {
+                server: Box::new(server.clone()),
+                timeout_s,
+            });
+        }
+        sleep(POLL_INTERVAL).await;
+        *server = client.server(&server.id).await?;
+    }
+    Ok(())
+}
+
+fn is_drained(server: &ServerView) -> bool {
+    server.starting + server.active == 0 && !server.online
+}
+
+async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.servers(&query).await)
+        .await?;
+    printer.show(&page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(row).collect();
+        let heading = [
+            "SERVER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN",
+        ];
+        table(printer, heading, &rows) + &next_page_hint(&page)
+    })
+}
+
+fn row(server: &ServerView) -> [Cell; 8] {
+    let online = if server.online {
+        match server.draining {
+            true => Cell::new(Tone::Busy, "draining"),
+            false => Cell::new(Tone::Good, "yes"),
+        }
+    } else {
+        Cell::new(Tone::Bad, "no")
+    };
+    let capacity = match server.max_jobs {
+        Some(most) => format!("{}/{most}", server.weight),
+        None => server.weight.to_string(),
+    };
+    [
+        cell(&server.id),
+        online,
+        enabled(server.enabled),
+        cell(server.groups.join(",")),
+        cell(server.starting),
+        cell(server.active),
+        cell(capacity),
+        maybe(server.seen_at),
+    ]
+}

@@ -1,0 +1,320 @@
+//! Runs one job attempt as a process and collects its output and exit code.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::time::Duration;
+
+use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
+use fermata_api::servers::Offer;
+use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal};
+use fermata_supervisor::{
+    CODE_NOT_RUN, ExecRequest, Process, ProcessTree, SPAWN_FAILED, Spawner, exit_code,
+    is_resource_exhaustion,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::pipe::{Receiver, Sender};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{error, info, warn};
+
+use super::journal::Journal;
+use crate::error::CommandError;
+use crate::text::error_chain;
+
+/// How long to read output after the command exits. A process that the reaper could not kill may
+/// hold the pipe open forever.
+const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long to retry spawning while system resources are exhausted.
+const PROCESS_WAIT_MAX: Duration = Duration::from_secs(5);
+const PROCESS_PAUSE: Duration = Duration::from_millis(200);
+/// The command may be missing or not executable, but scripts also return these codes.
+const CODES_NOT_EXECUTED: [i32; 2] = [126, 127];
+/// Exit codes from here up mean termination by a signal.
+const CODE_SIGNALLED: u8 = 128;
+const CODE_SIGKILL: u8 = 137;
+const READ_BYTES: usize = 16 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Execution {
+    pub(crate) server: String,
+    pub(crate) spawner: Spawner,
+    pub(crate) journal: Option<Journal>,
+    /// Set when the worker can no longer execute jobs.
+    pub(crate) fatal_error: watch::Sender<Option<CommandError>>,
+}
+
+impl Execution {
+    /// Extends the watchdog's deadline to match a lease.
+    pub(crate) fn set_deadline(&self, LeaseEnd { kills, ends }: LeaseEnd) {
+        // This process kills at `kills`. The watchdog is the fallback, before `ends`.
+        let watchdog = self.spawner.watchdog();
+        watchdog.set_deadline(kills + (ends - kills) / 2);
+    }
+
+    /// Executes a confirmed attempt.
+    pub(crate) async fn execute(&self, mut run: Run) -> Ending {
+        // The confirmation itself may have renewed an expired lease.
+        self.set_deadline(run.lease());
+        if let Some(journal) = &self.journal
+            && let Err(error) = journal.record_begin(&self.server, &run).await
+        {
+            return self.give_up(&run, error);
+        }
+        info!(
+            job = run.offer.job,
+            attempt = run.offer.attempt,
+            "job started"
+        );
+        let ending = match self.process().await {
+            // This process may have been suspended since the confirmation, so check the lease
+            // immediately before starting.
+            Ok(_) if self.spawner.watchdog().is_expired() => {
+                not_started(&run, "the worker's lease expired before the job started")
+            }
+            Ok(process) => self.supervise(process, &mut run).await,
+            Err(error) => {
+                let error = CommandError::cannot("spawn a process for the command")(error);
+                self.give_up(&run, error)
+            }
+        };
+        if CODES_NOT_EXECUTED.contains(&ending.code)
+            && let Err(error) = self.spawner.check_executable()
+        {
+            self.fatal_error.send_replace(Some(error.into()));
+        }
+        if let Some(journal) = &self.journal
+            && let Err(error) = journal.record_end(&self.server, &run, ending.code).await
+        {
+            // The job has run, so report its result anyway.
+            error!(
+                error = error_chain(&error),
+                job = run.offer.job,
+                "cannot write the job's result to the journal"
+            );
+            self.fatal_error.send_replace(Some(error));
+        }
+        let (job, attempt) = (&run.offer.job, run.offer.attempt);
+        info!(job, attempt, code = ending.code, "job finished");
+        ending
+    }
+
+    /// Gets a process for the next command, retrying while resources are exhausted.
+    async fn process(&self) -> io::Result<Process> {
+        let until = Instant::now() + PROCESS_WAIT_MAX;
+        loop {
+            match self.spawner.take() {
+                Err(error) if is_resource_exhaustion(&error) && Instant::now() < until => {
+                    warn!(%error, "cannot spawn a process; retrying");
+                    sleep(PROCESS_PAUSE).await;
+                }
+                taken => return taken,
+            }
+        }
+    }
+
+    /// Fails the attempt and drains the worker, since later attempts would fail too.
+    fn give_up(&self, run: &Run, error: CommandError) -> Ending {
+        let ending = not_started(run, &error_chain(&error));
+        self.fatal_error.send_replace(Some(error));
+        ending
+    }
+
+    async fn supervise(&self, process: Process, run: &mut Run) -> Ending {
+        let Process {
+            mut reaper,
+            tree,
+            input,
+            output,
+        } = process;
+        let mut tail = Tail::new(output);
+        let input = feed(input, &self.server, &run.offer);
+        let mut stopping = Stopping::default();
+        let waited = {
+            let mut input = std::pin::pin!(input);
+            let mut is_fed = false;
+            loop {
+                tokio::select! {
+                    status = reaper.wait() => break status,
+                    () = tail.read(), if !tail.is_eof => {}
+                    () = &mut input, if !is_fed => {
+                        is_fed = true;
+                        // This job is under way, so prepare a process for the next.
+                        self.spawner.prepare();
+                    }
+                    () = self.stopped(&mut run.stop, &tree, &mut stopping) => {}
+                }
+            }
+        };
+        tree.finish(&waited).await;
+        // The writers have exited. Read what remains in the pipe.
+        let _ = timeout(OUTPUT_WAIT_MAX, tail.read()).await;
+        match waited {
+            Ok(status) if status.signal() == Some(SPAWN_FAILED.as_raw()) => {
+                let why = io::Error::other(tail.into_text().unwrap_or_default());
+                self.give_up(run, CommandError::cannot("start commands")(why))
+            }
+            Ok(status) => {
+                let mut killed = stopping.killed;
+                let is_killed = exit_code(status) == CODE_SIGKILL;
+                if killed.is_none() && is_killed && self.spawner.watchdog().is_expired() {
+                    killed = Some(Stop::LeaseExpired);
+                }
+                let killed = killed
+                    .filter(|_| exit_code(status) >= CODE_SIGNALLED)
+                    .map(kill_reason);
+                // Cancellations and time limits already show in the job's abort reason.
+                let drained = (stopping.requested == Some(Stop::DrainEnded))
+                    .then_some("stopped by the worker: drain timeout expired");
+                let lines = [tail.into_text(), killed.or(drained).map(str::to_owned)];
+                let lines: Vec<_> = lines.into_iter().flatten().collect();
+                Ending {
+                    code: exit_code(status).into(),
+                    description: (!lines.is_empty()).then(|| lines.join("\n")),
+                }
+            }
+            Err(error) => not_started(run, &error_chain(&error)),
+        }
+    }
+
+    /// Handles a stop request or the end of the grace period. Cancel safe.
+    async fn stopped(&self, stop: &mut StopSignal, tree: &ProcessTree, stopping: &mut Stopping) {
+        let kill_at = stopping.kill_at;
+        tokio::select! {
+            request = stop.requested() => {
+                stopping.requested = Some(request);
+                if request.has_grace() && kill_at.is_none() {
+                    tree.terminate();
+                    stopping.kill_at = Some(Instant::now() + self.spawner.grace());
+                } else if !request.has_grace() {
+                    tree.kill();
+                    stopping.killed = Some(request);
+                }
+            }
+            () = sleep_until(kill_at.unwrap_or_else(Instant::now)), if kill_at.is_some() => {
+                tree.kill();
+                stopping.kill_at = None;
+                stopping.killed = stopping.requested;
+            }
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Stopping {
+    /// The latest stop request.
+    requested: Option<Stop>,
+    /// The end of the grace period.
+    kill_at: Option<Instant>,
+    killed: Option<Stop>,
+}
+
+/// The line appended to the description of a killed job.
+fn kill_reason(stop: Stop) -> &'static str {
+    match stop {
+        Stop::Cancelled => "killed by the worker: job cancelled and grace period expired",
+        Stop::TimeLimit => "killed by the worker: time limit exceeded and grace period expired",
+        Stop::Stale => "killed by the worker: the attempt is no longer current",
+        Stop::LeaseExpired => {
+            "killed by the worker: its lease expired because it could not reach a quorum or \
+             was suspended"
+        }
+        Stop::Dismissed => "killed by the worker: it was superseded or rejected by the cluster",
+        Stop::DrainEnded => "killed by the worker: drain timeout and grace period expired",
+        Stop::Shutdown => "killed by the worker: forced shutdown, such as by a second signal",
+    }
+}
+
+/// Builds the job's environment variables.
+fn request(server: &str, offer: &Offer) -> ExecRequest {
+    let place = offer.start_index;
+    let mut request = ExecRequest::default();
+    let attempt = offer.attempt.to_string();
+    let priority = offer.priority.get().to_string();
+    let start_at = offer.start_at.to_string();
+    let start_at_us = offer.start_at_us.to_string();
+    let start_index = format!("{}.{}", place.index, place.ordinal);
+    for (name, value) in [
+        ("FERMATA_JOB", Some(&*offer.job)),
+        ("FERMATA_ATTEMPT", Some(&*attempt)),
+        ("FERMATA_POOL", Some(&*offer.pool)),
+        ("FERMATA_PRIORITY", Some(&*priority)),
+        ("FERMATA_SERVER", Some(server)),
+        ("FERMATA_START_AT", Some(&*start_at)),
+        ("FERMATA_START_AT_US", Some(&*start_at_us)),
+        ("FERMATA_START_INDEX", Some(&*start_index)),
+        // `None` removes values that the worker inherited from an outer job.
+        ("FERMATA_EVENT", offer.event.as_deref()),
+        (
+            "FERMATA_PARAMS",
+            offer.params.as_ref().map(|params| params.as_json()),
+        ),
+    ] {
+        request.variable(name, value);
+    }
+    request
+}
+
+/// Sends the exec request, then any parameters. The future writes what did not fit into the pipe,
+/// and ignores errors because a command need not read its input.
+fn feed(mut input: Sender, server: &str, offer: &Offer) -> impl Future<Output = ()> {
+    let params = offer.params.as_ref().map(|params| params.as_json());
+    let params = params.unwrap_or_default().as_bytes();
+    let bytes = [&request(server, offer).to_bytes(), params].concat();
+    // Write now, without blocking. Tokio would wait for its next poll, after all other pending
+    // starts.
+    let written = rustix::io::write(&input, &bytes).unwrap_or(0);
+    async move {
+        let _ = input.write_all(&bytes[written..]).await;
+    }
+}
+
+/// The result of a confirmed attempt that could not run.
+fn not_started(run: &Run, why: &str) -> Ending {
+    let (job, attempt) = (&run.offer.job, run.offer.attempt);
+    error!(job, attempt, why, "cannot execute attempt");
+    Ending {
+        code: CODE_NOT_RUN.into(),
+        description: Some(format!("the worker could not execute the job: {why}")),
+    }
+}
+
+/// The last bytes of a command's output.
+struct Tail {
+    output: Receiver,
+    bytes: Vec<u8>,
+    is_eof: bool,
+}
+
+impl Tail {
+    fn new(output: Receiver) -> Self {
+        Self {
+            output,
+            bytes: Vec::new(),
+            is_eof: false,
+        }
+    }
+
+    /// Reads until EOF. Cancel safe.
+    async fn read(&mut self) {
+        let mut buffer = vec![0; READ_BYTES];
+        while !self.is_eof {
+            match self.output.read(&mut buffer).await {
+                Ok(0) | Err(_) => self.is_eof = true,
+                Ok(length) => self.keep(&buffer[..length]),
+            }
+        }
+    }
+
+    fn keep(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+        let surplus = self.bytes.len().saturating_sub(DESCRIPTION_BYTES_MAX);
+        self.bytes.drain(..surplus);
+    }
+
+    /// Replaces invalid UTF-8. That can lengthen the text, so the worker loop truncates it again.
+    fn into_text(self) -> Option<String> {
+        let text = String::from_utf8_lossy(&self.bytes);
+        let text = text.trim_end();
+        (!text.is_empty()).then(|| text.to_owned())
+    }
+}

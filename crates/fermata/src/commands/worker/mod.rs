@@ -1,0 +1,255 @@
+//! `fermata worker`: executes a server's jobs, one process per job.
+//!
+//! [`fermata_client::worker`] handles polling, confirmations and the lease. The worker runs on a
+//! single thread, because the parent-death signal fires when the *thread* that spawned a process
+//! exits.
+
+pub(super) mod execution;
+mod journal;
+
+use std::ffi::OsString;
+use std::num::NonZero;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
+use fermata_api::servers::ServerBody;
+use fermata_client::Client;
+use fermata_client::worker::{Departure, Worker, WorkerOptions};
+use fermata_supervisor::{
+    ShutdownSignals, Spawner, Watchdog, check_executable, raise_open_file_limit,
+};
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::config::arguments::{id, number};
+use crate::config::grace::GraceArgs;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::logging::LogArgs;
+use crate::process::open_files;
+use crate::process::runtime::block_on;
+use execution::Execution;
+use journal::Journal;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The command runs once per job, without a shell, in its own session with no controlling terminal.
+
+Input:
+  stdin        the job's parameters as JSON
+  environment  FERMATA_JOB, FERMATA_ATTEMPT, FERMATA_EVENT, FERMATA_POOL, FERMATA_PRIORITY,
+               FERMATA_PARAMS, FERMATA_SERVER, FERMATA_START_AT, FERMATA_START_AT_US and
+               FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start)
+
+Result:
+  The job's code is the command's exit code, 128+N after signal N, 127 if it was not found, 126 if
+  it is not executable, or 125 if the worker failed. The job's description is the last 4 KiB of
+  stdout and stderr combined.
+
+  Before the result is reported, the command's parent process (keep-command) kills any remaining
+  descendants, even those in another process group or session (timeout, setsid). It waits up to 5 s
+  for processes that it cannot signal. The parent for the next job is started in advance.
+
+Stopping jobs:
+  If a job is cancelled or exceeds its time limit, all its processes get SIGTERM, then SIGKILL after
+  --grace-s. If the worker cannot reach a quorum or is suspended (SIGSTOP), all jobs are killed just
+  before its lease expires, because their slots can then be reassigned. The reason is appended to
+  the job's description, unless the cluster has already aborted the job as server_lost.
+
+Shutdown:
+  SIGTERM, SIGINT and `fermata server drain` drain the worker: it accepts no new jobs, finishes the
+  running ones and exits. Unconfirmed jobs are requeued. After the drain timeout, remaining jobs get
+  SIGTERM, then SIGKILL, and are reported. If the cluster is unreachable, the worker retries its
+  reports until the drain timeout. A second signal kills and reports running jobs, then exits. A
+  third exits immediately.
+
+  The worker also drains if it cannot write its journal, spawn processes or find its command, since
+  every job would fail. It then exits with 1, 126 or 127.
+
+  SIGKILL also kills the commands. Their jobs are aborted as server_lost when the lease expires or
+  the worker restarts. If the helper processes are signalled too (`pkill -KILL -f fermata`, or
+  -STOP), nothing is left to stop the jobs' processes.
+
+Exit codes:
+  0         drained: all jobs finished and were reported
+  1         jobs were stopped, results were not reported, or the worker failed
+  4         superseded by a newer worker for the same server, or rejected by the cluster; running
+            jobs were killed. Do not restart it (systemd: RestartPreventExitStatus=4), or the two
+            workers will keep superseding each other
+  126, 127  the command is not executable or was not found
+
+Examples:
+  fermata worker --server w1 -- ./handle-job
+  fermata worker --server w2 --group main --group eu --max-jobs 4 -- python3 handle.py
+  fermata worker --server w3 -- sh -c 'echo \"$FERMATA_JOB: $FERMATA_PARAMS\"'")]
+pub(crate) struct WorkerArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    /// Server id to register as. A newer worker with the same id supersedes this one, which then
+    /// kills its jobs
+    #[arg(long, env = "FERMATA_SERVER", value_name = "ID", value_parser = id)]
+    server: String,
+    /// Group that events can target; may be repeated
+    #[arg(
+        long = "group",
+        env = "FERMATA_GROUPS",
+        value_delimiter = ',',
+        value_name = "GROUP",
+        value_parser = id
+    )]
+    groups: Vec<String>,
+    /// Maximum concurrent jobs, in units of job weight [default: the number of CPUs]
+    #[arg(
+        long,
+        env = "FERMATA_MAX_JOBS",
+        value_name = "NUMBER",
+        value_parser = number(1..=WEIGHT_MAX)
+    )]
+    max_jobs: Option<u64>,
+    #[command(flatten)]
+    grace: GraceArgs,
+    /// Time to wait during a drain before stopping the remaining jobs; 0 waits forever
+    #[arg(
+        long,
+        env = "FERMATA_DRAIN_TIMEOUT_S",
+        value_name = "SECONDS",
+        default_value_t = 3_600,
+        value_parser = number(0..=DURATION_S_MAX)
+    )]
+    drain_timeout_s: u64,
+    /// Append a durable record of each job's start and end to this file, for audits
+    #[arg(long, env = "FERMATA_JOURNAL", value_name = "FILE")]
+    journal: Option<PathBuf>,
+    #[command(flatten)]
+    log: LogArgs,
+    /// Command to run for each job
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
+    let _log = args.log.start()?;
+    check_executable(&args.command)?;
+    raise_open_file_limit();
+    open_files::check_available()?;
+    let client = args.remote.client()?;
+    let journal = args.journal.as_deref().map(Journal::open).transpose()?;
+    let body = ServerBody {
+        groups: args.groups,
+        max_jobs: args.max_jobs,
+        ..ServerBody::default()
+    };
+    let execution = Execution {
+        server: args.server,
+        spawner: Spawner::new(args.command, args.grace.time(), Watchdog::start()?),
+        journal,
+        fatal_error: watch::Sender::default(),
+    };
+    let drain_timeout =
+        (args.drain_timeout_s > 0).then(|| Duration::from_secs(args.drain_timeout_s));
+    let options = WorkerOptions {
+        drain_timeout,
+        // --grace-s already bounds each command.
+        stop_timeout: None,
+        ..WorkerOptions::new(&execution.server)
+    };
+    let worker = client.worker(options);
+    let handle = worker.handle();
+    block_on(async {
+        let mut signals = ShutdownSignals::new()?;
+        let mut working = std::pin::pin!(work(&client, worker, body, execution));
+        let mut signal_count = 0_u32;
+        loop {
+            let signal = tokio::select! {
+                worked = &mut working => return worked,
+                signal = signals.next() => signal,
+            };
+            signal_count = signal_count.saturating_add(1);
+            match signal_count {
+                1 => {
+                    info!(signal, "draining; signal again to kill running jobs");
+                    handle.drain();
+                }
+                2 => {
+                    warn!(
+                        signal,
+                        "killing running jobs; signal again to exit immediately"
+                    );
+                    handle.kill();
+                }
+                _ => return Err(CommandError::Interrupted),
+            }
+        }
+    })
+}
+
+/// Registers the server and executes jobs until a handle or the cluster stops the worker. Capacity
+/// defaults to the number of CPUs. Dropping the future kills running jobs.
+pub(crate) async fn work(
+    client: &Client,
+    worker: Worker,
+    body: ServerBody,
+    execution: Execution,
+) -> Result<(), CommandError> {
+    let mut handle = worker.handle();
+    tokio::select! {
+        registered = register(client, &execution.server, body) => registered?,
+        () = handle.told_to_end() => return Ok(()),
+    }
+    execution.spawner.prepare();
+    let execution = Arc::new(execution);
+    let (mut fatal_error, mut has_failed) = (execution.fatal_error.subscribe(), false);
+    let executing = Arc::clone(&execution);
+    let execute = move |run| {
+        let execution = Arc::clone(&executing);
+        async move { execution.execute(run).await }
+    };
+    let mut working = std::pin::pin!(worker.run(execute));
+    let departure = loop {
+        tokio::select! {
+            biased;
+            lease = handle.lease_renewed() => execution.set_deadline(lease),
+            Ok(()) = fatal_error.changed(), if !has_failed => {
+                warn!("cannot execute any more jobs; draining");
+                handle.drain();
+                has_failed = true;
+            }
+            departed = &mut working => break departed?,
+        }
+    };
+    if let Some(error) = execution.fatal_error.send_replace(None) {
+        return Err(error);
+    }
+    match departure {
+        Departure {
+            stopped: 0,
+            unreported: 0,
+        } => Ok(()),
+        Departure {
+            stopped,
+            unreported,
+        } => Err(CommandError::DrainIncomplete {
+            stopped,
+            unreported,
+        }),
+    }
+}
+
+/// Registers the server, retrying while the cluster is unreachable. A disabled server stays
+/// disabled.
+async fn register(client: &Client, server: &str, body: ServerBody) -> Result<(), CommandError> {
+    let cpu_count = || std::thread::available_parallelism().map_or(1, NonZero::get);
+    let cpu_count = || u64::try_from(cpu_count()).unwrap_or(1);
+    let max_jobs = body.max_jobs.unwrap_or_else(cpu_count);
+    let body = ServerBody {
+        max_jobs: Some(open_files::job_capacity(max_jobs)),
+        ..body
+    };
+    let view = client.register_server(server, &body).await?;
+    if !view.enabled {
+        warn!(server, "the server is disabled and will receive no jobs");
+    }
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! Parsers for names and numbers on the command line.
+//!
+//! Validating locally lets an error name the flag. It also catches unset shell variables: an empty
+//! key would mean "no key" (S11), and an empty id would change the request path.
+
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use fermata_api::bounds::{ID_BYTES_MAX, KEY_BYTES_MAX};
+use fermata_api::jobs::Priority;
+
+/// Parses a limit key (S11).
+pub(crate) fn key(text: &str) -> Result<String, String> {
+    let is_allowed = (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
+    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+        format!("expected 1 to {KEY_BYTES_MAX} bytes of UTF-8 without control characters")
+    })
+}
+
+/// Parses a resource id (S11).
+pub(crate) fn id(text: &str) -> Result<String, String> {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte);
+    let is_allowed = (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_part);
+    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+        format!("expected 1 to {ID_BYTES_MAX} letters, digits or characters from `._:-`")
+    })
+}
+
+/// Parses a pool or rate bucket id, including its prefix.
+pub(crate) fn pool(text: &str) -> Result<String, String> {
+    let is_allowed = match text.split_once(':') {
+        Some(("cap" | "rate", name)) => key(name).is_ok(),
+        Some(("event" | "job", name)) => id(name).is_ok(),
+        Some(("node", name)) => name
+            .split_once('@')
+            .is_some_and(|(node, job)| id(node).is_ok() && id(job).is_ok()),
+        _ => false,
+    };
+    is_allowed
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY".to_owned())
+}
+
+/// Returns a parser for integers in the given range.
+pub(crate) fn number<T>(
+    allowed: RangeInclusive<T>,
+) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static
+where
+    T: FromStr + PartialOrd + std::fmt::Display + Clone + Send + Sync + 'static,
+{
+    move |text| {
+        let number = text.parse().ok().filter(|number| allowed.contains(number));
+        number.ok_or_else(|| {
+            let (least, most) = (allowed.start(), allowed.end());
+            format!("expected an integer from {least} to {most}")
+        })
+    }
+}
+
+pub(crate) fn priority(text: &str) -> Result<Priority, String> {
+    text.parse()
+        .ok()
+        .and_then(Priority::new)
+        .ok_or_else(|| "expected an integer from -100 to 100".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_and_ids_are_those_of_the_rules() {
+        let long = |length| "x".repeat(length);
+        for allowed in ["k", "crm: é", &long(128)] {
+            assert_eq!(key(allowed).as_deref(), Ok(allowed));
+        }
+        for refused in ["", "a\nb", "\u{7f}", "\u{85}", &long(129)] {
+            assert!(key(refused).is_err(), "{refused:?}");
+        }
+        for allowed in ["w1", "A.b_c:d-9", &long(64)] {
+            assert_eq!(id(allowed).as_deref(), Ok(allowed));
+        }
+        for refused in ["", "a b", "a/b", "é", "..?", &long(65)] {
+            assert!(id(refused).is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn pools_are_named_with_their_kind() {
+        for allowed in ["cap:a b: é", "rate:k", "event:e", "job:j", "node:n@j"] {
+            assert_eq!(pool(allowed).as_deref(), Ok(allowed));
+        }
+        for refused in [
+            "",
+            "k",
+            "cap:",
+            "event:a b",
+            "job:",
+            "node:n",
+            "node:@j",
+            "x:y",
+        ] {
+            assert!(pool(refused).is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn numbers_are_whole_and_of_their_range() {
+        let read = number(3..=60_u64);
+        assert_eq!((read("3"), read("60")), (Ok(3), Ok(60)));
+        for refused in ["", "x", "1.5", "-3", "2", "61", "99999999999999999999"] {
+            let said = read(refused).expect_err(refused);
+            assert_eq!(said, "expected an integer from 3 to 60");
+        }
+    }
+}

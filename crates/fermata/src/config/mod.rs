@@ -1,0 +1,8 @@
+//! Input from flags, environment variables and files.
+
+pub(crate) mod arguments;
+pub(crate) mod definitions;
+pub(crate) mod grace;
+pub(crate) mod remote;
+pub(crate) mod settings;
+pub(crate) mod time;

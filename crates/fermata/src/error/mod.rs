@@ -1,0 +1,221 @@
+//! The error type of all subcommands.
+
+pub(crate) mod exit_code;
+
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use fermata_api::jobs::{AbortReason, JobState, JobView};
+use fermata_api::problem::Problem;
+use fermata_api::servers::ServerView;
+use fermata_client::worker::WorkerError;
+use fermata_client::{ClientError, PermitError};
+use fermata_server::ServeError;
+use fermata_server::member::ReplicaError;
+use tokio::task::JoinError;
+
+use crate::text::{job_status, json_name};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CommandError {
+    #[error("invalid {name}: got {given:?}, {allowed}")]
+    Setting {
+        /// The name as written on the command line.
+        name: &'static str,
+        given: String,
+        allowed: String,
+    },
+    #[error("{name} is required: {needed}")]
+    Missing {
+        name: &'static str,
+        needed: &'static str,
+    },
+    #[error("cannot read {}", path.display())]
+    Unreadable { path: PathBuf, source: io::Error },
+    /// Invalid TOML, or an invalid setting in it.
+    #[error("cannot parse {}", path.display())]
+    InvalidToml {
+        path: PathBuf,
+        source: Box<toml::de::Error>,
+    },
+    #[error("invalid input in {place}")]
+    InvalidInput {
+        /// The file or argument, and the position in it.
+        place: String,
+        problem: Box<Problem>,
+    },
+    #[error("cannot write {}", path.display())]
+    Unwritable { path: PathBuf, source: io::Error },
+    #[error("cannot {action}")]
+    System {
+        action: &'static str,
+        source: io::Error,
+    },
+    /// Writing to stdout failed. A closed pipe still exits with 0.
+    #[error("cannot write output")]
+    Output(#[source] io::Error),
+    #[error(transparent)]
+    Client(Box<ClientError>),
+    /// A request for one of several items got no response.
+    #[error("{one}")]
+    Item {
+        /// The item's kind and id.
+        one: String,
+        source: Box<ClientError>,
+    },
+    #[error("job {id} may or may not have been launched; retry with --id {id}")]
+    LaunchUnknown {
+        id: String,
+        source: Box<ClientError>,
+    },
+    #[error(
+        "some of the jobs {id}-1 to {id}-{count} may not have been launched; retry with --id \
+         {id}, which creates no duplicates"
+    )]
+    SomeNotLaunched {
+        /// The common prefix of the job ids.
+        id: String,
+        count: u32,
+        source: Box<ClientError>,
+    },
+    #[error("cannot listen for clients on {address}")]
+    Listen {
+        address: SocketAddr,
+        source: io::Error,
+    },
+    #[error("the open file limit is {allowed}, but a node needs {needed}: raise `ulimit -n`")]
+    TooFewFiles { allowed: usize, needed: usize },
+    #[error(transparent)]
+    Replica(Box<ReplicaError>),
+    #[error("{} contains no node data: use --bootstrap to create a cluster or --join to join one", folder.display())]
+    NoNodeData { folder: PathBuf },
+    #[error(transparent)]
+    Http(#[from] ServeError),
+    #[error(transparent)]
+    Worker(Box<WorkerError>),
+    #[error(
+        "server {} is not drained after {timeout_s} s (unfinished jobs: {}, worker {})",
+        server.id,
+        server.starting + server.active,
+        if server.online { "online" } else { "offline" }
+    )]
+    NotDrained {
+        server: Box<ServerView>,
+        timeout_s: u64,
+    },
+    #[error(
+        "the worker exited before draining (jobs stopped: {stopped}, results not reported: \
+         {unreported})"
+    )]
+    DrainIncomplete { stopped: usize, unreported: usize },
+    #[error("job {} {}", job.id, job_status(job))]
+    JobFailed { job: Box<JobView> },
+    #[error("job {id} is still {} after {timeout_s} s", json_name(state))]
+    WaitTimedOut {
+        id: String,
+        state: JobState,
+        timeout_s: u64,
+    },
+    #[error(transparent)]
+    Supervisor(#[from] fermata_supervisor::Error),
+    #[error(transparent)]
+    Permit(Box<PermitError>),
+    #[error("the permit was lost; the command {}", if *has_run { "was stopped" } else { "did not run" })]
+    PermitLost { has_run: bool },
+    /// `fermata exec` failed before it could run the command.
+    #[error(transparent)]
+    BeforeCommand(Box<CommandError>),
+    /// The individual failures have already been printed.
+    #[error("{failed} of {all} failed")]
+    SomeFailed {
+        failed: usize,
+        all: usize,
+        /// Exit code of the first failure.
+        exit_code: u8,
+    },
+    /// The result of a dry run.
+    #[error("the job would be aborted: {}", reason.as_ref().map_or_else(|| "unknown reason".to_owned(), json_name))]
+    WouldBeAborted {
+        /// Absent if this version does not know the reason.
+        reason: Option<AbortReason>,
+    },
+    #[error("shutdown forced by another signal")]
+    Interrupted,
+    #[error(transparent)]
+    Demo(Box<dyn Error + Send + Sync>),
+}
+
+impl CommandError {
+    /// Adds context to an I/O error: `map_err(CommandError::cannot("start the command"))`.
+    pub(crate) fn cannot(action: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::System { action, source }
+    }
+
+    /// Summarizes a batch, given the exit codes of its failures.
+    pub(crate) fn some_failed(exit_codes: &[u8], all: usize) -> Result<(), Self> {
+        exit_codes.first().map_or(Ok(()), |first| {
+            Err(Self::SomeFailed {
+                failed: exit_codes.len(),
+                all,
+                exit_code: *first,
+            })
+        })
+    }
+
+    /// Makes sure that the error names the item that it is about.
+    pub(crate) fn for_item(what: &str, id: &str, error: ClientError) -> Self {
+        match error {
+            ClientError::Refused(mut problem) if !problem.detail.contains(id) => {
+                problem.detail = format!("{what} {id}: {}", problem.detail);
+                ClientError::Refused(problem).into()
+            }
+            refused @ ClientError::Refused(_) => refused.into(),
+            error => Self::Item {
+                one: format!("{what} {id}"),
+                source: Box::new(error),
+            },
+        }
+    }
+
+    pub(crate) fn replica(error: ReplicaError) -> Self {
+        match error {
+            ReplicaError::NothingThere { folder } => Self::NoNodeData { folder },
+            other => Self::Replica(Box::new(other)),
+        }
+    }
+
+    /// Converts an unexpected exit of the HTTP server.
+    pub(crate) fn http(served: Result<Result<(), ServeError>, JoinError>) -> Self {
+        match served {
+            Ok(Ok(())) => Self::System {
+                action: "serve clients",
+                source: io::ErrorKind::ConnectionAborted.into(),
+            },
+            Ok(Err(error)) => error.into(),
+            Err(error) => Self::System {
+                action: "serve clients",
+                source: error.into(),
+            },
+        }
+    }
+}
+
+impl From<ClientError> for CommandError {
+    fn from(error: ClientError) -> Self {
+        Self::Client(Box::new(error))
+    }
+}
+
+impl From<PermitError> for CommandError {
+    fn from(error: PermitError) -> Self {
+        Self::Permit(Box::new(error))
+    }
+}
+
+impl From<WorkerError> for CommandError {
+    fn from(error: WorkerError) -> Self {
+        Self::Worker(Box::new(error))
+    }
+}

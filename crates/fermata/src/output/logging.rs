@@ -1,0 +1,122 @@
+//! Sets up logging to stderr.
+//!
+//! A separate thread writes the log. If the reader stalls, lines are dropped, so that a node does
+//! not lose leadership and a worker does not lose its jobs.
+
+use std::io::stderr;
+
+use serde::{Deserialize, Serialize};
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::FmtSpan;
+
+use super::printer::{Format, Printer, stderr_is_writable};
+use crate::error::CommandError;
+
+/// Raft and its storage log only problems. Rate limit spans (S44) are opt-in.
+const FILTER_DEFAULT: &str =
+    "info,fermata::rate_limit=off,openraft=error,chunked_wal=error,raft_log=warn";
+
+/// The default for processes that share stderr with a user's command.
+const FILTER_QUIET: &str = "warn";
+
+/// Lines beyond this backlog are dropped.
+const WAITING_LINES_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LogFormat {
+    // No doc comments: clap would switch to its long help layout.
+    #[default]
+    Text,
+    Json,
+}
+
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct LogArgs {
+    /// Log level or per-module filter, such as `info,fermata_replica=debug` [default: RUST_LOG, or
+    /// `info` without Raft internals; `warn` for exec]
+    #[arg(long, help_heading = "Log", env = "FERMATA_LOG", value_name = "FILTER")]
+    pub(crate) log: Option<String>,
+    /// Log format; json writes one object per line
+    #[arg(
+        long,
+        help_heading = "Log",
+        env = "FERMATA_LOG_FORMAT",
+        value_enum,
+        value_name = "FORMAT"
+    )]
+    pub(crate) log_format: Option<LogFormat>,
+}
+
+impl LogArgs {
+    pub(crate) fn filter(&self) -> String {
+        self.filter_or(FILTER_DEFAULT)
+    }
+
+    fn filter_or(&self, default: &str) -> String {
+        let from_environment = || std::env::var("RUST_LOG").ok().filter(|log| !log.is_empty());
+        self.log
+            .clone()
+            .or_else(from_environment)
+            .unwrap_or_else(|| default.to_owned())
+    }
+
+    /// Starts logging until the guard is dropped. Call it only once.
+    pub(crate) fn start(&self) -> Result<Log, CommandError> {
+        start(self.filter(), self.log_format)
+    }
+
+    /// Like [`LogArgs::start`], but defaults to warnings and errors.
+    pub(crate) fn start_quietly(&self) -> Result<Log, CommandError> {
+        start(self.filter_or(FILTER_QUIET), self.log_format)
+    }
+}
+
+/// Logs only the client's warnings about unknown response data, for commands without a log.
+pub(crate) fn start_response_warnings(format: Format) -> Result<Log, CommandError> {
+    let format = matches!(format, Format::Json).then_some(LogFormat::Json);
+    start("fermata_client::response=warn".to_owned(), format)
+}
+
+/// Flushes the log for up to a second when dropped.
+#[derive(Debug)]
+#[must_use = "logging stops when this is dropped"]
+pub(crate) struct Log {
+    writer: Option<WorkerGuard>,
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        if !stderr_is_writable() {
+            // Skip the flush, which would time out and report that on stdout.
+            std::mem::forget(self.writer.take());
+        }
+    }
+}
+
+fn start(filter: String, format: Option<LogFormat>) -> Result<Log, CommandError> {
+    let parsed = EnvFilter::try_new(&filter).map_err(|error| CommandError::Setting {
+        name: "--log",
+        given: filter,
+        allowed: format!("expected a filter such as info,fermata_replica=debug: {error}"),
+    })?;
+    let (writer, guard) = NonBlockingBuilder::default()
+        .buffered_lines_limit(WAITING_LINES_MAX)
+        .thread_name("log")
+        .finish(stderr());
+    let subscriber = tracing_subscriber::fmt()
+        .with_env_filter(parsed)
+        .with_span_events(FmtSpan::CLOSE)
+        // Reporting a failed write to stderr on stderr would panic.
+        .log_internal_errors(false)
+        .with_ansi(Printer::errors(Format::Text).has_colours())
+        .with_writer(writer);
+    match format.unwrap_or_default() {
+        LogFormat::Text => subscriber.init(),
+        LogFormat::Json => subscriber.json().init(),
+    }
+    Ok(Log {
+        writer: Some(guard),
+    })
+}

@@ -1,0 +1,7 @@
+//! Everything written to stdout and stderr.
+
+mod errors;
+pub(crate) mod limits;
+pub(crate) mod logging;
+pub(crate) mod printer;
+pub(crate) mod table;

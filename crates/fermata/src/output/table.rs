@@ -1,0 +1,103 @@
+//! Formats aligned tables that also work with `awk`.
+//!
+//! Widths are counted in characters, so wide or zero-width characters shift later columns.
+
+use std::fmt::Write as _;
+
+use super::printer::{Printer, Tone};
+use crate::text::printable;
+
+/// Fills empty cells, so that scripts can count columns.
+const EMPTY: &str = "-";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cell {
+    text: String,
+    tone: Tone,
+}
+
+impl Cell {
+    pub(crate) fn new(tone: Tone, text: impl Into<String>) -> Self {
+        let text = text.into();
+        // A cell is one line.
+        let line = printable(&text).replace(['\n', '\t'], " ");
+        Self { text: line, tone }
+    }
+}
+
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "lets `map(cell)` take both owned and borrowed values"
+)]
+pub(crate) fn cell(value: impl ToString) -> Cell {
+    Cell::new(Tone::Plain, value.to_string())
+}
+
+pub(crate) fn maybe<T: ToString>(value: Option<T>) -> Cell {
+    value.map_or_else(Cell::default, cell)
+}
+
+pub(crate) fn table<const COLUMNS: usize>(
+    printer: Printer,
+    heading: [&str; COLUMNS],
+    rows: &[[Cell; COLUMNS]],
+) -> String {
+    let heading = heading.map(|name| Cell::new(Tone::Strong, name));
+    let mut widths = [0; COLUMNS];
+    for row in std::iter::once(&heading).chain(rows) {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = (*width).max(render(cell).chars().count());
+        }
+    }
+    let mut text = String::new();
+    for row in std::iter::once(&heading).chain(rows) {
+        for (column, cell) in row.iter().enumerate() {
+            let cell_text = render(cell);
+            text.push_str(&printer.paint(cell.tone, cell_text));
+            if column + 1 < COLUMNS {
+                let gap = widths[column] - cell_text.chars().count() + 2;
+                text.extend(std::iter::repeat_n(' ', gap));
+            }
+        }
+        text.push('\n');
+    }
+    text
+}
+
+/// Formats one name and value per line, skipping absent values.
+pub(crate) fn fields<'a>(
+    printer: Printer,
+    fields: impl IntoIterator<Item = (&'a str, Option<Cell>)>,
+) -> String {
+    let fields: Vec<_> = fields
+        .into_iter()
+        .filter_map(|(name, cell)| Some((name, cell?)))
+        .collect();
+    let width = fields.iter().map(|(name, _)| name.chars().count()).max();
+    let width = width.unwrap_or_default();
+    let mut text = String::new();
+    for (name, cell) in fields {
+        let gap = width - name.chars().count() + 2;
+        let name = printer.paint(Tone::Strong, name);
+        let value = printer.paint(cell.tone, render(&cell));
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "{name}{:gap$}{value}", "");
+    }
+    text
+}
+
+fn render(cell: &Cell) -> &str {
+    if cell.text.is_empty() {
+        EMPTY
+    } else {
+        &cell.text
+    }
+}
+
+pub(crate) fn enabled(is_enabled: bool) -> Cell {
+    if is_enabled {
+        Cell::new(Tone::Good, "yes")
+    } else {
+        Cell::new(Tone::Bad, "no")
+    }
+}

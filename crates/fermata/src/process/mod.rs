@@ -1,0 +1,5 @@
+//! The process's runtimes and resource limits, and the lifecycle of a node.
+
+pub(crate) mod node;
+pub(crate) mod open_files;
+pub(crate) mod runtime;

@@ -1,0 +1,248 @@
+//! Runs a node: a replica and its HTTP server.
+//!
+//! Raft and HTTP use separate threads, so that request load cannot cost the node its leadership.
+//! The main thread waits for signals and failures, and runs a companion task such as the `dev`
+//! worker.
+//!
+//! Graceful shutdown stops the companion first. It then transfers leadership while HTTP can still
+//! point clients to the new leader, finishes open requests, and stops the replica with all data on
+//! disk (S43).
+
+use std::future::Future;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fermata_server::ServeError;
+use fermata_server::member::{Config, FORMAT_LATEST, Replica};
+use fermata_supervisor::ShutdownSignals;
+use serde::Serialize;
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tracing::{debug, info, warn};
+
+use super::open_files;
+use super::runtime::block_on;
+use crate::config::settings::Settings;
+use crate::error::CommandError;
+use crate::text::error_chain;
+
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The contents of the ready file.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Addresses {
+    node: u64,
+    pid: u32,
+    /// The advertised URL.
+    pub(crate) client_url: String,
+    client_address: SocketAddr,
+    peer_address: SocketAddr,
+}
+
+/// Runs a node until it is signalled. Once it is serving, `companion` runs on this thread. Its
+/// receiver becomes true on a signal, and the node shuts down when it returns.
+pub(crate) fn run<B>(
+    settings: &Settings,
+    companion: impl FnOnce(Addresses, watch::Receiver<bool>) -> B,
+) -> Result<(), CommandError>
+where
+    B: Future<Output = Result<(), CommandError>>,
+{
+    let http = http_runtime()?;
+    let ended = block_on(async {
+        let mut signals = ShutdownSignals::new()?;
+        // Nothing has been acknowledged yet, so a signal can cancel startup.
+        let node = tokio::select! {
+            node = Node::start(settings, &http) => node?,
+            signal = signals.next() => {
+                info!(signal, "stopped during startup");
+                return Ok(());
+            }
+        };
+        node.serve(signals, companion).await
+    });
+    // Do not wait for HTTP tasks that outlived the shutdown timeout.
+    http.shutdown_background();
+    ended
+}
+
+fn http_runtime() -> Result<Runtime, CommandError> {
+    let mut builder = Builder::new_multi_thread();
+    builder.thread_name("edge").enable_all();
+    builder
+        .build()
+        .map_err(CommandError::cannot("start the HTTP server threads"))
+}
+
+struct Node {
+    replica: Replica,
+    addresses: Addresses,
+    ready_file: Option<PathBuf>,
+    http: JoinHandle<Result<(), ServeError>>,
+    close_http: oneshot::Sender<()>,
+}
+
+impl Node {
+    async fn start(settings: &Settings, http: &Runtime) -> Result<Self, CommandError> {
+        let mut config = fermata_server::Config::default();
+        config.connections_max = open_files::connection_capacity(config.connections_max)?;
+        if let Some(path) = &settings.ready_file {
+            // A killed process may have left one behind.
+            remove_ready_file(path)?;
+        }
+        // Bind first, so that a port conflict leaves the data directory untouched.
+        let listen_error = |source| CommandError::Listen {
+            address: settings.listen,
+            source,
+        };
+        let binding = http.spawn(TcpListener::bind(settings.listen));
+        let listener = binding.await.unwrap_or_else(|error| Err(error.into()));
+        let listener = listener.map_err(listen_error)?;
+        let client_address = listener.local_addr().map_err(listen_error)?;
+        let client_url = with_port(&settings.advertise, client_address.port());
+        let member = Config {
+            node: settings.id,
+            data: settings.data.clone(),
+            peer_listen: settings.peer_listen,
+            peer_advertise: settings.peer_advertise.clone(),
+            client_url: client_url.clone(),
+            time_zone: settings.time_zone.clone(),
+            timing: settings.profile.timing(),
+            start: settings.start(),
+            format_max: FORMAT_LATEST,
+        };
+        let replica = Replica::open_with(member, settings.upgrade_policy())
+            .await
+            .map_err(CommandError::replica)?;
+        let (close_http, closing) = oneshot::channel();
+        let serving = fermata_server::serve(listener, replica.clone(), config, async {
+            // A dropped sender also stops the server.
+            let _ = closing.await;
+        });
+        let addresses = Addresses {
+            node: settings.id,
+            pid: std::process::id(),
+            client_url,
+            client_address,
+            peer_address: replica.peer_address(),
+        };
+        let node = Self {
+            http: http.spawn(serving),
+            replica,
+            addresses,
+            ready_file: settings.ready_file.clone(),
+            close_http,
+        };
+        let Addresses {
+            node: id,
+            client_address: clients,
+            peer_address: peers,
+            ..
+        } = &node.addresses;
+        info!(node = id, %clients, %peers, zone = settings.time_zone.name(), "serving");
+        if let Some(path) = &settings.ready_file {
+            write_ready_file(path, &node.addresses)?;
+        }
+        Ok(node)
+    }
+
+    /// Serves until a signal arrives, something fails or the companion returns.
+    async fn serve<B>(
+        mut self,
+        mut signals: ShutdownSignals,
+        companion: impl FnOnce(Addresses, watch::Receiver<bool>) -> B,
+    ) -> Result<(), CommandError>
+    where
+        B: Future<Output = Result<(), CommandError>>,
+    {
+        let (end, ending) = watch::channel(false);
+        let mut companion = std::pin::pin!(companion(self.addresses.clone(), ending));
+        let replica = self.replica.clone();
+        let mut failed = std::pin::pin!(replica.failed());
+        let companion_result = loop {
+            tokio::select! {
+                ended = &mut companion => break ended,
+                fault = &mut failed => return Err(CommandError::replica(fault)),
+                served = &mut self.http => return Err(CommandError::http(served)),
+                signal = signals.next() => {
+                    if end.send_replace(true) {
+                        return Err(CommandError::Interrupted);
+                    }
+                    info!(signal, "shutting down; signal again to exit immediately");
+                }
+            }
+        };
+        tokio::select! {
+            ended = self.shutdown() => ended?,
+            _ = signals.next() => return Err(CommandError::Interrupted),
+        }
+        companion_result
+    }
+
+    async fn shutdown(self) -> Result<(), CommandError> {
+        match timeout(TRANSFER_TIMEOUT, self.replica.transfer(None)).await {
+            Ok(Ok(leader)) => info!(leader, "leadership transferred"),
+            // Expected on a follower or in a single-node cluster.
+            Ok(Err(error)) => debug!(%error, "leadership not transferred"),
+            Err(_) => warn!("leadership transfer timed out"),
+        }
+        // If the server has already exited, its result says why.
+        let _ = self.close_http.send(());
+        match self.http.await {
+            Ok(Ok(())) => {}
+            served => {
+                let error = error_chain(&CommandError::http(served));
+                warn!(error, "HTTP server failed during shutdown");
+            }
+        }
+        let stopped = self.replica.shutdown().await;
+        stopped.map_err(CommandError::replica)?;
+        if let Some(path) = &self.ready_file {
+            remove_ready_file(path)?;
+        }
+        info!("stopped");
+        Ok(())
+    }
+}
+
+/// Replaces port 0 with the bound port.
+fn with_port(url: &str, port: u16) -> String {
+    let url = url.trim_end_matches('/');
+    match url.strip_suffix(":0") {
+        Some(host) => format!("{host}:{port}"),
+        None => url.to_owned(),
+    }
+}
+
+fn remove_ready_file(path: &Path) -> Result<(), CommandError> {
+    match std::fs::remove_file(path) {
+        Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+            Err(CommandError::Unwritable {
+                path: path.to_owned(),
+                source,
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Writes atomically, so that readers never see a partial file.
+fn write_ready_file(path: &Path, addresses: &Addresses) -> Result<(), CommandError> {
+    let folder = path.parent().filter(|folder| folder != &Path::new(""));
+    let write = || {
+        let mut file = tempfile::NamedTempFile::new_in(folder.unwrap_or(Path::new(".")))?;
+        serde_json::to_writer(&mut file, addresses)?;
+        file.write_all(b"\n")?;
+        file.persist(path).map_err(|error| error.error)?;
+        Ok(())
+    };
+    write().map_err(|source| CommandError::Unwritable {
+        path: path.to_owned(),
+        source,
+    })
+}

@@ -1,0 +1,191 @@
+//! Applies a log entry: advances time, then executes the commands in order (S36).
+//!
+//! Every command has an outcome. Rejected commands and entries from another leader term change
+//! nothing (S39). Time and time zone data come from the entry.
+//!
+//! One entry evaluates at most [`MOVES_PER_ENTRY_MAX`](crate::MOVES_PER_ENTRY_MAX) heads and due
+//! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.
+
+use crate::engine::audit::nested_actor;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::command::{Command, Entry};
+use crate::model::job::JobNumber;
+use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
+use crate::model::stats::Stats;
+use crate::state::Pool;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// Enables or disables [`Applied::checks`]. The setting is not replicated, and costs nothing
+    /// while disabled.
+    pub fn record_rate_checks(&mut self, recorded: bool) {
+        self.records_rate_checks = recorded;
+    }
+
+    /// Applies the log entry at `index`.
+    pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
+        let mut context = ApplyContext::new(index, entry.commands.len());
+        let takes_over = matches!(entry.commands.first(), Some(Command::Takeover))
+            && entry.claim > self.header.claim;
+        let outcomes = if takes_over || entry.claim == self.header.claim {
+            self.advance_time(entry.stamp, &mut context);
+            if takes_over {
+                self.take_over(entry, &mut context);
+            }
+            let outcomes = self.execute_all(&entry.commands, &mut context);
+            self.evict_finished();
+            Ok(outcomes)
+        } else {
+            Err(NotLeader {
+                claim: self.header.claim,
+            })
+        };
+        self.seal();
+        Applied {
+            index,
+            at: self.now(),
+            outcomes,
+            moves: context.moves,
+            checks: context.checks,
+        }
+    }
+
+    /// Executes a command without advancing time, for dry runs.
+    pub(crate) fn apply_extra(&mut self, command: Command) {
+        self.execute_all(&[command], &mut ApplyContext::new(0, 1));
+    }
+
+    fn execute_all(&mut self, commands: &[Command], context: &mut ApplyContext) -> Vec<Outcome> {
+        let mut outcomes = Vec::with_capacity(commands.len());
+        for command in commands {
+            let answer = self.audited(command, context);
+            self.schedule(context);
+            outcomes.push(match answer {
+                Ok(PendingOutcome::Plain(outcome)) => outcome,
+                Ok(PendingOutcome::Job(number, repeated)) => self.outcome_of(number, repeated),
+                Err(refusal) => Outcome::Refused(refusal),
+            });
+            #[cfg(debug_assertions)]
+            self.assert_invariants_if_small(context);
+        }
+        outcomes
+    }
+
+    fn outcome_of(&self, number: JobNumber, repeated: bool) -> Outcome {
+        match self.jobs.get(&number) {
+            Some(job) => Outcome::Job(JobOutcome {
+                job: Arc::clone(&job.id),
+                standing: self.status_of(job),
+                repeated,
+            }),
+            None => Outcome::Refused(Refusal::UnknownJob),
+        }
+    }
+
+    pub(crate) fn command(
+        &mut self,
+        command: &Command,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        match command {
+            Command::By { .. } => Err(nested_actor()),
+            Command::Launch(launch) => self.launch(launch, context),
+            Command::Started { job, attempt, from } => {
+                self.started(job, *attempt, from.as_ref(), context)
+            }
+            Command::Completed {
+                job,
+                attempt,
+                code,
+                description,
+                from,
+            } => self.completed(job, *attempt, *code, description, from.as_ref(), context),
+            Command::Cancel { job } => self.cancel(job, context),
+            Command::AttemptMissing { job, attempt, from } => {
+                self.attempt_missing(job, *attempt, from, context)
+            }
+            Command::CallerSeen { job } => self.caller_seen(job),
+            Command::LeaseExpired { job } => self.lease_expired(job, context),
+            Command::StartActionFailed {
+                job,
+                attempt,
+                description,
+            } => self.start_action_failed(job, *attempt, description, context),
+            other => self
+                .execute_non_job(other, context)
+                .map(PendingOutcome::Plain),
+        }
+    }
+
+    fn execute_non_job(
+        &mut self,
+        command: &Command,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        match command {
+            Command::PutEvent { event, if_revision } => self.put_event(event, *if_revision),
+            Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
+            Command::PutCategory {
+                category,
+                if_revision,
+            } => self.put_category(category, *if_revision),
+            Command::DeleteCategory {
+                category,
+                if_revision,
+            } => self.delete_category(category, *if_revision),
+            Command::PutSettings {
+                settings,
+                if_revision,
+            } => self.put_settings(settings, *if_revision),
+            Command::PutServer {
+                server,
+                if_revision,
+            } => self.put_server(server, *if_revision),
+            Command::DeleteServer {
+                server,
+                if_revision,
+            } => self.delete_server(server, *if_revision, context),
+            Command::ServerSeen(holder) => self.server_seen(holder, context),
+            Command::ServerOffline(holder) => self.server_offline(holder, context),
+            Command::ServerLost(holder) => self.server_lost(holder, context),
+            Command::Reset { scope } => self.reset(scope),
+            Command::ResetAll => Ok(self.reset_all()),
+            Command::PutOverride { scope, sizes } => self.put_override(scope, sizes),
+            Command::DeleteOverride { scope } => Ok(self.delete_override(scope)),
+            Command::ResetStats => {
+                self.header.stats = Stats {
+                    since: self.now(),
+                    ..Stats::default()
+                };
+                Ok(Outcome::Done)
+            }
+            Command::RaiseFormat { to } => {
+                self.header.format = self.header.format.max(*to);
+                Ok(Outcome::Done)
+            }
+            Command::ServerTold {
+                worker,
+                settings_revision,
+            } => self.acknowledge_settings(worker, *settings_revision),
+            Command::DrainServer { server } => self.drain_server(server, context),
+            Command::ServerDraining(holder) => {
+                let number = self.check_incarnation(holder)?;
+                Ok(self.drain(number, context))
+            }
+            // The takeover ran before the commands, and Raft applies membership changes.
+            Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),
+            Command::By { .. }
+            | Command::Launch(_)
+            | Command::Started { .. }
+            | Command::Completed { .. }
+            | Command::Cancel { .. }
+            | Command::AttemptMissing { .. }
+            | Command::CallerSeen { .. }
+            | Command::LeaseExpired { .. }
+            | Command::StartActionFailed { .. } => {
+                unreachable!("the caller handles these commands")
+            }
+        }
+    }
+}

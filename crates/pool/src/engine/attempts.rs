@@ -1,0 +1,190 @@
+//! Commands that confirm, complete or cancel an attempt (S14, S48).
+
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
+use crate::model::job::{JobNumber, Note, State};
+use crate::model::outcome::{Reason, Refusal};
+use crate::model::validation::truncate;
+use crate::state::Pool;
+
+impl Pool {
+    /// Asks the executor to stop an active job, and clears its deadline. A cancellation replaces a
+    /// time limit as the reason.
+    pub(super) fn stop(&mut self, number: JobNumber, reason: Reason, context: &mut ApplyContext) {
+        let now = self.now();
+        let deadline = self.jobs.change(&number, |job| {
+            let State::Active(attempt) = &mut job.state else {
+                return None;
+            };
+            attempt.stop = Some(reason);
+            let deadline = attempt.deadline.take();
+            job.log(now, Note::Stopping(reason));
+            deadline
+        });
+        if let Some(deadline) = deadline.flatten() {
+            self.index.time_limits.remove(&(deadline, number));
+        }
+        self.notify(number, context);
+    }
+
+    /// Looks up a job, and checks that the attempt is current and belongs to the sender (S14).
+    pub(crate) fn attempt_of(
+        &self,
+        job: &str,
+        attempt: u32,
+        from: Option<&Holder>,
+    ) -> Result<JobNumber, Refusal> {
+        let number = self.number_of_job(job).ok_or(Refusal::UnknownJob)?;
+        let sender = from
+            .map(|holder| self.check_incarnation(holder))
+            .transpose()?;
+        let job = self.jobs.get(&number).ok_or(Refusal::UnknownJob)?;
+        if job.attempt != attempt || matches!(job.state, State::Queued | State::Delayed { .. }) {
+            return Err(Refusal::StaleAttempt);
+        }
+        match (sender, job.current()) {
+            (Some(server), Some(current)) if current.server != Some(server) => {
+                Err(Refusal::StaleAttempt)
+            }
+            _ => Ok(number),
+        }
+    }
+
+    pub(super) fn started(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        from: Option<&Holder>,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, from)?;
+        let now = self.now();
+        let Some(job) = self.jobs.get(&number) else {
+            return Err(Refusal::UnknownJob);
+        };
+        match &job.state {
+            State::Ended(_) => return Err(Refusal::Final),
+            State::Active(_) => {
+                self.renew_caller_lease(number);
+                return Ok(PendingOutcome::repeated(number));
+            }
+            State::Starting(current) => {
+                if let Some(deadline) = current.deadline {
+                    self.index.starting.remove(&(deadline, number));
+                }
+            }
+            State::Queued | State::Delayed { .. } => return Err(Refusal::StaleAttempt),
+        }
+        let time_s = self.interned(job).rules.time_s;
+        let deadline = time_s.map(|time_s| now.plus_s(u64::from(time_s)));
+        self.jobs.change(&number, |job| {
+            let state = core::mem::replace(&mut job.state, State::Queued);
+            if let State::Starting(mut current) = state {
+                current.confirmed_at = Some(now);
+                current.deadline = deadline;
+                job.state = State::Active(current);
+            }
+            job.log(now, Note::Confirmed { attempt });
+        });
+        self.index
+            .time_limits
+            .extend(deadline.map(|deadline| (deadline, number)));
+        self.header.stats.confirmed += 1;
+        self.renew_caller_lease(number);
+        self.notify(number, context);
+        Ok(PendingOutcome::first(number))
+    }
+
+    pub(super) fn completed(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        code: i32,
+        description: &str,
+        from: Option<&Holder>,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, from)?;
+        let Some(job) = self.jobs.get(&number) else {
+            return Err(Refusal::UnknownJob);
+        };
+        match &job.state {
+            State::Ended(_) => Ok(PendingOutcome::repeated(number)),
+            State::Active(_) => {
+                self.end(
+                    number,
+                    Ok(code),
+                    truncate(description, DESCRIPTION_BYTES_MAX).into(),
+                    context,
+                );
+                Ok(PendingOutcome::first(number))
+            }
+            State::Starting(_) => Err(Refusal::NotActive),
+            State::Queued | State::Delayed { .. } => Err(Refusal::StaleAttempt),
+        }
+    }
+
+    pub(super) fn cancel(
+        &mut self,
+        job: &str,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.number_of_job(job).ok_or(Refusal::UnknownJob)?;
+        let Some(job) = self.jobs.get(&number) else {
+            return Err(Refusal::UnknownJob);
+        };
+        match &job.state {
+            State::Ended(_) => return Err(Refusal::Final),
+            State::Active(attempt) if attempt.stop == Some(Reason::Cancelled) => {
+                return Ok(PendingOutcome::repeated(number));
+            }
+            State::Active(_) => self.stop(number, Reason::Cancelled, context),
+            State::Delayed { .. } | State::Queued | State::Starting(_) => {
+                self.end(number, Err(Reason::Cancelled), "".into(), context);
+            }
+        }
+        Ok(PendingOutcome::first(number))
+    }
+
+    pub(super) fn attempt_missing(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        from: &Holder,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, Some(from))?;
+        match self.jobs.get(&number).map(|job| &job.state) {
+            Some(State::Active(_)) => {
+                self.end(number, Err(Reason::ServerLost), "".into(), context);
+                Ok(PendingOutcome::first(number))
+            }
+            Some(State::Ended(_)) => Err(Refusal::Final),
+            _ => Err(Refusal::NotActive),
+        }
+    }
+
+    /// Fails an undelivered attempt. It never became active, so its rates are refunded (S31).
+    pub(crate) fn start_action_failed(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        description: &str,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, None)?;
+        match self.jobs.get(&number).map(|job| &job.state) {
+            Some(State::Starting(_)) => {
+                self.end(
+                    number,
+                    Ok(CODE_NOT_BEGUN),
+                    truncate(description, DESCRIPTION_BYTES_MAX).into(),
+                    context,
+                );
+                Ok(PendingOutcome::first(number))
+            }
+            Some(State::Ended(_)) => Err(Refusal::Final),
+            _ => Err(Refusal::StaleAttempt),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Computes the before and after values of a change (S53).
+
+use super::change::Change;
+use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
+use crate::model::command::MemberChange;
+use crate::model::definitions::{Category, Event, Node, Override, ServerDefinition, Settings};
+use crate::model::limits::{Limit, LimitKind};
+use alloc::vec;
+use alloc::vec::Vec;
+
+/// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
+/// platforms, and replicas must omit the same fields.
+const ITEM_BYTES: usize = 100;
+
+type Fields = Vec<(Field, Value)>;
+
+pub(super) fn values(change: &Change<'_>) -> AuditValues {
+    let (before, after) = sides(change);
+    let keep_unchanged = matches!(change, Change::Override(..));
+    let value_at = |side: &Option<Fields>, position: usize| {
+        let entry = side.as_ref().and_then(|fields| fields.get(position));
+        entry.map_or(Value::Unset, |(_, value)| value.clone())
+    };
+    let mut budget = VALUES_BYTES_MAX;
+    let mut fields = Vec::new();
+    let all = before.as_ref().or(after.as_ref()).into_iter().flatten();
+    for (position, &(field, _)) in all.enumerate() {
+        let (old, new) = (value_at(&before, position), value_at(&after, position));
+        if old == new && (!keep_unchanged || old == Value::Unset) {
+            continue;
+        }
+        let (old, new) = (redact(old), redact(new));
+        let (before, after) = match budget.checked_sub(size(&old) + size(&new)) {
+            Some(left) => {
+                budget = left;
+                (old, new)
+            }
+            None => (Value::Omitted, Value::Omitted),
+        };
+        fields.push(FieldChange {
+            field,
+            before,
+            after,
+        });
+    }
+    AuditValues {
+        has_before: before.is_some(),
+        has_after: after.is_some(),
+        fields,
+    }
+}
+
+/// Both sides list the same fields in the same order.
+fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
+    let one = |field: Field, value: Value| Some(vec![(field, value)]);
+    match *change {
+        Change::Event(old, new) => (old.map(event), new.map(event)),
+        Change::Category(old, new) => (old.map(category), new.map(category)),
+        Change::Server(old, new) => (old.map(server), new.map(server)),
+        Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
+        Change::Override(old, new) => (old.map(override_fields), new.map(override_fields)),
+        Change::Drain(server) => (
+            one(Field::Enabled, Value::Bool(server.enabled)),
+            one(Field::Enabled, Value::Bool(false)),
+        ),
+        Change::Members(MemberChange::Added { peer, .. }) => {
+            (None, one(Field::PeerAddress, text(peer)))
+        }
+        Change::Members(MemberChange::HandedOver { from, to }) => (
+            one(Field::Leader, number(*from)),
+            one(Field::Leader, optional(*to, number)),
+        ),
+        Change::Members(MemberChange::Removed { .. }) | Change::Reset => (None, None),
+    }
+}
+
+fn event(event: &Event) -> Fields {
+    vec![
+        (Field::Title, text(&event.title)),
+        (Field::Kind, Value::Kind(event.kind)),
+        (Field::Enabled, Value::Bool(event.enabled)),
+        (Field::Category, optional(event.category.as_deref(), text)),
+        (Field::Limits, Value::Limits(event.limits.clone())),
+        (Field::Targets, Value::Texts(event.targets.clone())),
+        (Field::Algo, Value::Algo(event.algo)),
+        (Field::Priority, Value::Signed(event.priority.into())),
+        (Field::Params, optional(event.params.clone(), Value::Json)),
+        (Field::Nodes, Value::Nodes(event.nodes.clone())),
+        (Field::ResolveLimits, Value::ResolveLimits(event.resolve)),
+        (
+            Field::OnStart,
+            optional(event.on_start.clone(), Value::StartAction),
+        ),
+    ]
+}
+
+fn category(category: &Category) -> Fields {
+    vec![
+        (Field::Title, text(&category.title)),
+        (Field::Limits, Value::Limits(category.limits.clone())),
+    ]
+}
+
+fn server(server: &ServerDefinition) -> Fields {
+    vec![
+        (Field::Groups, Value::Texts(server.groups.clone())),
+        (Field::MaxJobs, optional(server.max_jobs, number)),
+        (Field::Enabled, Value::Bool(server.enabled)),
+    ]
+}
+
+fn settings(settings: &Settings) -> Fields {
+    vec![
+        (Field::StartTimeout, number(settings.start_timeout_s)),
+        (Field::MaxStartAttempts, number(settings.max_start_attempts)),
+        (Field::ServerTimeout, number(settings.server_timeout_s)),
+        (Field::JobTimeout, number(settings.job_timeout_s)),
+        (Field::Lease, number(settings.lease_s)),
+        (Field::Retention, number(settings.retention_s)),
+        (Field::FinishedMax, number(settings.finished_max)),
+        (Field::UnfinishedMax, number(settings.unfinished_max)),
+        (Field::MaxClockStep, number(settings.max_clock_step_s)),
+        (Field::ParamsBytesMax, number(settings.params_bytes_max)),
+        (
+            Field::UniversalEventLimits,
+            Value::Limits(settings.universal_event_limits.clone()),
+        ),
+        (
+            Field::UniversalWorkflowLimits,
+            Value::Limits(settings.universal_workflow_limits.clone()),
+        ),
+    ]
+}
+
+fn override_fields(sizes: &Override) -> Fields {
+    vec![
+        (Field::Count, optional(sizes.count, number)),
+        (Field::Window, optional(sizes.window_s, number)),
+        (Field::Amount, optional(sizes.amount, number)),
+        (Field::ExpiresAt, optional(sizes.expires_at, Value::Instant)),
+        (Field::Note, text(&sizes.note)),
+    ]
+}
+
+fn optional<T>(value: Option<T>, convert: fn(T) -> Value) -> Value {
+    value.map_or(Value::Unset, convert)
+}
+
+fn number(number: impl Into<u64>) -> Value {
+    Value::Unsigned(number.into())
+}
+
+fn text(text: &str) -> Value {
+    match text {
+        "" => Value::Unset,
+        text => Value::Text(text.into()),
+    }
+}
+
+fn redact(mut value: Value) -> Value {
+    if let Value::StartAction(action) = &mut value {
+        for header in &mut action.headers {
+            header.value = "".into();
+        }
+    }
+    value
+}
+
+/// What a value takes from the budget. Fixed-size values are free, so they are never omitted.
+fn size(value: &Value) -> usize {
+    match value {
+        Value::Text(text) => text.len(),
+        Value::Texts(texts) => texts.iter().map(|text| text.len()).sum(),
+        Value::Json(json) => json.len(),
+        Value::Limits(limits) => limits.iter().map(limit_size).sum(),
+        Value::Nodes(nodes) => nodes.iter().map(node_size).sum(),
+        Value::StartAction(action) => {
+            let names = action.headers.iter().map(|header| header.name.len());
+            action.url.len() + names.sum::<usize>()
+        }
+        Value::Unset
+        | Value::Omitted
+        | Value::Bool(_)
+        | Value::Unsigned(_)
+        | Value::Signed(_)
+        | Value::Instant(_)
+        | Value::Kind(_)
+        | Value::Algo(_)
+        | Value::ResolveLimits(_) => 0,
+    }
+}
+
+fn limit_size(limit: &Limit) -> usize {
+    let key = match &limit.kind {
+        LimitKind::Job(job) => job.cap_key.as_deref().unwrap_or_default(),
+        LimitKind::Rate(rate) => &rate.key,
+        LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => "",
+    };
+    ITEM_BYTES + key.len()
+}
+
+fn node_size(node: &Node) -> usize {
+    let limits: usize = node.limits.iter().map(limit_size).sum();
+    let event = node.event.as_deref().unwrap_or_default();
+    ITEM_BYTES + node.id.len() + node.title.len() + event.len() + limits
+}

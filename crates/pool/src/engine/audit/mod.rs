@@ -1,0 +1,194 @@
+//! The audit log: one record for each administrative command that succeeded (S53).
+//!
+//! Records are replicated state. The HTTP server names the actor by wrapping a command in
+//! [`Command::By`]. Raft changes the membership itself; [`Command::MembersChanged`] only records it.
+//!
+//! Redefining a server without a change leaves no record, because workers do that at every start.
+
+mod change;
+mod diff;
+mod format1;
+
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::audit::{
+    ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX,
+};
+use crate::model::command::{Command, MemberChange};
+use crate::model::format::AUDIT_VALUES;
+use crate::model::limits::InvalidField;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::validation::truncate;
+use crate::state::Pool;
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use change::Change;
+
+/// A record prepared before its command runs, while the old values still exist.
+struct Draft {
+    action: Action,
+    target: Box<str>,
+    text: String,
+    values: Option<AuditValues>,
+}
+
+impl Pool {
+    /// Executes a command, and records it if it is administrative.
+    pub(crate) fn audited(
+        &mut self,
+        command: &Command,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        command.check_format(self.header.format)?;
+        let (actor, command) = match command {
+            Command::By { actor, command } => (&**actor, &**command),
+            other => ("", other),
+        };
+        let draft = self.draft(command);
+        let answer = self.command(command, context)?;
+        if let Some(draft) = draft {
+            self.record(actor, draft, &answer, context.index);
+        }
+        Ok(answer)
+    }
+
+    fn draft(&self, command: &Command) -> Option<Draft> {
+        let (action, target, change) = self.change_of(command)?;
+        let (text, values) = if self.header.format >= AUDIT_VALUES {
+            (String::new(), Some(diff::values(&change)))
+        } else {
+            (format1::describe(&change), None)
+        };
+        Some(Draft {
+            action,
+            target,
+            text,
+            values,
+        })
+    }
+
+    /// The action, target and change of an audited command.
+    fn change_of<'a>(&'a self, command: &'a Command) -> Option<(Action, Box<str>, Change<'a>)> {
+        let event_of = |id| self.events.get(id).map(|stored| &stored.event);
+        let category_of = |id| self.categories.get(id).map(|stored| &stored.category);
+        let server_of = |id: &str| Some(&self.server_named(id).ok()?.1.definition);
+        Some(match command {
+            Command::PutEvent { event, .. } => {
+                let change = Change::Event(event_of(&event.id), Some(event));
+                (Action::PutEvent, event.id.clone(), change)
+            }
+            Command::DeleteEvent { event, .. } => {
+                let change = Change::Event(event_of(event), None);
+                (Action::DeleteEvent, event.clone(), change)
+            }
+            Command::PutCategory { category, .. } => {
+                let change = Change::Category(category_of(&category.id), Some(category));
+                (Action::PutCategory, category.id.clone(), change)
+            }
+            Command::DeleteCategory { category, .. } => {
+                let change = Change::Category(category_of(category), None);
+                (Action::DeleteCategory, category.clone(), change)
+            }
+            Command::PutSettings { settings, .. } => {
+                let change = Change::Settings(&self.header.settings, settings);
+                (Action::PutSettings, "".into(), change)
+            }
+            Command::PutServer { server, .. } => {
+                let old = server_of(&server.id);
+                if old == Some(server) {
+                    return None;
+                }
+                let change = Change::Server(old, Some(server));
+                (Action::PutServer, Box::from(&*server.id), change)
+            }
+            Command::DeleteServer { server, .. } => {
+                let change = Change::Server(server_of(server), None);
+                (Action::DeleteServer, server.clone(), change)
+            }
+            Command::DrainServer { server } => {
+                let change = Change::Drain(server_of(server)?);
+                (Action::DrainServer, server.clone(), change)
+            }
+            Command::PutOverride { scope, sizes } => {
+                let change = Change::Override(self.override_of(scope), Some(sizes));
+                (Action::PutOverride, scope.clone(), change)
+            }
+            Command::DeleteOverride { scope } => {
+                let change = Change::Override(self.override_of(scope), None);
+                (Action::DeleteOverride, scope.clone(), change)
+            }
+            Command::Reset { scope } => (Action::Reset, scope.clone(), Change::Reset),
+            Command::ResetAll => (Action::ResetAll, "".into(), Change::Reset),
+            Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
+            Command::MembersChanged(change) => membership_change(change),
+            Command::Takeover
+            | Command::Launch(_)
+            | Command::Started { .. }
+            | Command::Completed { .. }
+            | Command::Cancel { .. }
+            | Command::ServerSeen(_)
+            | Command::ServerOffline(_)
+            | Command::ServerLost(_)
+            | Command::AttemptMissing { .. }
+            | Command::CallerSeen { .. }
+            | Command::LeaseExpired { .. }
+            | Command::ServerDraining(_)
+            | Command::ServerTold { .. }
+            | Command::StartActionFailed { .. }
+            | Command::RaiseFormat { .. }
+            | Command::By { .. } => return None,
+        })
+    }
+
+    fn record(&mut self, actor: &str, draft: Draft, answer: &PendingOutcome, index: u64) {
+        self.header.last.audit += 1;
+        let record = AuditRecord {
+            at: self.now(),
+            index,
+            actor: truncate(actor, ACTOR_BYTES_MAX).into(),
+            action: draft.action,
+            target: draft.target,
+            revision: match answer {
+                PendingOutcome::Plain(Outcome::Stored { revision }) => Some(*revision),
+                _ => None,
+            },
+            change: truncate(&draft.text, CHANGE_BYTES_MAX).into(),
+        };
+        let number = self.header.last.audit;
+        self.audit.insert(number, Box::new(record));
+        if let Some(values) = draft.values {
+            self.audit_values.insert(number, values);
+        }
+        // Numbers have no gaps.
+        if let Some(beyond) = number.checked_sub(AUDIT_RECORDS_MAX as u64) {
+            self.audit.remove(&beyond);
+            self.audit_values.remove(&beyond);
+        }
+    }
+
+    /// The records numbered below `before`, or all of them, newest first.
+    pub fn audit(&self, before: Option<u64>) -> impl Iterator<Item = (u64, &AuditRecord)> {
+        let records = self.audit.range(..before.unwrap_or(u64::MAX));
+        records.rev().map(|(number, record)| (*number, &**record))
+    }
+
+    /// The before and after values of a record. Records written in format 1 have none.
+    #[must_use]
+    pub fn audit_values(&self, number: u64) -> Option<&AuditValues> {
+        self.audit_values.get(&number)
+    }
+}
+
+/// A command has one actor.
+pub(crate) fn nested_actor() -> Refusal {
+    Refusal::Invalid(InvalidField::new("command", "two actors", "one actor"))
+}
+
+fn membership_change(change: &MemberChange) -> (Action, Box<str>, Change<'_>) {
+    let (action, node) = match *change {
+        MemberChange::Added { node, .. } => (Action::AddMember, Some(node)),
+        MemberChange::Removed { node } => (Action::RemoveMember, Some(node)),
+        MemberChange::HandedOver { to, .. } => (Action::Transfer, to),
+    };
+    let target = node.map_or(String::new(), |node| node.to_string());
+    (action, target.into(), Change::Members(change))
+}

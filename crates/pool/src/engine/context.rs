@@ -1,0 +1,87 @@
+//! The work budget and the output of the entry being applied.
+
+use crate::model::job::{JobNumber, ServerNumber};
+use crate::model::outcome::{Move, Outcome, RateCheck};
+use crate::state::Pool;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// Maximum number of heads and due jobs evaluated per entry (S20). Part of the format.
+pub const MOVES_PER_ENTRY_MAX: usize = 10_000;
+
+/// Maximum number of expired windows, history rows or finished jobs removed per sweep. An entry
+/// sweeps a few times.
+pub(crate) const SWEPT_PER_ENTRY_MAX: usize = 10_000;
+
+/// State that lasts for one entry.
+#[derive(Debug)]
+pub(crate) struct ApplyContext {
+    /// The entry's index in the log.
+    pub(crate) index: u64,
+    /// Starts so far.
+    pub(crate) starts: u32,
+    /// How many more heads and due jobs may be evaluated.
+    pub(crate) budget: usize,
+    pub(crate) moves: Vec<Move>,
+    pub(crate) checks: Vec<RateCheck>,
+}
+
+impl ApplyContext {
+    pub(crate) fn new(index: u64, commands: usize) -> ApplyContext {
+        ApplyContext {
+            index,
+            starts: 0,
+            budget: MOVES_PER_ENTRY_MAX,
+            moves: Vec::with_capacity(commands),
+            checks: Vec::new(),
+        }
+    }
+
+    /// The next start's position in the log, for `random` (S18).
+    pub(crate) fn place(&self) -> u64 {
+        self.index.wrapping_add(u64::from(self.starts))
+    }
+}
+
+/// A command's outcome before the scheduler runs.
+pub(crate) enum PendingOutcome {
+    /// The outcome is final.
+    Plain(Outcome),
+    /// The job whose status to report, and whether the command was a duplicate (S40).
+    Job(JobNumber, bool),
+}
+
+impl PendingOutcome {
+    pub(crate) fn first(number: JobNumber) -> PendingOutcome {
+        PendingOutcome::Job(number, false)
+    }
+
+    pub(crate) fn repeated(number: JobNumber) -> PendingOutcome {
+        PendingOutcome::Job(number, true)
+    }
+}
+
+impl Pool {
+    /// Reports a change of the job's status.
+    pub(crate) fn notify(&self, number: JobNumber, context: &mut ApplyContext) {
+        self.notify_with_server(number, None, context);
+    }
+
+    /// Reports a status change, including the server that the job left.
+    pub(crate) fn notify_with_server(
+        &self,
+        number: JobNumber,
+        server: Option<ServerNumber>,
+        context: &mut ApplyContext,
+    ) {
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        let left = server.and_then(|server| self.servers.get(&server));
+        context.moves.push(Move {
+            job: Arc::clone(&job.id),
+            standing: self.status_of(job),
+            left: left.map(|server| Arc::clone(&server.definition.id)),
+        });
+    }
+}

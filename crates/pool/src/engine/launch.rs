@@ -1,0 +1,288 @@
+//! Creates jobs from launch requests, and admits them now or after their delay.
+
+use crate::collections::digest::hash_of;
+use crate::engine::admission::Arrival;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::resolve::Definition;
+use crate::model::command::{Executor, Launch};
+use crate::model::definitions::{Event, ResolveLimits};
+use crate::model::job::{
+    Difference, Job, JobNumber, Lease, Note, Params, ScopeNumber, State, TermsNumber, Unresolved,
+};
+use crate::model::job_spec::Terms;
+use crate::model::outcome::{Reason, Refusal};
+use crate::model::queue_order::order;
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    pub(crate) fn launch(
+        &mut self,
+        launch: &Launch,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let fingerprint = launch.fingerprint();
+        if let Some(number) = self.number_of_job(&launch.id) {
+            let known = self.jobs.get(&number);
+            let is_same = known.is_some_and(|job| job.fingerprint == fingerprint);
+            return is_same
+                .then(|| PendingOutcome::repeated(number))
+                .ok_or(Refusal::IdConflict);
+        }
+        let definition = self.check_launch(launch, None)?;
+        let event = definition.event;
+        let late = definition.is_late(launch);
+        let priority = launch
+            .priority
+            .or(event.map(|event| event.priority))
+            .unwrap_or(0);
+        let params = launch.params.clone().or_else(|| event?.params.clone());
+        let unresolved = late.then(|| {
+            let node = definition
+                .node
+                .map(|node| node.limits.clone())
+                .unwrap_or_default();
+            Box::new(Unresolved {
+                launch: launch.limits.clone(),
+                node,
+            })
+        });
+        let terms = match self.cached_spec(launch, &definition) {
+            Some(known) => known,
+            None => {
+                let mut terms = self.resolve_spec(launch, &definition)?;
+                if late {
+                    terms.limits.clear();
+                }
+                self.intern(terms, launch)
+            }
+        };
+        self.header.stats.launched += 1;
+        self.header.last.job += 1;
+        let number = JobNumber(self.header.last.job);
+        let interned = self.acquire_spec(terms);
+        let mut job = self.new_job(launch, fingerprint, terms, &interned);
+        (job.priority, job.unresolved) = (priority, unresolved);
+        let pool = self.create(number, job, params, &interned);
+        match (launch.delay_s.unwrap_or(0), pool) {
+            (0, Some(pool)) => {
+                let arrival = Arrival {
+                    number,
+                    pool,
+                    interned: &interned,
+                    order: order(priority, number),
+                    put_back: false,
+                };
+                self.consider_now(&arrival, context);
+            }
+            // A job without a pool resolves its limits when it is due.
+            (delay_s, _) => self.delay(number, delay_s, context),
+        }
+        Ok(PendingOutcome::first(number))
+    }
+
+    /// The cached spec for a launch that inherits everything. Definition changes clear the cache.
+    fn cached_spec(&self, launch: &Launch, definition: &Definition<'_>) -> Option<TermsNumber> {
+        let event = definition.event.filter(|event| is_plain(launch, event))?;
+        let known = self.index.plain.get(&event.id)?;
+        self.index.interner.get(*known).map(|_| *known)
+    }
+
+    /// Interns a spec, and caches it if the launch inherits everything from its event.
+    fn intern(&mut self, terms: Terms, launch: &Launch) -> TermsNumber {
+        let event = terms
+            .event
+            .as_ref()
+            .and_then(|event| self.events.get(event));
+        let plain = event.filter(|stored| is_plain(launch, &stored.event));
+        let plain = plain.map(|stored| stored.event.id.clone());
+        let number = self.spec_number(terms);
+        self.index.plain.extend(plain.map(|event| (event, number)));
+        number
+    }
+
+    fn acquire_spec(&mut self, terms: TermsNumber) -> Arc<InternedSpec> {
+        match self.index.interner.acquire_spec(terms) {
+            Some(interned) => interned,
+            None => unreachable!("a spec is interned before its first use"),
+        }
+    }
+
+    fn spec_number(&mut self, terms: Terms) -> TermsNumber {
+        if let Some(number) = self.index.interner.find(&terms) {
+            return number;
+        }
+        self.header.last.terms += 1;
+        let number = TermsNumber(self.header.last.terms);
+        let terms = Arc::new(terms);
+        self.terms.insert(number, Arc::clone(&terms));
+        self.index.interner.insert(number, terms);
+        number
+    }
+
+    fn new_job(
+        &self,
+        launch: &Launch,
+        fingerprint: u64,
+        terms: TermsNumber,
+        interned: &InternedSpec,
+    ) -> Job {
+        Job {
+            id: Arc::from(&*launch.id),
+            terms,
+            pool: None,
+            priority: 0,
+            put_back: false,
+            attempt: 0,
+            timeouts: 0,
+            retries: 0,
+            fingerprint,
+            launched_at: self.now(),
+            state: State::Queued,
+            parent: launch.parent.clone().map(Box::new),
+            lease: self.first_lease(launch, interned),
+            unresolved: None,
+            meta: Vec::new(),
+        }
+    }
+
+    /// The initial lease, if the caller executes the job (S46).
+    fn first_lease(&self, launch: &Launch, interned: &InternedSpec) -> Option<Box<Lease>> {
+        if interned.terms.executor != Executor::Caller {
+            return None;
+        }
+        let own = u64::from(self.header.settings.lease_s);
+        Some(Box::new(Lease {
+            lease_s: u32::try_from(launch.lease_s.unwrap_or(own)).unwrap_or(u32::MAX),
+            seen_under: self.header.takeovers,
+            heard_at: self.now(),
+        }))
+    }
+
+    /// Inserts a job, and adds it to its pool if its limits are resolved.
+    fn create(
+        &mut self,
+        number: JobNumber,
+        mut job: Job,
+        params: Option<Box<[u8]>>,
+        interned: &InternedSpec,
+    ) -> Option<ScopeNumber> {
+        if job.lease.is_some() {
+            self.index.leased.insert(number);
+        }
+        if job.unresolved.is_none() {
+            let name = Pool::pool_name_of(&job, interned);
+            let (pool, differences) = self.join_pool(number, &name, job.terms, interned);
+            job.assign_pool(pool, self.now(), differences);
+        }
+        let pool = job.pool;
+        self.index.job_ids.insert(hash_of(&*job.id), number);
+        self.jobs.insert(number, Box::new(job));
+        if let Some(params) = params {
+            self.params.insert(number, Params(params));
+        }
+        self.header.unfinished += 1;
+        pool
+    }
+
+    /// Adds a job to a pool and returns its mismatch warnings (S35).
+    fn join_pool(
+        &mut self,
+        number: JobNumber,
+        name: &str,
+        terms: TermsNumber,
+        interned: &InternedSpec,
+    ) -> (ScopeNumber, Vec<Difference>) {
+        let pool = self.scope_of(name);
+        let rules = &interned.rules;
+        let differences = self.index.members.differences(pool, terms, rules);
+        self.index.members.join(pool, terms, rules, number);
+        self.scopes.change(&pool, |scope| scope.members += 1);
+        let named = |(other, mut difference): (JobNumber, Difference)| {
+            if let Some(other) = self.jobs.get(&other) {
+                difference.job = Arc::clone(&other.id);
+            }
+            difference
+        };
+        (pool, differences.into_iter().map(named).collect())
+    }
+
+    fn delay(&mut self, number: JobNumber, delay_s: u64, context: &mut ApplyContext) {
+        let now = self.now();
+        let due = now.plus_s(delay_s);
+        self.index.delayed.insert((due, number));
+        let pool = self.jobs.change(&number, |job| {
+            job.state = State::Delayed { due };
+            job.log(now, Note::Delayed);
+            job.pool
+        });
+        self.change_delayed(pool.flatten(), 1);
+        self.notify(number, context);
+    }
+
+    /// Admits a delayed job. A retry keeps its original queue position (S12, S49).
+    pub(crate) fn fall_due(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        let pool = self.jobs.change(&number, |job| {
+            job.state = State::Queued;
+            job.pool
+        });
+        self.change_delayed(pool.flatten(), -1);
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        if self.event_is_missing(&self.interned(job)) {
+            self.end(number, Err(Reason::EventMissing), "".into(), context);
+            return;
+        }
+        if job.unresolved.is_some() {
+            self.resolve_late(number);
+        }
+        self.consider(number, context);
+    }
+
+    /// Resolves the limits of a job that is first due (S8). It is too late to reject too many
+    /// limits, so all are kept. The five source lists bound their number.
+    fn resolve_late(&mut self, number: JobNumber) {
+        let unresolved = self
+            .jobs
+            .change(&number, |job| job.unresolved.take())
+            .flatten();
+        let Some(unresolved) = unresolved else { return };
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        let old = job.terms;
+        let mut terms = Terms::clone(&self.interned(job).terms);
+        let event = terms
+            .event
+            .as_ref()
+            .and_then(|event| self.events.get(event));
+        let event = event.map(|stored| &stored.event);
+        terms.limits = self.resolve(&unresolved.launch, event, &unresolved.node);
+        let new = self.spec_number(terms);
+        let interned = self.acquire_spec(new);
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        let name = Pool::pool_name_of(job, &interned);
+        let (pool, differences) = self.join_pool(number, &name, new, &interned);
+        let now = self.now();
+        self.jobs.change(&number, |job| {
+            job.terms = new;
+            job.assign_pool(pool, now, differences);
+        });
+        self.release_spec(old);
+    }
+}
+
+/// Whether a launch inherits its whole spec from the event.
+fn is_plain(launch: &Launch, event: &Event) -> bool {
+    launch.limits.is_empty()
+        && launch.targets.is_none()
+        && launch.parent.is_none()
+        && launch.executor.is_none()
+        && event.resolve == ResolveLimits::Launch
+}

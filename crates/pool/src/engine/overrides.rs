@@ -1,0 +1,133 @@
+//! Overrides and window resets (S32, S33).
+
+use crate::engine::definitions::check_count;
+use crate::model::definitions::{OVERRIDES_MAX, Override};
+use crate::model::id::check_scope_name;
+use crate::model::job::ScopeNumber;
+use crate::model::limits::InvalidField;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::time::Instant;
+use crate::state::Pool;
+use alloc::format;
+
+impl Pool {
+    pub(crate) fn put_override(
+        &mut self,
+        name: &str,
+        sizes: &Override,
+    ) -> Result<Outcome, Refusal> {
+        sizes.check(name).map_err(Refusal::Invalid)?;
+        if let Some(expires_at) = sizes.expires_at
+            && expires_at <= self.now()
+        {
+            let allowed = format!("a time later than now ({})", self.now());
+            let error = InvalidField::new("expires_at", expires_at, allowed);
+            return Err(Refusal::Invalid(error));
+        }
+        let known = self.override_of(name).is_some();
+        check_count(known, self.index.overrides.len(), OVERRIDES_MAX)?;
+        let scope = self.scope_of(name);
+        self.change_override(scope, Some(sizes.clone()));
+        Ok(Outcome::Done)
+    }
+
+    /// Succeeds even if there is no override.
+    pub(crate) fn delete_override(&mut self, name: &str) -> Outcome {
+        let scope = self.index.scope_names.get(name).copied();
+        if let Some(scope) = scope.filter(|_| self.override_of(name).is_some()) {
+            self.change_override(scope, None);
+            self.drop_unused_scope(scope);
+        }
+        Outcome::Done
+    }
+
+    /// Discards the scope's window, if it has one (S32).
+    pub(crate) fn reset(&mut self, name: &str) -> Result<Outcome, Refusal> {
+        check_scope_name("id", name).map_err(Refusal::Invalid)?;
+        if let Some(scope) = self.index.scope_names.get(name).copied() {
+            self.reset_scope(scope);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Discards all windows, including those that an override keeps alive (S32).
+    pub(crate) fn reset_all(&mut self) -> Outcome {
+        let open: alloc::vec::Vec<_> = self
+            .scopes
+            .iter()
+            .filter(|(_, scope)| scope.window.is_some())
+            .map(|(number, _)| *number)
+            .collect();
+        for scope in open {
+            self.reset_scope(scope);
+        }
+        Outcome::Done
+    }
+
+    fn reset_scope(&mut self, scope: ScopeNumber) {
+        let (now, row) = (self.now(), self.scopes.get(&scope));
+        let was_open = row.is_some_and(|scope| self.live_window(scope, now).is_some());
+        self.close_window(scope);
+        self.refresh_rate(scope);
+        if was_open {
+            self.wake_rate_waiters(scope);
+        }
+        self.drop_unused_scope(scope);
+    }
+
+    /// Removes expired overrides (S36).
+    pub(crate) fn end_overrides(&mut self) {
+        let now: Instant = self.now();
+        while let Some((at, scope)) = self.index.override_ends.first().copied() {
+            if at > now {
+                break;
+            }
+            self.change_override(scope, None);
+            self.drop_unused_scope(scope);
+        }
+    }
+
+    /// Sets or removes an override, reconfigures the window and wakes its waiters (S33).
+    pub(crate) fn change_override(&mut self, number: ScopeNumber, sizes: Option<Override>) {
+        let now = self.now();
+        let expired = self
+            .scopes
+            .get(&number)
+            .is_some_and(|scope| self.live_window(scope, now).is_none());
+        if expired {
+            self.close_window(number);
+        }
+        let stamp = self.header.stamp;
+        let runs = &mut self.runs;
+        let ends_at = sizes.as_ref().and_then(|sizes| sizes.expires_at);
+        let is_set = sizes.is_some();
+        let before = self.scopes.change(&number, |scope| {
+            let before = core::mem::replace(&mut scope.sizes, sizes);
+            if let Some(window) = &mut scope.window {
+                let settings = window.settings;
+                window.reconfigure(
+                    settings,
+                    before.as_ref(),
+                    scope.sizes.as_ref(),
+                    &stamp,
+                    runs,
+                );
+            }
+            before
+        });
+        if let Some(ended_at) = before.flatten().and_then(|sizes| sizes.expires_at) {
+            self.index.override_ends.remove(&(ended_at, number));
+        }
+        if let Some(ends_at) = ends_at {
+            self.index.override_ends.insert((ends_at, number));
+        }
+        if is_set {
+            self.index.overrides.insert(number);
+        } else {
+            self.index.overrides.remove(&number);
+        }
+        self.refresh_rate(number);
+        self.recheck_own_gates(number);
+        self.wake_all_waiters(number);
+    }
+}

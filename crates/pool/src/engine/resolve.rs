@@ -1,0 +1,255 @@
+//! Resolves a launch to its job spec and pool, without changing the state (S7, S9).
+
+use crate::model::command::{Executor, Launch, Parent};
+use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
+use crate::model::job::{Job, State};
+use crate::model::job_spec::{Source, SourcedLimit, Terms, by_precedence};
+use crate::model::limits::{InvalidField, LIMITS_MAX, Limit, LimitKind};
+use crate::model::outcome::Refusal;
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The specs of earlier launches in a dry run, by job id. Later launches may use them as parents.
+pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<Terms>>;
+
+/// The definition that a launch refers to.
+pub(super) struct Definition<'a> {
+    pub(super) event: Option<&'a Event>,
+    pub(super) node: Option<&'a Node>,
+}
+
+impl Definition<'_> {
+    fn is_first_start(&self) -> bool {
+        self.event
+            .is_some_and(|event| event.resolve == ResolveLimits::FirstStart)
+    }
+
+    /// Whether limits are resolved when the job is due instead of at launch (S8).
+    pub(super) fn is_late(&self, launch: &Launch) -> bool {
+        self.is_first_start() && launch.delay_s.unwrap_or(0) > 0
+    }
+
+    fn is_workflow(&self) -> bool {
+        self.event
+            .is_some_and(|event| event.kind == EventKind::Workflow)
+    }
+}
+
+/// A launch with defaults and inherited limits applied.
+pub(crate) struct ResolvedLaunch {
+    pub(crate) interned: InternedSpec,
+    pub(crate) priority: i8,
+    pub(crate) pool_name: String,
+    /// Whether limits are resolved only when the job is due (S8).
+    pub(crate) is_late: bool,
+}
+
+/// The name of the pool of a job with this parent and id (S9).
+fn pool_name<'a>(interned: &'a InternedSpec, parent: Option<&Parent>, id: &str) -> Cow<'a, str> {
+    match (parent, &interned.pool_name) {
+        (Some(parent), _) if interned.rules.cap_key.is_none() => {
+            Cow::Owned(format!("node:{}@{}", parent.node, parent.job))
+        }
+        (_, Some(shared)) => Cow::Borrowed(shared),
+        (_, None) => Cow::Owned(format!("job:{id}")),
+    }
+}
+
+/// Rejects invalid combinations of resolved limits (S4).
+fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
+    if limits.len() > LIMITS_MAX {
+        let given = format!("{} limits from all sources", limits.len());
+        let allowed = format!("at most {LIMITS_MAX} limits per job");
+        return Err(Refusal::Invalid(InvalidField::new(
+            "limits", given, allowed,
+        )));
+    }
+    let queue = limits
+        .iter()
+        .find(|it| matches!(&it.limit.kind, LimitKind::Queue(queue) if queue.amount > 0));
+    let has_gate = limits
+        .iter()
+        .any(|it| matches!(it.limit.kind, LimitKind::Job(_) | LimitKind::Rate(_)));
+    if let (Some(queue), false) = (queue, has_gate) {
+        // Name the source, because the limit may be inherited.
+        let from = match queue.source {
+            Source::Launch => "from the launch request",
+            Source::Event => "from its event",
+            Source::Node => "from its workflow node",
+            Source::Category => "from its event's category",
+            Source::Universal => "from the universal settings",
+        };
+        return Err(Refusal::Invalid(InvalidField::new(
+            "limits",
+            format!("only a queue limit ({from})"),
+            "a queue limit together with an enabled job or rate limit",
+        )));
+    }
+    Ok(())
+}
+
+impl Pool {
+    /// Validates a launch against the state, and looks up its event and workflow node.
+    pub(super) fn check_launch<'a>(
+        &'a self,
+        launch: &Launch,
+        pending: Option<&'a PendingSpecs>,
+    ) -> Result<Definition<'a>, Refusal> {
+        let settings = &self.header.settings;
+        launch
+            .check(settings.params_bytes_max)
+            .map_err(Refusal::Invalid)?;
+        if self.header.unfinished >= u64::from(settings.unfinished_max) {
+            return Err(Refusal::ClusterFull);
+        }
+        let definition = self.definition_of(launch, pending)?;
+        if definition.is_workflow() && launch.executor == Some(Executor::Server) {
+            let allowed = "`caller` or no value, because a workflow is executed by its caller";
+            let wrong = InvalidField::new("executor", "`server`", allowed);
+            return Err(Refusal::Invalid(wrong));
+        }
+        let is_callers = definition.is_workflow() || launch.executor == Some(Executor::Caller);
+        if let (Some(lease_s), false) = (launch.lease_s, is_callers) {
+            let allowed =
+                "no value unless `executor` is `caller`; jobs on a server use the worker's lease";
+            let wrong = InvalidField::new("lease_s", format!("{lease_s}"), allowed);
+            return Err(Refusal::Invalid(wrong));
+        }
+        Ok(definition)
+    }
+
+    /// Resolves a launch against the current definitions and the `pending` launches before it.
+    pub(crate) fn resolve_launch(
+        &self,
+        launch: &Launch,
+        pending: Option<&PendingSpecs>,
+    ) -> Result<ResolvedLaunch, Refusal> {
+        let definition = self.check_launch(launch, pending)?;
+        let priority = launch
+            .priority
+            .or(definition.event.map(|event| event.priority));
+        let terms = Arc::new(self.resolve_spec(launch, &definition)?);
+        let interned = InternedSpec::of(terms);
+        let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
+        Ok(ResolvedLaunch {
+            interned,
+            priority: priority.unwrap_or(0),
+            pool_name,
+            is_late: definition.is_late(launch),
+        })
+    }
+
+    fn definition_of<'a>(
+        &'a self,
+        launch: &Launch,
+        pending: Option<&'a PendingSpecs>,
+    ) -> Result<Definition<'a>, Refusal> {
+        let mut node = None;
+        if let Some(parent) = &launch.parent {
+            let terms = self.parent_spec(&parent.job, pending);
+            let terms = terms.ok_or_else(|| Refusal::UnknownParent {
+                job: parent.job.clone(),
+            })?;
+            let found = terms.nodes.iter().find(|node| node.id == parent.node);
+            node = Some(found.ok_or_else(|| Refusal::UnknownNode {
+                node: parent.node.clone(),
+            })?);
+        }
+        let event_id = launch.event.as_ref().or_else(|| node?.event.as_ref());
+        let event = match event_id {
+            None => None,
+            Some(id) => {
+                let missing = || Refusal::EventMissing { event: id.clone() };
+                Some(&self.events.get(id).ok_or_else(missing)?.event)
+            }
+        };
+        if let Some(event) = event.filter(|event| !event.enabled) {
+            let event = event.id.clone();
+            return Err(Refusal::EventDisabled { event });
+        }
+        Ok(Definition { event, node })
+    }
+
+    /// The spec of an unfinished or pending job.
+    fn parent_spec<'a>(
+        &'a self,
+        job: &str,
+        pending: Option<&'a PendingSpecs>,
+    ) -> Option<&'a Terms> {
+        let known = self.number_of_job(job).and_then(|it| self.jobs.get(&it));
+        match known.filter(|known| !matches!(known.state, State::Ended(_))) {
+            Some(known) => self.terms.get(&known.terms).map(|terms| &**terms),
+            None => pending?.get(job).map(|terms| &**terms),
+        }
+    }
+
+    /// Builds the job spec from the current definitions (S7).
+    pub(super) fn resolve_spec(
+        &self,
+        launch: &Launch,
+        definition: &Definition<'_>,
+    ) -> Result<Terms, Refusal> {
+        let first_start = definition.is_first_start();
+        let Definition { event, node } = definition;
+        let node_limits = node.map_or(&[][..], |node| &node.limits);
+        let limits = self.resolve(&launch.limits, *event, node_limits);
+        if !first_start {
+            check_resolved(&limits)?;
+        }
+        let workflow = definition.is_workflow();
+        let targets = launch
+            .targets
+            .clone()
+            .filter(|targets| !targets.is_empty())
+            .or_else(|| Some(event.as_ref()?.targets.clone()));
+        Ok(Terms {
+            event: event.map(|event| event.id.clone()),
+            limits,
+            targets: targets.unwrap_or_default(),
+            algo: event.map(|event| event.algo).unwrap_or_default(),
+            executor: if workflow {
+                Executor::Caller
+            } else {
+                launch.executor.unwrap_or_default()
+            },
+            nodes: event.map(|event| event.nodes.clone()).unwrap_or_default(),
+            on_start: event.and_then(|event| event.on_start.clone()),
+        })
+    }
+
+    pub(super) fn resolve(
+        &self,
+        launch: &[Limit],
+        event: Option<&Event>,
+        node: &[Limit],
+    ) -> Vec<SourcedLimit> {
+        let settings = &self.header.settings;
+        let category = event
+            .and_then(|event| event.category.as_ref())
+            .and_then(|category| self.categories.get(category))
+            .map_or(&[][..], |stored| &stored.category.limits);
+        let universal = match event.map(|event| event.kind) {
+            Some(EventKind::Workflow) => &settings.universal_workflow_limits,
+            _ => &settings.universal_event_limits,
+        };
+        by_precedence(&[
+            (Source::Launch, launch),
+            (Source::Event, event.map_or(&[][..], |event| &event.limits)),
+            (Source::Node, node),
+            (Source::Category, category),
+            (Source::Universal, universal),
+        ])
+    }
+
+    /// The name of a job's pool (S9).
+    pub(crate) fn pool_name_of<'a>(job: &Job, interned: &'a InternedSpec) -> Cow<'a, str> {
+        pool_name(interned, job.parent.as_deref(), &job.id)
+    }
+}

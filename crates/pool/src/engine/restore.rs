@@ -1,0 +1,233 @@
+//! Rebuilds a [`Pool`] and its indexes from snapshot rows, and verifies the digest.
+//!
+//! Snapshots omit the scheduling work left over when an entry exhausts its budget. The scheduler
+//! recovers it from the rows: due heads are marked, and only such leftover work waits at an open
+//! gate.
+
+use crate::collections::digest::hash_of;
+use crate::collections::sorted::SortedSet;
+use crate::model::format::FORMAT_FIRST;
+use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
+use crate::model::queue_order::order_of;
+use crate::model::scope::{Head, Scope, Waits};
+use crate::state::Pool;
+use crate::state::snapshot::Row;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+
+/// Why a snapshot cannot be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreError {
+    /// A row is out of order or refers to a missing row.
+    Inconsistent(&'static str),
+    /// The rows do not match the snapshot's digest.
+    Digest,
+}
+
+impl fmt::Display for RestoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RestoreError::Inconsistent(what) => write!(f, "inconsistent snapshot: {what}"),
+            RestoreError::Digest => f.write_str("snapshot digest mismatch"),
+        }
+    }
+}
+
+impl core::error::Error for RestoreError {}
+
+/// Builds a [`Pool`] from snapshot rows in their original order.
+#[derive(Debug, Default)]
+pub struct Restore {
+    pool: Pool,
+    digest: Option<u64>,
+}
+
+impl Restore {
+    /// Adds the next row.
+    ///
+    /// # Errors
+    /// The row is inconsistent with earlier rows.
+    pub fn push(&mut self, row: Row<'_>) -> Result<(), RestoreError> {
+        let pool = &mut self.pool;
+        if self.digest.is_none() != matches!(row, Row::Header(..)) {
+            return Err(RestoreError::Inconsistent(
+                "the header is not the first row",
+            ));
+        }
+        if row.format() > pool.header.format.max(FORMAT_FIRST) {
+            return Err(RestoreError::Inconsistent(
+                "a row is newer than the snapshot's format",
+            ));
+        }
+        match row {
+            Row::Header(header, digest) => {
+                pool.header = *header;
+                self.digest = Some(digest);
+            }
+            Row::Event(event) => {
+                let event = event.into_owned();
+                pool.events.insert(event.event.id.clone(), Box::new(event));
+            }
+            Row::Category(category) => {
+                let category = category.into_owned();
+                pool.categories
+                    .insert(category.category.id.clone(), Box::new(category));
+            }
+            Row::Server(number, server) => {
+                pool.index
+                    .fleet
+                    .place(&server.definition.id, number, Some(&server));
+                pool.index
+                    .fleet
+                    .define(number, &[], &server.definition.groups);
+                pool.servers.insert(number, Box::new(server.into_owned()));
+            }
+            Row::Terms(number, terms) => {
+                let terms = Arc::new(terms.into_owned());
+                pool.terms.insert(number, Arc::clone(&terms));
+                pool.index.interner.insert(number, terms);
+            }
+            Row::Scope(number, scope) => pool.restore_scope(number, scope.into_owned()),
+            Row::Job(number, job) => pool.restore_job(number, job.into_owned())?,
+            Row::Params(number, params) => {
+                pool.params.insert(number, params.into_owned());
+            }
+            Row::Run(window, at, starts) => pool.runs.insert((window, at), starts),
+            Row::Stretch(class, begin, gate) => pool.segments.insert((class, begin), gate),
+            Row::Audit(number, record) => {
+                pool.audit.insert(number, Box::new(record.into_owned()));
+            }
+            Row::AuditValues(number, values) => {
+                pool.audit_values.insert(number, values.into_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies the digest and finishes the indexes.
+    ///
+    /// # Errors
+    /// The rows are inconsistent or do not match the digest.
+    pub fn finish(mut self) -> Result<Pool, RestoreError> {
+        self.pool.seal();
+        if self.digest != Some(self.pool.digest()) {
+            return Err(RestoreError::Digest);
+        }
+        if self.pool.index.interner.has_unused() {
+            return Err(RestoreError::Inconsistent("a job spec is unused"));
+        }
+        self.pool.restore_waiting();
+        Ok(self.pool)
+    }
+
+    /// Finishes a partial copy for a dry run, without verification.
+    pub(crate) fn finish_partial(mut self) -> Pool {
+        self.pool.seal();
+        self.pool.restore_waiting();
+        self.pool.is_partial = true;
+        self.pool
+    }
+}
+
+impl Pool {
+    fn restore_scope(&mut self, number: ScopeNumber, scope: Scope) {
+        self.index
+            .scope_names
+            .insert(Arc::from(&*scope.name), number);
+        self.index.scopes.insert(number, Box::default());
+        if let Some(sizes) = &scope.sizes {
+            self.index.overrides.insert(number);
+            self.index
+                .override_ends
+                .extend(sizes.expires_at.map(|at| (at, number)));
+        }
+        self.scopes.insert(number, Box::new(scope));
+    }
+
+    fn restore_job(&mut self, number: JobNumber, job: Job) -> Result<(), RestoreError> {
+        let interned = self.index.interner.acquire_spec(job.terms);
+        let interned = interned.ok_or(RestoreError::Inconsistent("a job's spec is missing"))?;
+        let hash = hash_of(&*job.id);
+        self.index.job_ids.insert(hash, number);
+        if job.lease.is_some() {
+            self.index.leased.insert(number);
+        }
+        if let Some(pool) = job.pool {
+            let known = self.index.scopes.get_mut(&pool);
+            let known = known.ok_or(RestoreError::Inconsistent("a job's pool is missing"))?;
+            match &job.state {
+                State::Queued => {
+                    let order = order_of(number, &job);
+                    known.queue.insert(order);
+                    self.index.demand.update(true, &interned, (order, pool));
+                }
+                State::Delayed { .. } => known.delayed += 1,
+                _ => {}
+            }
+            self.index
+                .members
+                .join(pool, job.terms, &interned.rules, number);
+        }
+        match &job.state {
+            State::Queued => {}
+            State::Delayed { due } => {
+                self.index.delayed.insert((*due, number));
+            }
+            State::Starting(attempt) | State::Active(attempt) => {
+                self.track_running(job.pool.unwrap_or_default(), number, true);
+                self.index
+                    .held
+                    .extend(attempt.server.map(|server| (server, number)));
+                let by_deadline = match &job.state {
+                    State::Starting(_) => &mut self.index.starting,
+                    _ => &mut self.index.time_limits,
+                };
+                by_deadline.extend(attempt.deadline.map(|deadline| (deadline, number)));
+            }
+            State::Ended(end) => {
+                self.index.finished.insert((end.at, number));
+            }
+        }
+        self.jobs.insert(number, Box::new(job));
+        Ok(())
+    }
+
+    /// Registers heads at their gates, and wakes those whose gate is open.
+    fn restore_waiting(&mut self) {
+        let mut windows = alloc::collections::BTreeSet::new();
+        let scopes: Vec<(ScopeNumber, Option<Head>)> = self
+            .scopes
+            .iter()
+            .map(|(number, scope)| (*number, scope.head))
+            .collect();
+        for (_, scope) in self.scopes.iter() {
+            windows.extend(scope.window.as_ref().map(|window| window.number));
+        }
+        for (pool, head) in &scopes {
+            match head.map(|head| (head, head.waits)) {
+                Some((head, Waits::Alone(_))) => self.register(*pool, head, true),
+                Some((head, Waits::InKind(class))) => self.restore_class_member(class, *pool, head),
+                None => {}
+            }
+        }
+        self.restore_segments();
+        for (scope, _) in &scopes {
+            self.refresh_rate(*scope);
+        }
+        let servers: Vec<ServerNumber> = self.servers.iter().map(|(number, _)| *number).collect();
+        for server in servers {
+            self.offer_server(server);
+        }
+        let mut dead = SortedSet::default();
+        let mut last = None;
+        for ((window, _), _) in self.runs.iter() {
+            if last != Some(*window) && !windows.contains(window) {
+                dead.insert(*window);
+            }
+            last = Some(*window);
+        }
+        self.index.closed_windows = dead;
+    }
+}

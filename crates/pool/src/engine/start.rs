@@ -1,0 +1,116 @@
+//! Starts a job by acquiring its slot, rates and server atomically (S12, S13).
+
+use crate::engine::context::ApplyContext;
+use crate::model::definitions::Algo;
+use crate::model::job::{Attempt, JobNumber, Note, ScopeNumber, ServerNumber, State, Tickets};
+use crate::model::outcome::{Move, RateOutcome, Standing};
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+impl Pool {
+    fn record_pick(&mut self, interned: &InternedSpec, server: ServerNumber) {
+        if interned.terms.algo != Algo::RoundRobin {
+            return;
+        }
+        let Some(server) = self.servers.get(&server) else {
+            return;
+        };
+        let pick = Some(server.definition.id.clone());
+        match &interned.terms.event {
+            Some(event) => {
+                self.events.change(event, |event| event.last_pick = pick);
+            }
+            None => self.header.last_pick = pick,
+        }
+    }
+
+    /// Starts a job whose gates are all open (S12, S13).
+    pub(crate) fn start(
+        &mut self,
+        number: JobNumber,
+        pool: ScopeNumber,
+        interned: &InternedSpec,
+        server: Option<ServerNumber>,
+        context: &mut ApplyContext,
+    ) {
+        let rules = &interned.rules;
+        let mut taken = Tickets::default();
+        if let Some(settings) = rules.rate {
+            taken.push(self.take_start(pool, settings, number));
+        }
+        for bucket in &rules.buckets {
+            let scope = self.scope_of(&bucket.name);
+            taken.push(self.take_start(scope, bucket.settings, number));
+        }
+        self.header.stats.acquired += taken.as_slice().len() as u64;
+        for ticket in taken.as_slice() {
+            self.record_rate_check(ticket.scope, interned, RateOutcome::Acquired, context);
+        }
+        let head = self.scopes.change(&pool, |scope| {
+            scope.running += 1;
+            scope.head
+        });
+        self.track_running(pool, number, true);
+        let server_id = server.and_then(|server| {
+            self.record_pick(interned, server);
+            self.index.held.insert((server, number));
+            self.change_server(server, |server| {
+                server.jobs += 1;
+                server.used = server.used.saturating_add(rules.weight);
+                Arc::clone(&server.definition.id)
+            })
+        });
+        let now = self.now();
+        let deadline = now.plus_s(u64::from(self.header.settings.start_timeout_s));
+        let attempt = Attempt {
+            at: now,
+            index: context.index,
+            ordinal: context.starts,
+            server,
+            weight: rules.weight,
+            deadline: Some(deadline),
+            confirmed_at: None,
+            stop: None,
+            taken,
+        };
+        context.starts += 1;
+        self.header.stats.started += 1;
+        self.index.starting.insert((deadline, number));
+        let started = self.jobs.change(&number, |job| {
+            job.attempt += 1;
+            job.state = State::Starting(Box::new(attempt));
+            let attempt = job.attempt;
+            let server = server_id.clone();
+            job.log(now, Note::Started { attempt, server });
+            (Arc::clone(&job.id), attempt)
+        });
+        context.moves.extend(started.map(|(job, attempt)| Move {
+            job,
+            standing: Standing::Starting {
+                attempt,
+                server: server_id,
+            },
+            left: None,
+        }));
+        if head.flatten().is_some() {
+            // The job overtook the head and may have used its slot or rate.
+            self.recheck_own_gates(pool);
+        }
+    }
+
+    /// Adds a job to, or removes it from, the index of starting and active jobs.
+    pub(crate) fn track_running(&mut self, pool: ScopeNumber, number: JobNumber, runs: bool) {
+        let Some(known) = self.index.scopes.get_mut(&pool) else {
+            return;
+        };
+        if runs {
+            known.running.insert(number.0);
+            self.index.running += 1;
+        } else {
+            known.running.remove(number.0);
+            self.index.running = self.index.running.saturating_sub(1);
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! Dry runs of launch batches, on a partial copy of the state.
+//!
+//! Each launch depends on what the earlier ones consumed, so they are applied in order to a second
+//! [`Pool`]. It holds the affected pools with their running and queued jobs, those jobs' buckets,
+//! and the servers that the launches and queue heads target. Its size is limited to [`ROWS_MAX`].
+//!
+//! Other pools are not copied. If their jobs compete with the batch, or any job is delayed, times
+//! are lower bounds and later aborts are not predicted. Those jobs are not listed as ahead at
+//! buckets. After a launch that uses `random`, servers are not named and their capacity is an
+//! estimate.
+
+use crate::engine::resolve::PendingSpecs;
+use crate::engine::restore::{Restore, RestoreError};
+use crate::explain::report::Why;
+use crate::model::command::{Command, Entry, Executor, Launch};
+use crate::model::definitions::Algo;
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
+use crate::model::outcome::{Refusal, Standing};
+use crate::model::queue_order::job_of;
+use crate::model::scope::{Gate, Head, Scope, Waits};
+use crate::model::time::{Calendar, Instant, Stamp};
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use crate::state::snapshot::Row;
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+
+/// Maximum number of jobs and servers to copy. Copying blocks the state machine.
+pub const ROWS_MAX: usize = 20_000;
+
+/// Why a batch dry run failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RehearsalError {
+    /// The batch involves more than [`ROWS_MAX`] jobs and servers.
+    TooLarge,
+    /// The copied rows are inconsistent.
+    Inconsistent(RestoreError),
+}
+
+impl fmt::Display for RehearsalError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RehearsalError::TooLarge => write!(
+                f,
+                "the batch is too large for a dry run: its pools and targets have more than \
+                 {ROWS_MAX} jobs and servers"
+            ),
+            RehearsalError::Inconsistent(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for RehearsalError {}
+
+/// A batch dry run in progress.
+#[expect(missing_debug_implementations, reason = "a calendar is a function")]
+pub struct Rehearsal<'a> {
+    pool: Pool,
+    at: Instant,
+    calendar: Calendar<'a>,
+    /// No job outside the copy competes with the batch.
+    is_uncontended: bool,
+    /// A launch used `random`, whose choice depends on the future log index (S18).
+    is_random: bool,
+}
+
+/// The rows to copy.
+#[derive(Debug, Default)]
+struct WorkingSet {
+    pools: BTreeSet<ScopeNumber>,
+    /// Pools from which only individual jobs are copied.
+    others: BTreeSet<ScopeNumber>,
+    buckets: BTreeSet<ScopeNumber>,
+    servers: BTreeSet<ServerNumber>,
+    jobs: BTreeSet<JobNumber>,
+    terms: BTreeSet<TermsNumber>,
+    events: BTreeSet<Box<str>>,
+}
+
+impl Pool {
+    /// Prepares a dry run of a batch launched at `at`.
+    ///
+    /// # Errors
+    /// The batch involves too many jobs and servers.
+    pub fn rehearse<'a>(
+        &self,
+        launches: &[&Launch],
+        at: Instant,
+        calendar: Calendar<'a>,
+    ) -> Result<Rehearsal<'a>, RehearsalError> {
+        let at = at.max(self.now());
+        let (touched, is_uncontended) = self.working_set(launches)?;
+        let pool = self
+            .copy_of(&touched)
+            .map_err(RehearsalError::Inconsistent)?;
+        let mut rehearsal = Rehearsal {
+            pool,
+            at,
+            calendar,
+            is_uncontended,
+            is_random: false,
+        };
+        // Handle passed deadlines first, as a real entry would.
+        rehearsal.advance_time();
+        Ok(rehearsal)
+    }
+
+    fn working_set(&self, launches: &[&Launch]) -> Result<(WorkingSet, bool), RehearsalError> {
+        let mut touched = WorkingSet::default();
+        let mut is_uncontended = self.index.delayed.is_empty();
+        let mut before = PendingSpecs::new();
+        for launch in launches {
+            touched.events.extend(launch.event.clone());
+            let parent = launch.parent.as_ref().map(|parent| &*parent.job);
+            if let Some(parent) = parent.and_then(|parent| self.number_of_job(parent)) {
+                touched.jobs.insert(parent);
+            }
+            if let Some(known) = self.number_of_job(&launch.id) {
+                touched.jobs.insert(known);
+                let pool = self.jobs.get(&known).and_then(|job| job.pool);
+                touched.pools.extend(pool);
+            }
+            // The copy will reject this launch too.
+            let Ok(prospect) = self.resolve_launch(launch, Some(&before)) else {
+                continue;
+            };
+            let interned = &prospect.interned;
+            touched.events.extend(interned.terms.event.clone());
+            let pool = self.index.scope_names.get(&*prospect.pool_name).copied();
+            is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
+            touched.pools.extend(pool);
+            self.touch_buckets(interned, &mut touched);
+            self.touch_servers(interned, &mut touched)?;
+            before.insert(launch.id.clone(), Arc::clone(&interned.terms));
+        }
+        self.touch_pools(&mut touched)?;
+        for number in touched.jobs.clone() {
+            let Some(job) = self.jobs.get(&number) else {
+                continue;
+            };
+            let interned = self.interned(job);
+            touched.terms.insert(job.terms);
+            touched.events.extend(interned.terms.event.clone());
+            let attempt = job.current();
+            touched.servers.extend(attempt.and_then(|it| it.server));
+            let of_nodes = interned.terms.nodes.iter();
+            touched
+                .events
+                .extend(of_nodes.filter_map(|node| node.event.clone()));
+            let pool = job.pool.filter(|pool| !touched.pools.contains(pool));
+            touched.others.extend(pool);
+            self.touch_buckets(&interned, &mut touched);
+        }
+        Ok((touched, is_uncontended))
+    }
+
+    fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
+        let buckets = interned.rules.buckets.iter();
+        let numbers = buckets.filter_map(|it| self.index.scope_names.get(&*it.name));
+        touched.buckets.extend(numbers.copied());
+    }
+
+    fn touch_servers(
+        &self,
+        interned: &InternedSpec,
+        touched: &mut WorkingSet,
+    ) -> Result<(), RehearsalError> {
+        if interned.terms.executor == Executor::Server {
+            let targeted = self.index.fleet.targeted(&interned.terms.targets);
+            touched.servers.extend(targeted.take(ROWS_MAX + 1));
+        }
+        touched.check_size()
+    }
+
+    /// Adds the running and queued jobs of the affected pools.
+    fn touch_pools(&self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+        for pool in touched.pools.clone() {
+            let Some(known) = self.index.scopes.get(&pool) else {
+                continue;
+            };
+            if known.queue.len().saturating_add(known.running.len()) > ROWS_MAX {
+                return Err(RehearsalError::TooLarge);
+            }
+            touched.jobs.extend(known.queue.iter().map(job_of));
+            touched.jobs.extend(known.running.iter().map(JobNumber));
+            let head = known.queue.first().map(job_of);
+            if let Some(head) = head.and_then(|head| self.jobs.get(&head)) {
+                self.touch_servers(&self.interned(head), touched)?;
+            }
+        }
+        touched.check_size()
+    }
+
+    fn copy_of(&self, touched: &WorkingSet) -> Result<Pool, RestoreError> {
+        let mut restore = Restore::default();
+        restore.push(Row::Header(Box::new(self.header.clone()), 0))?;
+        let events = touched.events.iter();
+        let events: Vec<_> = events.filter_map(|event| self.events.get(event)).collect();
+        for event in &events {
+            restore.push(Row::Event(Cow::Borrowed(event)))?;
+        }
+        let categories = events
+            .iter()
+            .filter_map(|stored| stored.event.category.as_ref());
+        for category in categories.collect::<BTreeSet<_>>() {
+            if let Some(category) = self.categories.get(category) {
+                restore.push(Row::Category(Cow::Borrowed(category)))?;
+            }
+        }
+        for number in &touched.servers {
+            if let Some(server) = self.servers.get(number) {
+                restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
+            }
+        }
+        for number in &touched.terms {
+            if let Some(terms) = self.terms.get(number) {
+                restore.push(Row::Terms(*number, Cow::Borrowed(terms)))?;
+            }
+        }
+        let scopes = [&touched.pools, &touched.others, &touched.buckets];
+        let scopes: BTreeSet<ScopeNumber> = scopes.into_iter().flatten().copied().collect();
+        let mut gates = Vec::new();
+        for number in &scopes {
+            let Some(scope) = self.scopes.get(number) else {
+                continue;
+            };
+            let head = scope.head.filter(|_| touched.pools.contains(number));
+            gates.extend(head.map(|head| (*number, self.gate_of(head))));
+            // Waiter classes are not copied. The head rejoins one below.
+            let waits = Waits::Alone(Gate::Due);
+            let head = head.map(|head| Head { waits, ..head });
+            let scope = Scope {
+                head,
+                ..(**scope).clone()
+            };
+            restore.push(Row::Scope(*number, Cow::Owned(scope)))?;
+        }
+        for number in &touched.jobs {
+            if let Some(job) = self.jobs.get(number) {
+                restore.push(Row::Job(*number, Cow::Borrowed(job)))?;
+            }
+        }
+        for scope in &scopes {
+            let window = self.scopes.get(scope).and_then(|it| it.window.as_ref());
+            let Some(window) = window.map(|window| window.number) else {
+                continue;
+            };
+            let runs = (window, Instant::EPOCH)..(window + 1, Instant::EPOCH);
+            for ((window, at), starts) in self.runs.range(runs) {
+                restore.push(Row::Run(*window, *at, *starts))?;
+            }
+        }
+        let mut pool = restore.finish_partial();
+        for (scope, gate) in gates {
+            pool.set_gate(scope, gate);
+        }
+        Ok(pool)
+    }
+}
+
+impl WorkingSet {
+    fn check_size(&self) -> Result<(), RehearsalError> {
+        if self.servers.len().saturating_add(self.jobs.len()) > ROWS_MAX {
+            return Err(RehearsalError::TooLarge);
+        }
+        Ok(())
+    }
+}
+
+impl Rehearsal<'_> {
+    /// The copied state, for details that [`Why`] does not include.
+    #[must_use]
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    /// Predicts the result of the next launch.
+    ///
+    /// # Errors
+    /// Returns the rejection that the launch would get.
+    pub fn would(&self, launch: &Launch) -> Result<Why<'_>, Refusal> {
+        let mut why = self.pool.would(launch, self.at, self.calendar)?;
+        match &mut why.standing {
+            Standing::Starting { server, .. } if self.is_random => *server = None,
+            Standing::Starting { .. } => {}
+            _ if self.is_uncontended => {}
+            _ => (why.is_exact, why.aborts) = (false, None),
+        }
+        Ok(why)
+    }
+
+    /// Applies a launch to the copy, so that later launches see its effects.
+    pub fn launch(&mut self, launch: &Launch) {
+        let event = launch.event.as_ref();
+        let event = event.and_then(|event| self.pool.events.get(event));
+        self.is_random |= event.is_some_and(|it| it.event.algo == Algo::Random);
+        // The caller already has the outcome from `would`.
+        self.pool
+            .apply_extra(Command::Launch(Box::new(launch.clone())));
+    }
+
+    fn advance_time(&mut self) {
+        let entry = Entry {
+            claim: self.pool.claim(),
+            stamp: Stamp {
+                at: self.at,
+                boundaries: (self.calendar)(self.at),
+            },
+            commands: Vec::new(),
+        };
+        self.pool.apply(0, &entry);
+    }
+}

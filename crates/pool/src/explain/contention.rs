@@ -1,0 +1,214 @@
+//! Detects queued and delayed jobs that compete for a job's buckets or servers.
+//!
+//! A head waits at one gate (S20) but acquires all its gates when it starts. A job blocked
+//! elsewhere can therefore use a bucket first, which makes a forecast inexact.
+//!
+//! The checks are conservative. They ignore how much capacity remains, and they assume contention
+//! when a scan of delayed jobs or servers reaches its limit.
+
+use crate::explain::forecast::Forecast;
+use crate::explain::report::SHOWN_MAX;
+use crate::model::command::Executor;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::job_spec::Bucket;
+use crate::model::limits::Mode;
+use crate::model::queue_order::{job_of, order_of};
+use crate::model::scope::Gate;
+use crate::model::server::Server;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::index::demand::job_targets;
+use crate::state::index::interner::InternedSpec;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+/// Bounds each scan for competing jobs.
+const SCANNED_JOBS_MAX: usize = 4 * SHOWN_MAX;
+
+/// The assumed maximum lateness of a tick, in microseconds. A late tick handles several deadlines
+/// at once, so a job due slightly later can still compete.
+const TICK_LATE_US: i64 = 100_000;
+
+/// The job to check for contention.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Contender<'a> {
+    pub(crate) pool: ScopeNumber,
+    pub(crate) interned: &'a InternedSpec,
+    pub(crate) order: u64,
+    /// The due time of a delayed job, which is evaluated after all queued jobs.
+    pub(crate) due: Option<Instant>,
+}
+
+impl Pool {
+    /// Whether queued jobs of other pools need this job's buckets or limited server capacity.
+    pub(crate) fn has_queued_contenders(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+        let mut buckets = interned.rules.buckets.iter();
+        buckets.any(|bucket| self.bucket_has_contenders(pool, &bucket.name))
+            || self.servers_are_contested(pool, interned)
+    }
+
+    fn bucket_has_contenders(&self, pool: ScopeNumber, bucket: &str) -> bool {
+        let demand = self.index.demand.buckets.get(bucket);
+        demand.is_some_and(|demand| demand.pools.has_other(pool))
+    }
+
+    /// Whether another pool may use one of the job's buckets before `until`, because its job is
+    /// ahead or the bucket opens earlier.
+    pub(crate) fn is_contested(
+        &self,
+        it: Contender<'_>,
+        forecast: &Forecast,
+        at: Instant,
+        until: Instant,
+    ) -> bool {
+        let buckets = it.interned.rules.buckets.iter();
+        let mut demand = buckets.filter_map(|bucket| {
+            let demand = self.index.demand.buckets.get(&*bucket.name)?;
+            Some((self.bucket_opens(forecast, &bucket.name, at)?, demand))
+        });
+        demand.any(|(opens_at, demand)| {
+            let comes_last = opens_at < until || it.due == Some(until);
+            opens_at <= until
+                && (demand.others_before(it.pool, it.order)
+                    || comes_last && demand.pools.has_other(it.pool))
+        })
+    }
+
+    /// Whether other pools may exhaust one of the job's `skip` buckets.
+    pub(crate) fn may_be_skipped(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+        let mut skips = interned.rules.buckets.iter();
+        skips.any(|bucket| {
+            bucket.mode == Mode::Skip && self.bucket_has_contenders(pool, &bucket.name)
+        })
+    }
+
+    /// Whether other pools compete for the job's servers, and none of those is unlimited.
+    pub(crate) fn servers_are_contested(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+        let waiting = &self.index.demand.servers;
+        interned.terms.executor == Executor::Server
+            && !waiting.is_empty()
+            && self.any_server_for(&interned.terms.targets, |server| {
+                let mut names = server.target_names();
+                names.any(|name| waiting.get(name).is_some_and(|pools| pools.has_other(pool)))
+            })
+    }
+
+    /// Whether a targeted server matches, assuming so beyond [`SHOWN_MAX`] servers. False if a
+    /// scanned server has unlimited capacity.
+    fn any_server_for(&self, targets: &[Box<str>], predicate: impl Fn(&Server) -> bool) -> bool {
+        let numbers = self.index.fleet.targeted(targets).take(SHOWN_MAX + 1);
+        let servers = numbers.filter_map(|number| self.servers.get(&number));
+        let servers: Vec<&Server> = servers.map(|server| &**server).collect();
+        let is_bounded = !servers.iter().any(|server| server.room() == u32::MAX);
+        is_bounded && (servers.len() > SHOWN_MAX || servers.into_iter().any(predicate))
+    }
+
+    /// Whether a delayed job that is due by `until` competes for the job's slot, buckets or
+    /// servers.
+    pub(crate) fn has_delayed_contenders(
+        &self,
+        it: Contender<'_>,
+        forecast: &Forecast,
+        at: Instant,
+        until: Instant,
+    ) -> bool {
+        let until = until.plus_us(TICK_LATE_US);
+        let due = self.index.delayed.range(..=(until, JobNumber(u64::MAX)));
+        let others = due.filter(|(_, number)| *number != job_of(it.order));
+        let mut others = others.enumerate();
+        others.any(|(seen, other)| {
+            seen >= SCANNED_JOBS_MAX || self.may_take(*other, it, forecast, at)
+        })
+    }
+
+    /// Whether a delayed job, once due, may queue ahead of this job or take what it needs.
+    fn may_take(
+        &self,
+        (due, number): (Instant, JobNumber),
+        it: Contender<'_>,
+        forecast: &Forecast,
+        at: Instant,
+    ) -> bool {
+        let Some(other) = self.jobs.get(&number) else {
+            return false;
+        };
+        // Unresolved limits could name any resource (S8).
+        let Some(pool) = other.pool else {
+            return true;
+        };
+        if pool == it.pool {
+            // A later job never overtakes one that waits in the same queue (S17).
+            return it.due.is_some() || order_of(number, other) < it.order;
+        }
+        let wants = self.interned(other);
+        let ends = !other.put_back && wants.rules.never_waits();
+        let takes = |bucket: &Bucket| {
+            // A job that cannot wait is aborted if the bucket is exhausted when it is due.
+            let opens = self.bucket_opens(forecast, &bucket.name, at);
+            !ends || opens.is_some_and(|opens| opens <= due.plus_us(TICK_LATE_US))
+        };
+        let is_named = |name: &str| it.interned.rules.buckets.iter().any(|it| *it.name == *name);
+        let mut buckets = wants.rules.buckets.iter();
+        buckets.any(|bucket| is_named(&bucket.name) && takes(bucket))
+            || self.share_servers(it.interned, &wants)
+    }
+
+    fn share_servers(&self, one: &InternedSpec, other: &InternedSpec) -> bool {
+        one.terms.executor == Executor::Server
+            && other.terms.executor == Executor::Server
+            && self.any_server_for(&other.terms.targets, |server| {
+                let mut names = server.target_names();
+                names.any(|name| job_targets(&one.terms.targets).any(|it| it == name))
+            })
+    }
+
+    fn bucket_opens(&self, forecast: &Forecast, bucket: &str, at: Instant) -> Option<Instant> {
+        match self.index.scope_names.get(bucket) {
+            Some(number) => forecast.opens(Gate::Rate(*number)).next(at),
+            None => Some(at),
+        }
+    }
+
+    /// Lists up to [`SHOWN_MAX`] heads of other pools that may use the bucket first, in S19 order.
+    /// Scans at most [`SCANNED_JOBS_MAX`] jobs ahead of this one, and as many other pools.
+    pub(crate) fn ahead_at(
+        &self,
+        it: Contender<'_>,
+        bucket: &str,
+        forecast: &Forecast,
+        at: Instant,
+    ) -> Vec<&str> {
+        let Some(demand) = self.index.demand.buckets.get(bucket) else {
+            return Vec::new();
+        };
+        let before = demand.orders.range(..(it.order, ScopeNumber(0)));
+        let mut pools: BTreeSet<ScopeNumber> = before
+            .take(SCANNED_JOBS_MAX)
+            .map(|(_, pool)| *pool)
+            .collect();
+        let starts = forecast.all_open(it.due.map_or(at, |due| due.max(at)));
+        let opens = self.bucket_opens(forecast, bucket, at);
+        if opens < starts || (starts.is_some() && starts == it.due) {
+            pools.extend(
+                demand
+                    .pools
+                    .0
+                    .iter()
+                    .take(SCANNED_JOBS_MAX)
+                    .map(|(pool, _)| *pool),
+            );
+        }
+        pools.remove(&it.pool);
+        let heads = pools.into_iter().filter_map(|pool| {
+            let queue = &self.index.scopes.get(&pool)?.queue;
+            queue.first()
+        });
+        let heads: BTreeSet<u64> = heads.collect();
+        let heads = heads.into_iter().take(SHOWN_MAX);
+        heads
+            .filter_map(|order| self.jobs.get(&job_of(order)))
+            .map(|job| &*job.id)
+            .collect()
+    }
+}

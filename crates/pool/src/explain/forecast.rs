@@ -1,0 +1,301 @@
+//! Forecasts when a job's gates open, assuming that only time passes.
+//!
+//! Time replenishes rates, which can only open a gate. It also expires overrides, which can open or
+//! close one. A gate therefore has at most two [`OpenIntervals`]: one before its override expires
+//! and one after. The second is computed by removing the override from a copy of the window.
+//!
+//! [`Forecast::predict`] follows a job from gate to gate as the scheduler would (S20). Each step
+//! advances to a later interval, so there are few steps.
+//!
+//! An expiring override on a sliding window costs a scan of the starts that still count, at most
+//! the rate. Other jobs are not simulated and can change the result in either direction;
+//! [`super::contention`] detects those already waiting.
+
+use crate::engine::gates::Blocked;
+use crate::model::command::Executor;
+use crate::model::job::ScopeNumber;
+use crate::model::limits::{Mode, Style};
+use crate::model::outcome::Reason;
+use crate::model::scope::{Gate, Scope};
+use crate::model::time::{Calendar, Instant, Stamp};
+use crate::model::window::{Opening, Window};
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::vec::Vec;
+
+/// The times at which a gate is open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OpenIntervals {
+    /// When the gate opens under the current settings, if ever.
+    first: Option<Instant>,
+    /// When the override expires, and when the gate opens after that.
+    then: Option<(Instant, Option<Instant>)>,
+}
+
+impl OpenIntervals {
+    /// A gate that stays open once it opens.
+    fn always(first: Option<Instant>) -> OpenIntervals {
+        OpenIntervals { first, then: None }
+    }
+
+    /// The first open time at or after `from`.
+    pub(crate) fn next(&self, from: Instant) -> Option<Instant> {
+        let first = self.first.map(|at| at.max(from));
+        let Some((ends, after)) = self.then else {
+            return first;
+        };
+        let first = first.filter(|at| *at < ends);
+        first.or_else(|| after.map(|at| at.max(from)))
+    }
+
+    /// When a waiter is next evaluated: the gate opens, or its override expires and wakes all
+    /// waiters (S33).
+    pub(crate) fn next_wakeup(&self, from: Instant) -> Option<Instant> {
+        let wakes = self.then.map(|(ends, _)| ends);
+        let wakes = wakes.filter(|ends| *ends > from);
+        self.next(from).into_iter().chain(wakes).min()
+    }
+
+    /// The times at which the gate may open or close.
+    fn changes(&self) -> impl Iterator<Item = Instant> + use<> {
+        let then = self.then.map(|(ends, after)| [Some(ends), after]);
+        self.first
+            .into_iter()
+            .chain(then.into_iter().flatten().flatten())
+    }
+
+    pub(crate) fn is_open(&self, at: Instant) -> bool {
+        self.next(at) == Some(at)
+    }
+}
+
+/// The open intervals of a job's gates, in evaluation order (S12).
+#[derive(Clone, Debug)]
+pub(crate) struct Forecast {
+    gates: Vec<(Blocked, OpenIntervals)>,
+    /// The event was deleted, so the next evaluation aborts the job (S10).
+    event_is_missing: bool,
+}
+
+/// What happens to a job if only time passes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prediction {
+    Starts(Instant),
+    Aborted(Instant, Reason),
+    /// The job waits indefinitely.
+    Waits,
+}
+
+impl Forecast {
+    pub(crate) fn first_blocked(&self, at: Instant) -> Option<Blocked> {
+        let blocked = self.gates.iter().find(|(_, opens)| !opens.is_open(at));
+        blocked.map(|(gate, _)| *gate)
+    }
+
+    pub(crate) fn event_is_missing(&self) -> bool {
+        self.event_is_missing
+    }
+
+    /// A gate that the job does not use is always open.
+    pub(crate) fn opens(&self, gate: Gate) -> OpenIntervals {
+        let found = self.gates.iter().find(|(blocked, _)| blocked.gate == gate);
+        found.map_or(OpenIntervals::always(Some(Instant::EPOCH)), |(_, opens)| {
+            *opens
+        })
+    }
+
+    /// Predicts the result for a head that waits at `gate`. [`Gate::Due`] means that it is
+    /// evaluated at `from`.
+    pub(crate) fn predict(&self, from: Instant, mut gate: Gate, put_back: bool) -> Prediction {
+        let mut at = from;
+        loop {
+            match self.opens(gate).next_wakeup(at) {
+                Some(considered_at) => at = considered_at,
+                None => return Prediction::Waits,
+            }
+            if self.event_is_missing {
+                return Prediction::Aborted(at, Reason::EventMissing);
+            }
+            match self.first_blocked(at) {
+                None => return Prediction::Starts(at),
+                Some(blocked) if blocked.mode == Some(Mode::Skip) && !put_back => {
+                    return Prediction::Aborted(at, Reason::RateLimited);
+                }
+                Some(blocked) => gate = blocked.gate,
+            }
+        }
+    }
+
+    /// The first time at or after `from` when all gates are open.
+    pub(crate) fn all_open(&self, from: Instant) -> Option<Instant> {
+        match self.predict(from, Gate::Due, true) {
+            Prediction::Starts(at) => Some(at),
+            Prediction::Aborted(..) | Prediction::Waits => None,
+        }
+    }
+
+    /// The first time at which a new job would start or queue, given an empty queue (S16). A
+    /// closing gate can cause this too, if the job may wait there and it precedes the gate that
+    /// would abort the job.
+    pub(crate) fn admits_from(&self, from: Instant, has_queue: bool) -> Option<Instant> {
+        if self.event_is_missing {
+            return None;
+        }
+        let changes = self.gates.iter().flat_map(|(_, opens)| opens.changes());
+        let mut changes: Vec<Instant> = changes.filter(|at| *at > from).collect();
+        changes.push(from);
+        changes.sort_unstable();
+        changes.into_iter().find(|at| {
+            self.first_blocked(*at)
+                .is_none_or(|blocked| match blocked.mode {
+                    Some(Mode::Skip) => false,
+                    Some(Mode::Wait) => true,
+                    None => has_queue,
+                })
+        })
+    }
+}
+
+impl Pool {
+    /// Forecasts a job's gates from `at`, assuming that `starts` jobs in its pool start first.
+    pub(crate) fn forecast(
+        &self,
+        pool: ScopeNumber,
+        interned: &InternedSpec,
+        starts: u32,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Forecast {
+        let rules = &interned.rules;
+        let mut gates = Vec::with_capacity(rules.buckets.len() + 3);
+        let slot = self.slot_opens(pool, rules.amount, starts, at);
+        gates.push((
+            Blocked {
+                gate: Gate::Slot,
+                mode: None,
+            },
+            slot,
+        ));
+        let own = rules.rate.map(|_| (pool, rules.mode));
+        let buckets = rules.buckets.iter().filter_map(|bucket| {
+            // An unused bucket has no window, so it is open.
+            let number = self.index.scope_names.get(&*bucket.name)?;
+            Some((*number, Some(bucket.mode)))
+        });
+        for (number, mode) in own.into_iter().chain(buckets) {
+            let gate = Gate::Rate(number);
+            gates.push((
+                Blocked { gate, mode },
+                self.rate_opens(number, at, calendar),
+            ));
+        }
+        if interned.terms.executor == Executor::Server {
+            let first = self.server_for(interned).map(|_| at);
+            gates.push((
+                Blocked {
+                    gate: Gate::Server,
+                    mode: None,
+                },
+                OpenIntervals::always(first),
+            ));
+        }
+        Forecast {
+            gates,
+            event_is_missing: self.event_is_missing(interned),
+        }
+    }
+
+    /// Turns a forecast into a lower bound. A job that starts during an override can change the
+    /// window's settings (S26), so the gate may open as soon as the override expires.
+    pub(crate) fn optimistic(&self, forecast: &Forecast) -> Forecast {
+        let mut loosened = forecast.clone();
+        for (blocked, opens) in &mut loosened.gates {
+            let Gate::Rate(number) = blocked.gate else {
+                continue;
+            };
+            let window = self.scopes.get(&number).and_then(|it| it.window.as_ref());
+            let is_fixed = window.is_some_and(|it| it.settings.style == Style::Fixed);
+            if let (Some(first), Some((ends, Some(after)))) = (opens.first, &mut opens.then)
+                && first < *ends
+                && !is_fixed
+            {
+                *after = *ends;
+            }
+        }
+        loosened
+    }
+
+    /// When a pool has a slot for a job with concurrency limit `amount` (0 means unlimited).
+    fn slot_opens(
+        &self,
+        pool: ScopeNumber,
+        amount: u32,
+        starts: u32,
+        at: Instant,
+    ) -> OpenIntervals {
+        let Some(scope) = self.scopes.get(&pool) else {
+            return OpenIntervals::always(Some(at));
+        };
+        let running = scope.running.saturating_add(starts);
+        let has_room = |amount: Option<u32>| amount.is_none_or(|amount| running < amount);
+        let own = Some(amount).filter(|amount| *amount > 0);
+        let ends = scope.sizes.as_ref().and_then(|sizes| sizes.expires_at);
+        let ends = ends.map(|ends| ends.max(at));
+        OpenIntervals {
+            first: has_room(scope.amount_in_force(amount)).then_some(at),
+            then: ends.map(|ends| (ends, has_room(own).then_some(ends))),
+        }
+    }
+
+    /// When a rate allows one more start.
+    pub(crate) fn rate_opens(
+        &self,
+        number: ScopeNumber,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> OpenIntervals {
+        let Some(scope) = self.scopes.get(&number) else {
+            return OpenIntervals::always(Some(at));
+        };
+        let first = match self.rate_opening(number, at) {
+            Opening::Open => Some(at),
+            Opening::At(opens_at) => Some(opens_at),
+            Opening::Never => None,
+        };
+        let then = self.override_ends(scope, at).map(|ends| {
+            let opens = match self.window_without_override(scope, ends, calendar) {
+                None => Some(ends),
+                Some(window) => match window.opening(None, ends, &self.runs) {
+                    Opening::Open => Some(ends),
+                    Opening::At(opens_at) => Some(opens_at),
+                    Opening::Never => None,
+                },
+            };
+            (ends, opens)
+        });
+        OpenIntervals { first, then }
+    }
+
+    /// When the scope's override expires, no earlier than `at`.
+    pub(super) fn override_ends(&self, scope: &Scope, at: Instant) -> Option<Instant> {
+        let sizes = scope.sizes.as_ref()?;
+        Some(sizes.expires_at?.max(at))
+    }
+
+    /// The window just after its override expires, or `None` if it has expired too (S33, S36).
+    pub(super) fn window_without_override(
+        &self,
+        scope: &Scope,
+        ends: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Window> {
+        let stamp = Stamp {
+            at: ends,
+            boundaries: calendar(ends),
+        };
+        let mut window = self.live_window(scope, ends)?.clone();
+        let settings = window.settings;
+        window.reconfigure(settings, scope.sizes.as_ref(), None, &stamp, &self.runs);
+        (!window.is_expired(None, ends, &self.runs)).then_some(window)
+    }
+}

@@ -1,0 +1,123 @@
+//! Describes each gate of a job: slot holders, window counts and server capacity.
+
+use crate::explain::forecast::Forecast;
+use crate::explain::prediction::Subject;
+use crate::explain::report::{GateView, SHOWN_MAX, ServerRoom, What};
+use crate::model::command::Executor;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::job_spec::Bucket;
+use crate::model::limits::Mode;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::model::window::overrides_rate;
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+/// Bounds the scan for servers to list. A server counts once per matching target.
+const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
+
+impl Pool {
+    pub(super) fn gate_views(&self, it: &Subject<'_>, forecast: &Forecast) -> Vec<GateView<'_>> {
+        let rules = &it.interned.rules;
+        let over_time = |gate, what| {
+            let opens_at = forecast.opens(gate).next(it.at);
+            GateView {
+                is_open: opens_at == Some(it.at),
+                opens_at: opens_at.filter(|opens_at| *opens_at > it.at),
+                what,
+            }
+        };
+        let slot = self.slot_of(it.pool, rules.amount);
+        let mut gates = Vec::from([over_time(Gate::Slot, slot)]);
+        if let Some(settings) = rules.rate {
+            let rate = self.rate_of(it.name, rules.mode, settings.rate, it.at);
+            gates.push(over_time(Gate::Rate(it.pool), rate));
+        }
+        for bucket in &rules.buckets {
+            // No scope has number 0, so an unused bucket looks open.
+            let number = self.index.scope_names.get(&*bucket.name).copied();
+            let number = number.unwrap_or_default();
+            gates.push(over_time(
+                Gate::Rate(number),
+                self.bucket_of(bucket, forecast, it),
+            ));
+        }
+        if it.interned.terms.executor == Executor::Server {
+            gates.push(over_time(Gate::Server, self.servers_of(it.interned)));
+        }
+        gates
+    }
+
+    fn slot_of(&self, pool: ScopeNumber, own_amount: u32) -> What<'_> {
+        let scope = self.scopes.get(&pool);
+        let own = Some(own_amount).filter(|amount| *amount > 0);
+        let known = self.index.scopes.get(&pool);
+        let running = known.map(|known| known.running.iter());
+        let holders = running.into_iter().flatten().take(SHOWN_MAX);
+        let holders = holders.filter_map(|number| self.jobs.get(&JobNumber(number)));
+        let sizes = scope.and_then(|scope| scope.sizes.as_ref());
+        What::Slot {
+            running: scope.map_or(0, |scope| scope.running),
+            amount: scope.map_or(own, |scope| scope.amount_in_force(own_amount)),
+            holders: holders.map(|job| &*job.id).collect(),
+            sizes: sizes.filter(|sizes| sizes.amount.is_some()),
+        }
+    }
+
+    fn rate_of(&self, name: &str, mode: Option<Mode>, own_rate: u32, at: Instant) -> What<'_> {
+        let window = self.window(name, at);
+        let sizes = self.override_of(name);
+        let max = match &window {
+            Some(window) => window.max,
+            None => sizes.and_then(|sizes| sizes.count).unwrap_or(own_rate),
+        };
+        What::Rate {
+            name: name.into(),
+            mode,
+            window: window.map(Box::new),
+            max,
+            sizes: sizes.filter(|sizes| overrides_rate(Some(sizes))),
+            ahead: Vec::new(),
+        }
+    }
+
+    fn bucket_of(&self, bucket: &Bucket, forecast: &Forecast, it: &Subject<'_>) -> What<'_> {
+        let mut what = self.rate_of(&bucket.name, Some(bucket.mode), bucket.settings.rate, it.at);
+        if let What::Rate { ahead, .. } = &mut what {
+            *ahead = self.ahead_at(it.contender(), &bucket.name, forecast, it.at);
+        }
+        what
+    }
+
+    fn servers_of(&self, interned: &InternedSpec) -> What<'_> {
+        let weight = interned.rules.weight;
+        let targeted = self
+            .index
+            .fleet
+            .targeted(&interned.terms.targets)
+            .take(SCANNED_SERVERS_MAX);
+        // Several targets may match the same server.
+        let mut seen = BTreeSet::new();
+        let servers = targeted
+            .filter(|number| seen.insert(*number))
+            .take(SHOWN_MAX)
+            .filter_map(|number| self.servers.get(&number))
+            .map(|server| {
+                let room = server.room();
+                ServerRoom {
+                    id: &server.definition.id,
+                    online: server.online,
+                    enabled: server.definition.enabled,
+                    room: (room < u32::MAX).then_some(room),
+                    missing: weight.saturating_sub(room),
+                }
+            });
+        What::Server {
+            weight,
+            servers: servers.collect(),
+        }
+    }
+}

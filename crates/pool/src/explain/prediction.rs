@@ -1,0 +1,213 @@
+//! Predicts when a waiting job starts or is aborted.
+//!
+//! The time is exact if no queued or delayed job can go first or take what this job needs.
+//! Otherwise it is a lower bound, and the job may instead be aborted by a contended `skip` bucket.
+//! There is no time if something else must happen first. All jobs behind a head get the same bound,
+//! whatever their position.
+//!
+//! Predictions assume that only time passes. A launch, completion, requeue, lease expiry, reset or
+//! override can move them in either direction.
+
+use crate::engine::admission::Decision;
+use crate::engine::gates::Blocked;
+use crate::explain::contention::Contender;
+use crate::explain::forecast::{Forecast, Prediction};
+use crate::explain::report::Why;
+use crate::model::job::ScopeNumber;
+use crate::model::job_spec::next_retry;
+use crate::model::outcome::{Reason, Standing};
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::model::time::{Calendar, Instant};
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+
+/// The real or hypothetical job to predict for, as of `at`.
+pub(super) struct Subject<'a> {
+    pub(super) pool: ScopeNumber,
+    pub(super) name: &'a str,
+    pub(super) interned: &'a InternedSpec,
+    pub(super) order: u64,
+    pub(super) put_back: bool,
+    /// The gate that the job waits for, if it is the head.
+    pub(super) gate: Gate,
+    /// The due time, if the job is delayed.
+    pub(super) due: Option<Instant>,
+    pub(super) at: Instant,
+    pub(super) calendar: Calendar<'a>,
+}
+
+impl Subject<'_> {
+    pub(super) fn contender(&self) -> Contender<'_> {
+        Contender {
+            pool: self.pool,
+            interned: self.interned,
+            order: self.order,
+            due: self.due,
+        }
+    }
+
+    /// Returns `None` if this reason is not retried (S49).
+    pub(super) fn first_retry_delay_s(&self, reason: Reason) -> Option<u64> {
+        let retry = self.interned.rules.retry?;
+        let (_, delay_s) = next_retry(0, retry, Err(reason))?;
+        Some(delay_s)
+    }
+}
+
+impl Pool {
+    /// The first gate that will block the queue's head at `at`.
+    pub(super) fn head_blocker(
+        &self,
+        it: &Subject<'_>,
+        head: &InternedSpec,
+        at: Instant,
+    ) -> Option<Blocked> {
+        let forecast = self.forecast(it.pool, head, 0, it.at, it.calendar);
+        forecast.first_blocked(at)
+    }
+
+    /// Fills in the gates and the predicted start or abort.
+    pub(super) fn fill_prediction<'a>(&'a self, why: &mut Why<'a>, it: &Subject<'_>) {
+        let forecast = self.forecast(it.pool, it.interned, 0, it.at, it.calendar);
+        why.gates = self.gate_views(it, &forecast);
+        match why.standing {
+            Standing::Starting { .. } => {
+                (why.earliest, why.is_exact) = (Some(it.at), true);
+                return;
+            }
+            Standing::Delayed | Standing::Queued => {}
+            Standing::Active { .. } | Standing::Complete { .. } | Standing::Aborted { .. } => {
+                return;
+            }
+        }
+        why.event_is_missing = forecast.event_is_missing();
+        let predict = |forecast: &Forecast| match it.due {
+            Some(due) => self.predict_when_due(forecast, it, due.max(it.at)),
+            None => Some(forecast.predict(it.at, it.gate, it.put_back)),
+        };
+        let is_followed = it.due.is_some() || why.behind.is_none();
+        let Some(predicted) = is_followed.then(|| predict(&forecast)).flatten() else {
+            if !why.event_is_missing {
+                why.earliest = self.earliest_behind_head(it);
+            }
+            return;
+        };
+        // If the queue changes before the job is due, its admission may change too.
+        let is_settled = it.due.is_none_or(|due| self.queue_stays(it, due));
+        let is_certain = |at| {
+            is_settled
+                && !self.is_contested(it.contender(), &forecast, it.at, at)
+                && !self.has_delayed_contenders(it.contender(), &forecast, it.at, at)
+        };
+        match predicted {
+            Prediction::Starts(at) => {
+                why.is_exact = is_certain(at) && !self.servers_are_contested(it.pool, it.interned);
+                let sooner = match predict(&self.optimistic(&forecast)) {
+                    Some(Prediction::Starts(sooner)) if !why.is_exact => sooner.min(at),
+                    _ => at,
+                };
+                why.earliest = Some(sooner);
+            }
+            Prediction::Aborted(at, reason) => {
+                why.aborts = is_certain(at).then_some((at, reason));
+            }
+            Prediction::Waits => {}
+        }
+    }
+
+    /// Predicts admission at `due`, assuming an unchanged queue (S16). Returns `None` if the job
+    /// queues behind others.
+    fn predict_when_due(
+        &self,
+        forecast: &Forecast,
+        it: &Subject<'_>,
+        due: Instant,
+    ) -> Option<Prediction> {
+        if forecast.event_is_missing() {
+            return Some(Prediction::Aborted(due, Reason::EventMissing));
+        }
+        let found = forecast.first_blocked(due).map_or(Ok(None), Err);
+        let mut is_reason_known = true;
+        let head_blocker = |head: &InternedSpec| {
+            // Competing jobs may close a different gate by then.
+            let mut both = [head, it.interned].into_iter();
+            is_reason_known = !both.any(|interned| {
+                let wants = Contender {
+                    interned,
+                    ..it.contender()
+                };
+                self.has_queued_contenders(it.pool, interned)
+                    || self.has_delayed_contenders(wants, forecast, it.at, due)
+            });
+            self.head_blocker(it, head, due)
+        };
+        match self.decide_with(
+            it.pool,
+            it.interned,
+            it.order,
+            it.put_back,
+            found,
+            head_blocker,
+        ) {
+            Decision::Start(_) => Some(Prediction::Starts(due)),
+            Decision::Queue(blocked) => {
+                let queue = self.index.scopes.get(&it.pool).map(|known| &known.queue);
+                let first = queue.and_then(|queue| queue.first());
+                let gate = blocked.map_or(Gate::Due, |blocked| blocked.gate);
+                let is_first = first.is_none_or(|first| first > it.order);
+                is_first.then(|| forecast.predict(due, gate, it.put_back))
+            }
+            Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
+                // The job is retried, but time alone provides no server.
+                Some(_) => Some(Prediction::Waits),
+                None if !is_reason_known => Some(Prediction::Waits),
+                None => Some(Prediction::Aborted(due, reason)),
+            },
+        }
+    }
+
+    /// Whether no job leaves the pool's queue by `until`.
+    fn queue_stays(&self, it: &Subject<'_>, until: Instant) -> bool {
+        self.head_leaves(it).is_none_or(|(at, _)| at > until)
+    }
+
+    /// The earliest time that the head leaves the queue, and the slots that it takes (0 or 1).
+    /// Returns `None` if there is no head or it waits indefinitely.
+    fn head_leaves(&self, it: &Subject<'_>) -> Option<(Instant, u32)> {
+        let head = self.scopes.get(&it.pool)?.head?;
+        let job = self.jobs.get(&head.job)?;
+        let interned = self.interned(job);
+        let forecast = self.forecast(it.pool, &interned, 0, it.at, it.calendar);
+        let gate = self.gate_of(head);
+        let is_skipped = !job.put_back && interned.rules.skips();
+        if (is_skipped || forecast.event_is_missing()) && self.others_fall_due(it) {
+            // A delayed job may overtake the head or use its rate, and so abort it at any time.
+            return Some((it.at, 0));
+        }
+        if !job.put_back && self.may_be_skipped(it.pool, &interned) {
+            // Other jobs may exhaust a `skip` bucket before the head's next evaluation.
+            return forecast.opens(gate).next_wakeup(it.at).map(|at| (at, 0));
+        }
+        match forecast.predict(it.at, gate, job.put_back) {
+            Prediction::Starts(at) => Some((at, 1)),
+            Prediction::Aborted(at, _) => Some((at, 0)),
+            Prediction::Waits => None,
+        }
+    }
+
+    /// Whether any other job is delayed.
+    fn others_fall_due(&self, it: &Subject<'_>) -> bool {
+        let own = job_of(it.order);
+        let mut first = self.index.delayed.iter().take(2);
+        first.any(|(_, number)| *number != own)
+    }
+
+    /// A lower bound for a job behind the head, which must leave first and may take a slot.
+    fn earliest_behind_head(&self, it: &Subject<'_>) -> Option<Instant> {
+        let (leaves_at, starts) = self.head_leaves(it)?;
+        let forecast = self.forecast(it.pool, it.interned, starts, it.at, it.calendar);
+        self.optimistic(&forecast)
+            .all_open(it.due.map_or(leaves_at, |due| due.max(leaves_at)))
+    }
+}

@@ -1,0 +1,298 @@
+//! Log entries and their commands.
+//!
+//! The leader batches the commands that arrive during replication into the next [`Entry`]. These
+//! types are stored: only append variants, and add fields only with a new format version.
+//!
+//! Commands are untrusted. The HTTP server validates them to fail early, and the state machine
+//! validates them again, because only then is the state known.
+
+use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::limits::Limit;
+use crate::model::time::Stamp;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// The term of the leader that proposed an entry (S39).
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct Claim(pub u64);
+
+/// One entry of the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The proposer's term. The entry is ignored unless it matches the state's.
+    pub claim: Claim,
+    /// The leader's timestamp.
+    pub stamp: Stamp,
+    /// The commands, in order. An empty entry only advances time.
+    pub commands: Vec<Command>,
+}
+
+/// Maximum number of commands per entry.
+pub const COMMANDS_PER_ENTRY_MAX: usize = 1_000;
+
+/// A request to change the state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Starts a leader's term. The first command of its first entry (S39).
+    Takeover,
+    /// Launches a job.
+    Launch(Box<Launch>),
+    /// Confirms an attempt. The executor may run it only if this succeeds (S14).
+    Started {
+        /// The job.
+        job: Box<str>,
+        /// The attempt that the sender holds.
+        attempt: u32,
+        /// The sender, if it is a worker.
+        from: Option<Holder>,
+    },
+    /// Reports the result of an attempt (S14).
+    Completed {
+        /// The job.
+        job: Box<str>,
+        /// The attempt that ended.
+        attempt: u32,
+        /// The exit code; 0 means success.
+        code: i32,
+        /// The executor's message, truncated to [`DESCRIPTION_BYTES_MAX`].
+        description: Box<str>,
+        /// The sender, if it is a worker.
+        from: Option<Holder>,
+    },
+    /// Cancels a job (S48).
+    Cancel {
+        /// The job.
+        job: Box<str>,
+    },
+    /// Creates or replaces an event (S8).
+    PutEvent {
+        /// The definition.
+        event: Box<Event>,
+        /// The required current revision; 0 means create only.
+        if_revision: Option<u64>,
+    },
+    /// Deletes an event. Its waiting jobs are aborted when next evaluated (S10).
+    DeleteEvent {
+        /// The event.
+        event: Box<str>,
+        /// The required current revision.
+        if_revision: Option<u64>,
+    },
+    /// Creates or replaces a category (S7).
+    PutCategory {
+        /// The definition.
+        category: Box<Category>,
+        /// The required current revision; 0 means create only.
+        if_revision: Option<u64>,
+    },
+    /// Deletes a category that no event uses.
+    DeleteCategory {
+        /// The category.
+        category: Box<str>,
+        /// The required current revision.
+        if_revision: Option<u64>,
+    },
+    /// Replaces the cluster settings (S51).
+    PutSettings {
+        /// The settings.
+        settings: Box<Settings>,
+        /// The required current revision; 0 means never set.
+        if_revision: Option<u64>,
+    },
+    /// Creates or replaces a server.
+    PutServer {
+        /// The definition.
+        server: ServerDefinition,
+        /// The required current revision; 0 means create only.
+        if_revision: Option<u64>,
+    },
+    /// Deletes a server that has no active jobs, and requeues its starting jobs.
+    DeleteServer {
+        /// The server.
+        server: Box<str>,
+        /// The required current revision.
+        if_revision: Option<u64>,
+    },
+    /// Marks a server online. Proposed for a new incarnation, and for the first heartbeat under
+    /// each leader (S41, S42).
+    ServerSeen(Holder),
+    /// Marks a server offline after `server_timeout`, and requeues its starting jobs (S42).
+    ServerOffline(Holder),
+    /// Aborts the active jobs of a server whose lease expired (S42).
+    ServerLost(Holder),
+    /// Ends an active attempt as `server_lost`, because its worker no longer reports it.
+    AttemptMissing {
+        /// The job.
+        job: Box<str>,
+        /// The missing attempt.
+        attempt: u32,
+        /// The worker.
+        from: Holder,
+    },
+    /// Records a caller's first lease renewal under this leader (S41).
+    CallerSeen {
+        /// The caller's job.
+        job: Box<str>,
+    },
+    /// Aborts a job whose caller lease expired (S46).
+    LeaseExpired {
+        /// The caller's job.
+        job: Box<str>,
+    },
+    /// Discards a window and its count (S32).
+    Reset {
+        /// The pool or bucket.
+        scope: Box<str>,
+    },
+    /// Discards all windows (S32).
+    ResetAll,
+    /// Overrides the limits of a pool or bucket (S33).
+    PutOverride {
+        /// The pool or bucket.
+        scope: Box<str>,
+        /// The override.
+        sizes: Override,
+    },
+    /// Removes an override (S33).
+    DeleteOverride {
+        /// The pool or bucket.
+        scope: Box<str>,
+    },
+    /// Resets the statistics.
+    ResetStats,
+    /// Attributes a command to an operator, for the audit log.
+    By {
+        /// The operator's name, truncated to [`ACTOR_BYTES_MAX`](crate::audit::ACTOR_BYTES_MAX).
+        actor: Box<str>,
+        /// The command, which must not be another `By`.
+        command: Box<Command>,
+    },
+    /// Adds a Raft membership change to the audit log.
+    MembersChanged(MemberChange),
+    /// Disables a server and requeues its starting jobs. The worker finishes its active jobs and
+    /// exits.
+    DrainServer {
+        /// The server.
+        server: Box<str>,
+    },
+    /// Stops assigning jobs to this worker incarnation, and requeues its starting jobs.
+    ServerDraining(Holder),
+    /// Ends an undelivered attempt with [`CODE_NOT_BEGUN`], because a required start action failed.
+    StartActionFailed {
+        /// The job.
+        job: Box<str>,
+        /// The attempt.
+        attempt: u32,
+        /// The error message, truncated to [`DESCRIPTION_BYTES_MAX`].
+        description: Box<str>,
+    },
+    /// Upgrades the state to a format that every node supports. A lower format is ignored.
+    RaiseFormat {
+        /// The format.
+        to: u32,
+    },
+    /// Records that a worker received the current settings, and so no longer relies on an earlier,
+    /// longer lease (S41).
+    ServerTold {
+        /// The worker.
+        worker: Holder,
+        /// The required current revision of the settings.
+        settings_revision: u64,
+    },
+}
+
+/// A change of membership or leadership.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberChange {
+    /// A node was added.
+    Added {
+        /// The node.
+        node: u64,
+        /// The node's peer address.
+        peer: Box<str>,
+    },
+    /// A node was removed.
+    Removed {
+        /// The node.
+        node: u64,
+    },
+    /// A leadership transfer was requested.
+    HandedOver {
+        /// The leader.
+        from: u64,
+        /// The target, or `None` for the most up-to-date node.
+        to: Option<u64>,
+    },
+}
+
+/// The exit code of an attempt whose command was never run.
+pub const CODE_NOT_BEGUN: i32 = 125;
+
+/// Maximum length of a result description, in bytes (S11).
+pub const DESCRIPTION_BYTES_MAX: usize = 4_096;
+
+/// Upper bound for the `params_bytes_max` setting (S11).
+pub const PARAMS_BYTES_MAX: usize = 65_536;
+
+/// Identifies a worker process. Each restart is a new incarnation.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Holder {
+    /// The server's id.
+    pub server: Box<str>,
+    /// An id that the worker chooses at startup.
+    pub incarnation: Box<str>,
+}
+
+/// Who executes a job (S13).
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub enum Executor {
+    /// A server.
+    #[default]
+    Server,
+    /// The client that launched the job.
+    Caller,
+}
+
+/// The node of a workflow job that a job is launched from (S9).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Parent {
+    /// The workflow job.
+    pub job: Box<str>,
+    /// Its node.
+    pub node: Box<str>,
+}
+
+/// A launch request before defaults are applied. Requests that reuse an id are compared in this
+/// form (S40).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Launch {
+    /// The job's id.
+    pub id: Box<str>,
+    /// The event, if any.
+    pub event: Option<Box<str>>,
+    /// Replaces the event's priority; −100 to 100.
+    pub priority: Option<i8>,
+    /// Replaces the event's parameters. Raw JSON.
+    #[serde(with = "serde_bytes")]
+    pub params: Option<Box<[u8]>>,
+    /// A fingerprint of the parsed request, independent of its formatting. If present, it alone
+    /// decides whether two requests are equal (S40).
+    pub request_hash: Option<u64>,
+    /// First in precedence (S7).
+    pub limits: Vec<Limit>,
+    /// Replaces the event's targets, unless empty.
+    pub targets: Option<Vec<Box<str>>>,
+    /// Seconds to wait before admission.
+    pub delay_s: Option<u64>,
+    /// The workflow node that it is launched from.
+    pub parent: Option<Parent>,
+    /// Defaults to [`Executor::Server`].
+    pub executor: Option<Executor>,
+    /// The caller lease in seconds. Defaults to the cluster setting (S46).
+    pub lease_s: Option<u64>,
+}

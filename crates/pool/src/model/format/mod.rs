@@ -1,0 +1,97 @@
+//! Versions of the replicated state, and which version introduced what (S52).
+//!
+//! Nodes of one cluster can run different binaries. Rules therefore branch on the format stored in
+//! the state, never on [`FORMAT_LATEST`]. `docs/formats.md` explains how to extend a format.
+
+mod escaped;
+pub(crate) mod text;
+
+use crate::model::command::Command;
+use crate::model::limits::InvalidField;
+use crate::model::outcome::Refusal;
+use alloc::format;
+
+/// The format of an empty state.
+pub const FORMAT_FIRST: u32 = 1;
+
+/// The newest format that this binary supports.
+pub const FORMAT_LATEST: u32 = 2;
+
+/// From this format on, audit records hold before and after values instead of text.
+pub const AUDIT_VALUES: u32 = 2;
+
+/// Number of abort counters in the snapshot header. Reasons added later need their own rows.
+pub(crate) const HEADER_ABORT_REASONS: usize = 10;
+
+impl Command {
+    /// The oldest format whose binaries can decode and apply this command.
+    #[must_use]
+    pub fn format(&self) -> u32 {
+        match self {
+            Command::By { command, .. } => command.format(),
+            Command::Takeover
+            | Command::Launch(_)
+            | Command::Started { .. }
+            | Command::Completed { .. }
+            | Command::Cancel { .. }
+            | Command::PutEvent { .. }
+            | Command::DeleteEvent { .. }
+            | Command::PutCategory { .. }
+            | Command::DeleteCategory { .. }
+            | Command::PutSettings { .. }
+            | Command::PutServer { .. }
+            | Command::DeleteServer { .. }
+            | Command::ServerSeen(_)
+            | Command::ServerOffline(_)
+            | Command::ServerLost(_)
+            | Command::AttemptMissing { .. }
+            | Command::CallerSeen { .. }
+            | Command::LeaseExpired { .. }
+            | Command::Reset { .. }
+            | Command::ResetAll
+            | Command::PutOverride { .. }
+            | Command::DeleteOverride { .. }
+            | Command::ResetStats
+            | Command::MembersChanged(_)
+            | Command::DrainServer { .. }
+            | Command::ServerDraining(_)
+            | Command::StartActionFailed { .. }
+            | Command::RaiseFormat { .. }
+            | Command::ServerTold { .. } => FORMAT_FIRST,
+        }
+    }
+
+    /// Checks that a cluster on format `current` may accept this command.
+    ///
+    /// # Errors
+    /// The command needs a newer format.
+    pub fn check_format(&self, current: u32) -> Result<(), Refusal> {
+        require(self.format(), current)
+    }
+}
+
+fn require(needed: u32, current: u32) -> Result<(), Refusal> {
+    // `Pool::default()` has format 0 and behaves as format 1.
+    if needed <= current.max(FORMAT_FIRST) {
+        return Ok(());
+    }
+    let given = format!("a format {needed} command");
+    let allowed = format!("commands up to the cluster's format, {current}");
+    Err(Refusal::Invalid(InvalidField::new(
+        "command", given, allowed,
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_newer_formats_are_rejected() {
+        for (needed, current) in [(1, 0), (1, 1), (1, 2), (2, 2)] {
+            assert_eq!(require(needed, current), Ok(()));
+        }
+        let message = format!("{}", require(2, 1).unwrap_err());
+        assert!(message.contains("a format 2 command"), "{message}");
+    }
+}

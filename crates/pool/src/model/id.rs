@@ -1,0 +1,123 @@
+//! Validation of ids, keys and scope names (S9, S11).
+//!
+//! Ids appear in URL paths and are typed by hand, so their alphabet is small. Keys name external
+//! resources, so they allow any text without control characters. Both are compared byte for byte.
+
+use crate::model::limits::InvalidField;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+
+/// Maximum length of an event, category, node, job or server id, in bytes.
+pub const ID_BYTES_MAX: usize = 64;
+
+/// Maximum length of a key, in bytes.
+pub const KEY_BYTES_MAX: usize = 128;
+
+/// Checks that `id` matches `[A-Za-z0-9._:-]{1,64}` (S11).
+///
+/// # Errors
+/// Reports `field` as invalid otherwise.
+pub fn check_id(field: &str, id: &str) -> Result<(), InvalidField> {
+    let allowed =
+        |byte| matches!(byte, b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b':' | b'-');
+    // Avoids a branch per byte, because this runs on every launch.
+    let all = |id: &str| id.bytes().fold(true, |good, byte| good & allowed(byte));
+    if (1..=ID_BYTES_MAX).contains(&id.len()) && all(id) {
+        return Ok(());
+    }
+    Err(InvalidField::new(
+        field,
+        quoted(id),
+        "1 to 64 of the characters A-Z a-z 0-9 . _ : -",
+    ))
+}
+
+/// Checks that `key` has 1 to 128 bytes and no control characters (S11).
+///
+/// # Errors
+/// Reports `field` as invalid otherwise.
+pub fn check_key(field: &str, key: &str) -> Result<(), InvalidField> {
+    if (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.chars().any(char::is_control) {
+        return Ok(());
+    }
+    let allowed = "1 to 128 bytes of UTF-8 without control characters";
+    Err(InvalidField::new(field, quoted(key), allowed))
+}
+
+/// Checks that `name` is a valid `cap:`, `event:`, `node:`, `job:` or `rate:` name.
+///
+/// # Errors
+/// Reports `field` as invalid otherwise.
+pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
+    let good = match name.split_once(':') {
+        Some(("cap" | "rate", key)) => check_key(field, key).is_ok(),
+        Some(("event" | "job", id)) => check_id(field, id).is_ok(),
+        Some(("node", rest)) => rest.split_once('@').is_some_and(|(node, job)| {
+            check_id(field, node).is_ok() && check_id(field, job).is_ok()
+        }),
+        _ => false,
+    };
+    if good {
+        return Ok(());
+    }
+    let allowed = "cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY";
+    Err(InvalidField::new(field, quoted(name), allowed))
+}
+
+/// Quotes, escapes and truncates text for an error message.
+fn quoted(text: &str) -> String {
+    let cut: String = text.chars().take(KEY_BYTES_MAX).collect();
+    if cut.len() < text.len() {
+        format!("{cut:?}… ({} bytes)", text.len())
+    } else {
+        format!("{cut:?}")
+    }
+}
+
+/// The name of the bucket of a `rate` limit (S5).
+#[must_use]
+pub fn bucket_name(key: &str) -> Box<str> {
+    format!("rate:{key}").into_boxed_str()
+}
+
+/// Whether the name denotes a bucket, which has a rate but no slots or queue.
+#[must_use]
+pub fn is_bucket_name(scope: &str) -> bool {
+    scope.starts_with("rate:")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::string::ToString;
+
+    #[test]
+    fn ids_and_keys_at_their_ends() {
+        assert!(check_id("id", &"a".repeat(64)).is_ok());
+        assert!(check_id("id", &"a".repeat(65)).is_err());
+        assert!(check_id("id", "").is_err());
+        assert!(check_id("id", "a/b").is_err());
+        assert!(check_key("key", &"é".repeat(64)).is_ok());
+        assert!(check_key("key", &"é".repeat(65)).is_err());
+        assert!(check_key("key", "a\u{0}b").is_err());
+        assert!(check_key("key", "a/b @ 🎼").is_ok());
+    }
+
+    #[test]
+    fn a_refusal_names_the_field_and_shows_no_control_character() {
+        let error = check_id("job", "a\u{1b}[31m").expect_err("an escape is no id");
+        assert_eq!(error.field, "job");
+        assert!(!error.to_string().contains('\u{1b}'));
+    }
+
+    #[test]
+    fn scope_names() {
+        for good in ["cap:any thing", "rate:x", "event:e", "job:j.1", "node:n@w1"] {
+            assert!(check_scope_name("id", good).is_ok(), "{good}");
+        }
+        for bad in ["", "cap:", "pool:x", "node:n", "event:a b", "rate:\n"] {
+            assert!(check_scope_name("id", bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,374 @@
+//! Jobs, their attempts and their meta logs.
+//!
+//! Most jobs are waiting, so that case is kept small: the job spec is interned, data for running
+//! and finished jobs is boxed, and parameters are in a separate table.
+
+use crate::model::command::Parent;
+use crate::model::limits::Limit;
+use crate::model::outcome::Reason;
+use crate::model::time::Instant;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// A job's sequence number in launch order (S19). Never reused.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct JobNumber(pub u64);
+
+/// Identifies interned [`crate::terms::Terms`].
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct TermsNumber(pub u64);
+
+/// Identifies a pool or bucket.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct ScopeNumber(pub u64);
+
+/// Identifies a server for as long as it is defined.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct ServerNumber(pub u32);
+
+/// Identifies a waiter class while it has members.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct KindNumber(pub u64);
+
+/// Maximum length of a job's meta log. The oldest lines after the first are dropped (S11).
+pub const META_LINES_MAX: usize = 64;
+
+/// A job's parameters as raw JSON (S11).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Params(#[serde(with = "serde_bytes")] pub Box<[u8]>);
+
+/// A launched job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// The job id, shared with its notifications.
+    pub id: Arc<str>,
+    /// The interned job spec.
+    pub terms: TermsNumber,
+    /// The job's pool. `None` until its limits are resolved (S8), and after it ends.
+    pub pool: Option<ScopeNumber>,
+    /// Higher goes first.
+    pub priority: i8,
+    /// Whether the job was requeued, which exempts it from queue limits and `skip` (S15).
+    pub put_back: bool,
+    /// The number of the latest attempt.
+    pub attempt: u32,
+    /// Start timeouts since the last retry (S15).
+    pub timeouts: u32,
+    /// Retries used (S49).
+    pub retries: u32,
+    /// The request fingerprint, for idempotency (S40).
+    pub fingerprint: u64,
+    /// When it was launched.
+    pub launched_at: Instant,
+    /// The lifecycle state.
+    pub state: State,
+    /// The workflow node that launched the job.
+    pub parent: Option<Box<Parent>>,
+    /// The lease of a caller.
+    pub lease: Option<Box<Lease>>,
+    /// The inputs for resolving the limits later.
+    pub unresolved: Option<Box<Unresolved>>,
+    /// State changes and warnings, oldest first.
+    pub meta: Vec<MetaLine>,
+}
+
+impl Job {
+    /// Appends to the meta log. A full log keeps its first line and drops the next oldest.
+    pub(crate) fn log(&mut self, at: Instant, note: Note) {
+        if self.meta.len() >= META_LINES_MAX {
+            self.meta.remove(2);
+            self.meta[1] = MetaLine {
+                at: self.meta[1].at,
+                note: Note::LinesLeftOut,
+            };
+        }
+        if self.meta.len() == self.meta.capacity() {
+            // Most waiting jobs have one line. A start is followed by a confirmation and an end.
+            let waits = matches!(self.state, State::Queued | State::Delayed { .. });
+            self.meta.reserve_exact(if waits { 1 } else { 3 });
+        }
+        self.meta.push(MetaLine { at, note });
+    }
+
+    /// Sets the pool and logs the mismatch warnings (S35).
+    pub(crate) fn assign_pool(
+        &mut self,
+        pool: ScopeNumber,
+        now: Instant,
+        differences: Vec<Difference>,
+    ) {
+        self.pool = Some(pool);
+        for difference in differences {
+            self.log(now, Note::Differs(Box::new(difference)));
+        }
+    }
+
+    /// The attempt that is starting or active.
+    #[must_use]
+    pub fn current(&self) -> Option<&Attempt> {
+        match &self.state {
+            State::Starting(attempt) | State::Active(attempt) => Some(attempt),
+            _ => None,
+        }
+    }
+}
+
+/// The lifecycle state of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum State {
+    /// Waiting for a delay to pass.
+    Delayed {
+        /// When the delay ends.
+        due: Instant,
+    },
+    /// In its pool's queue.
+    Queued,
+    /// Started, not confirmed.
+    Starting(Box<Attempt>),
+    /// Confirmed by its executor.
+    Active(Box<Attempt>),
+    /// Complete or aborted.
+    Ended(Box<End>),
+}
+
+/// One start of a job, and the resources that it acquired (S12).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The timestamp of the entry that started the attempt.
+    pub at: Instant,
+    /// That entry's index in the log.
+    pub index: u64,
+    /// The zero-based position among that entry's starts.
+    pub ordinal: u32,
+    /// The server, or `None` if the caller executes the job.
+    pub server: Option<ServerNumber>,
+    /// The weight reserved on the server.
+    pub weight: u32,
+    /// The confirmation deadline while starting, or the time limit while active.
+    pub deadline: Option<Instant>,
+    /// When it was confirmed.
+    pub confirmed_at: Option<Instant>,
+    /// Why the executor was asked to stop.
+    pub stop: Option<Reason>,
+    /// The windows that were charged, for refunds (S31).
+    pub taken: Tickets,
+}
+
+/// The windows that an attempt was charged to. Avoids allocating for zero or one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tickets {
+    /// No window.
+    #[default]
+    None,
+    /// One window.
+    One(Ticket),
+    /// Several windows, in acquisition order.
+    Several(Vec<Ticket>),
+}
+
+impl Tickets {
+    /// The tickets in acquisition order.
+    #[must_use]
+    pub fn as_slice(&self) -> &[Ticket] {
+        match self {
+            Tickets::None => &[],
+            Tickets::One(ticket) => core::slice::from_ref(ticket),
+            Tickets::Several(tickets) => tickets,
+        }
+    }
+
+    pub(crate) fn push(&mut self, ticket: Ticket) {
+        *self = match core::mem::take(self) {
+            Tickets::None => Tickets::One(ticket),
+            Tickets::One(first) => Tickets::Several(Vec::from([first, ticket])),
+            Tickets::Several(mut tickets) => {
+                tickets.push(ticket);
+                Tickets::Several(tickets)
+            }
+        };
+    }
+}
+
+/// A receipt for one start charged to a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ticket {
+    /// The pool or bucket.
+    pub scope: ScopeNumber,
+    /// The window's unique number (S26).
+    pub window: u64,
+}
+
+/// How a job ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    /// When the job ended.
+    pub at: Instant,
+    /// The exit code or abort reason.
+    pub result: Result<i32, Reason>,
+    /// The executor's message.
+    pub description: Box<str>,
+    /// The last attempt, if there was one.
+    pub last: Option<LastAttempt>,
+}
+
+/// A summary of a finished job's last attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastAttempt {
+    /// When it was started.
+    pub at: Instant,
+    /// The log index of the entry that started it.
+    pub index: u64,
+    /// The zero-based position among that entry's starts.
+    pub ordinal: u32,
+    /// The server, or `None` if the caller executes the job.
+    pub server: Option<Arc<str>>,
+    /// When it was confirmed, if it was.
+    pub confirmed_at: Option<Instant>,
+}
+
+/// The part of a caller lease that a takeover needs (S46). Renewals stay in the leader's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lease {
+    /// The lease duration in seconds.
+    pub lease_s: u32,
+    /// The takeover under which the caller was last seen, counted from 1.
+    pub seen_under: u64,
+    /// The last replicated renewal: the launch, the first renewal under a leader, or a takeover.
+    /// The leader may know a later one (S41).
+    pub heard_at: Instant,
+}
+
+/// What a job with `resolve_limits: "first_start"` keeps until it falls due (S8).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unresolved {
+    /// The launch's own limits.
+    pub launch: Vec<Limit>,
+    /// The parent node's limits, from the parent's snapshot.
+    pub node: Vec<Limit>,
+}
+
+/// One line of a job's meta log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetaLine {
+    /// The timestamp.
+    pub at: Instant,
+    /// What happened.
+    pub note: Note,
+}
+
+/// An event in a job's meta log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Note {
+    /// Launched with a delay.
+    Delayed,
+    /// Queued at a blocking gate.
+    Queued(Reason),
+    /// Queued behind other jobs.
+    QueuedBehind,
+    /// An attempt started.
+    Started {
+        /// The attempt number.
+        attempt: u32,
+        /// The server, or `None` if the caller executes the job.
+        server: Option<Arc<str>>,
+    },
+    /// Its executor confirmed the attempt.
+    Confirmed {
+        /// The attempt number.
+        attempt: u32,
+    },
+    /// The attempt was refunded and the job requeued.
+    PutBack {
+        /// The attempt number.
+        attempt: u32,
+        /// What ended the attempt.
+        cause: PutBackCause,
+    },
+    /// The executor was asked to stop.
+    Stopping(Reason),
+    /// A retry was scheduled.
+    Retry {
+        /// The retry number, from 1.
+        retry: u32,
+        /// When it is due.
+        due: Instant,
+    },
+    /// The job's limits differ from those of another job in its pool (S35).
+    Differs(Box<Difference>),
+    /// The job ended.
+    Ended,
+    /// Lines were dropped here because the log was full.
+    LinesLeftOut,
+    /// The job failed or could not start, and will be retried.
+    Failed(Box<Failure>),
+}
+
+/// Maximum bytes of a failure description in the meta log. The tail is kept, because commands
+/// usually print errors last.
+pub const FAILURE_BYTES_MAX: usize = 256;
+
+/// A failure that led to a retry (S49).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// The attempt number, or `None` if the job did not start.
+    pub attempt: Option<u32>,
+    /// The exit code or abort reason.
+    pub result: Result<i32, Reason>,
+    /// The end of its description, at most [`FAILURE_BYTES_MAX`].
+    pub description: Box<str>,
+}
+
+impl Failure {
+    pub(crate) fn new(
+        attempt: Option<u32>,
+        result: Result<i32, Reason>,
+        description: &str,
+    ) -> Self {
+        let from = (description.len().saturating_sub(FAILURE_BYTES_MAX)..=description.len())
+            .find(|at| description.is_char_boundary(*at));
+        Failure {
+            attempt,
+            result,
+            description: description[from.unwrap_or_default()..].into(),
+        }
+    }
+}
+
+/// Why a job was requeued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PutBackCause {
+    /// It was not confirmed in time (S15).
+    StartTimeout,
+    /// A new leader took over (S39).
+    Takeover,
+    /// The server went offline or its worker restarted (S42).
+    ServerOffline,
+    /// The server is draining.
+    ServerDraining,
+}
+
+/// A limit mismatch between two jobs in a pool (S35).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// `amount`, `rate` or `queue amount`.
+    pub what: Box<str>,
+    /// This job's value.
+    pub ours: String,
+    /// The other job's value.
+    pub theirs: String,
+    /// The other job.
+    pub job: Arc<str>,
+}

@@ -1,0 +1,18 @@
+//! Plain data types, their validation, and the three rate window styles.
+
+pub mod audit;
+pub(crate) mod command;
+pub(crate) mod definitions;
+pub mod format;
+pub mod id;
+pub mod job;
+pub mod job_spec;
+pub mod limits;
+pub mod outcome;
+pub(crate) mod queue_order;
+pub mod scope;
+pub mod server;
+pub(crate) mod stats;
+pub mod time;
+pub(crate) mod validation;
+pub mod window;

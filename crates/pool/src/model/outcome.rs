@@ -1,0 +1,326 @@
+//! The results of applying an entry.
+//!
+//! Every command has exactly one outcome. A rejection is a value and changes nothing. Job status
+//! changes are also reported as notifications for long polls and streams; a consumer that misses
+//! one can query the state.
+
+use crate::model::command::Claim;
+use crate::model::limits::{InvalidField, Style};
+use crate::model::time::Instant;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// The result of applying one entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Applied {
+    /// The entry's index in the log.
+    pub index: u64,
+    /// The entry's timestamp, or the previous one if that is later (S36).
+    pub at: Instant,
+    /// One outcome per command, or an error if the entry came from another leader term.
+    pub outcomes: Result<Vec<Outcome>, NotLeader>,
+    /// All job status changes, in order.
+    pub moves: Vec<Move>,
+    /// Rate decisions in order, up to [`RATE_CHECKS_PER_ENTRY_MAX`]. Empty unless enabled with
+    /// [`Pool::record_rate_checks`](crate::Pool::record_rate_checks).
+    pub checks: Vec<RateCheck>,
+}
+
+/// Maximum number of rate checks reported per entry. The rest are dropped.
+pub const RATE_CHECKS_PER_ENTRY_MAX: usize = 10_000;
+
+/// A rate limit decision, for telemetry (S44).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateCheck {
+    /// The pool or bucket.
+    pub key: Box<str>,
+    /// The effective starts per window.
+    pub count: u32,
+    /// The effective window, in seconds.
+    pub window_s: u32,
+    /// The algorithm.
+    pub style: Style,
+    /// The decision.
+    pub outcome: RateOutcome,
+}
+
+/// The result of a rate check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RateOutcome {
+    /// The job started and was counted.
+    Acquired,
+    /// The rate was exhausted and the job was aborted.
+    Skipped,
+    /// The rate was exhausted and the job waits.
+    Throttled,
+}
+
+impl RateOutcome {
+    /// The lowercase name.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            RateOutcome::Acquired => "acquired",
+            RateOutcome::Skipped => "skipped",
+            RateOutcome::Throttled => "throttled",
+        }
+    }
+}
+
+/// The entry came from another leader term and changed nothing (S39).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotLeader {
+    /// The current term.
+    pub claim: Claim,
+}
+
+/// The result of one command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The command succeeded.
+    Done,
+    /// A job command succeeded.
+    Job(JobOutcome),
+    /// A definition was stored at this revision.
+    Stored {
+        /// Increases with each update.
+        revision: u64,
+    },
+    /// The command was rejected and changed nothing.
+    Refused(Refusal),
+}
+
+/// The result of a job command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobOutcome {
+    /// The job.
+    pub job: Arc<str>,
+    /// The job's status after scheduling.
+    pub standing: Standing,
+    /// Whether the command was a duplicate of an earlier one (S40).
+    pub repeated: bool,
+}
+
+/// A notification that a job's status changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// The job.
+    pub job: Arc<str>,
+    /// The new status.
+    pub standing: Standing,
+    /// The server that the job left, if an attempt ended.
+    pub left: Option<Arc<str>>,
+}
+
+/// The status of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Standing {
+    /// Not due yet.
+    Delayed,
+    /// Waiting in its pool's queue.
+    Queued,
+    /// Started, but not confirmed.
+    Starting {
+        /// The attempt number, from 1.
+        attempt: u32,
+        /// The server, or `None` if the caller executes the job.
+        server: Option<Arc<str>>,
+    },
+    /// Confirmed by the executor.
+    Active {
+        /// The attempt number, from 1.
+        attempt: u32,
+        /// The server, or `None` if the caller executes the job.
+        server: Option<Arc<str>>,
+    },
+    /// Finished with an exit code.
+    Complete {
+        /// The exit code; 0 means success.
+        code: i32,
+    },
+    /// Ended without an exit code.
+    Aborted {
+        /// The abort reason.
+        reason: Reason,
+    },
+}
+
+impl Standing {
+    /// True for `complete` and `aborted`.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        matches!(self, Standing::Complete { .. } | Standing::Aborted { .. })
+    }
+}
+
+/// Why a job was aborted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Reason {
+    /// A rate was exhausted.
+    RateLimited,
+    /// The pool was at its concurrency limit.
+    ConcurrencyLimited,
+    /// The queue was full.
+    QueueFull,
+    /// No eligible server had capacity.
+    NoServer,
+    /// The server's lease expired.
+    ServerLost,
+    /// Too many starts were not confirmed in time.
+    StartTimeout,
+    /// The caller's lease expired.
+    LeaseExpired,
+    /// It was cancelled.
+    Cancelled,
+    /// Its event was deleted.
+    EventMissing,
+    /// The job exceeded its time limit.
+    TimeLimit,
+}
+
+impl Reason {
+    /// All reasons, in the order of their counters.
+    pub const ALL: [Reason; 10] = [
+        Reason::RateLimited,
+        Reason::ConcurrencyLimited,
+        Reason::QueueFull,
+        Reason::NoServer,
+        Reason::ServerLost,
+        Reason::StartTimeout,
+        Reason::LeaseExpired,
+        Reason::Cancelled,
+        Reason::EventMissing,
+        Reason::TimeLimit,
+    ];
+
+    /// The stable code, such as `rate_limited`.
+    #[must_use]
+    pub const fn code(self) -> &'static str {
+        match self {
+            Reason::RateLimited => "rate_limited",
+            Reason::ConcurrencyLimited => "concurrency_limited",
+            Reason::QueueFull => "queue_full",
+            Reason::NoServer => "no_server",
+            Reason::ServerLost => "server_lost",
+            Reason::StartTimeout => "start_timeout",
+            Reason::LeaseExpired => "lease_expired",
+            Reason::Cancelled => "cancelled",
+            Reason::EventMissing => "event_missing",
+            Reason::TimeLimit => "time_limit",
+        }
+    }
+}
+
+/// Why a command was rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Validation failed (S6).
+    Invalid(InvalidField),
+    /// No such job.
+    UnknownJob,
+    /// The attempt is not current, so the sender must not run it (S14).
+    StaleAttempt,
+    /// The attempt was not confirmed yet (S14).
+    NotActive,
+    /// The job has ended (S14).
+    Final,
+    /// The id was used for another request (S40).
+    IdConflict,
+    /// No such event (S10).
+    EventMissing {
+        /// The event id.
+        event: Box<str>,
+    },
+    /// The event is disabled (S10).
+    EventDisabled {
+        /// The event id.
+        event: Box<str>,
+    },
+    /// The parent job is unknown or has ended (S9).
+    UnknownParent {
+        /// The parent's job id.
+        job: Box<str>,
+    },
+    /// The parent job has no such node (S9).
+    UnknownNode {
+        /// The node's id, as given.
+        node: Box<str>,
+    },
+    /// The limit on unfinished jobs was reached (S47).
+    ClusterFull,
+    /// The limit on objects of this type was reached.
+    TooMany {
+        /// The limit.
+        most: u64,
+    },
+    /// No such server.
+    UnknownServer {
+        /// The server id.
+        server: Box<str>,
+    },
+    /// A newer incarnation replaced this worker (S42).
+    Superseded,
+    /// No such category.
+    UnknownCategory {
+        /// The category id.
+        category: Box<str>,
+    },
+    /// The revision precondition failed.
+    RevisionConflict {
+        /// The current revision, or 0 if the definition does not exist.
+        revision: u64,
+    },
+    /// The category or server is in use and cannot be deleted.
+    InUse {
+        /// An event in the category, or an active job on the server.
+        by: Box<str>,
+    },
+}
+
+impl Refusal {
+    pub(crate) fn unknown_server(server: &str) -> Self {
+        Refusal::UnknownServer {
+            server: server.into(),
+        }
+    }
+
+    /// The stable error code.
+    #[must_use]
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Refusal::Invalid(_) => "invalid_request",
+            Refusal::UnknownJob => "unknown_job",
+            Refusal::StaleAttempt => "stale_attempt",
+            Refusal::NotActive => "not_active",
+            Refusal::Final => "final",
+            Refusal::IdConflict => "id_conflict",
+            Refusal::EventMissing { .. } => "event_missing",
+            Refusal::EventDisabled { .. } => "event_disabled",
+            Refusal::UnknownParent { .. } => "unknown_parent",
+            Refusal::UnknownNode { .. } => "unknown_node",
+            Refusal::ClusterFull => "cluster_full",
+            Refusal::TooMany { .. } => "too_many",
+            Refusal::UnknownServer { .. } => "unknown_server",
+            Refusal::Superseded => "superseded",
+            Refusal::UnknownCategory { .. } => "unknown_category",
+            Refusal::RevisionConflict { .. } => "revision_conflict",
+            Refusal::InUse { .. } => "in_use",
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::Invalid(error) => error.fmt(f),
+            Refusal::TooMany { most } => write!(f, "too_many (at most {most})"),
+            Refusal::RevisionConflict { revision } => {
+                write!(f, "revision_conflict (current revision is {revision})")
+            }
+            other => f.write_str(other.code()),
+        }
+    }
+}

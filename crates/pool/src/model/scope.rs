@@ -1,0 +1,81 @@
+//! Scopes: pools and rate buckets.
+//!
+//! Both share one namespace, so windows, resets and overrides work the same way for each. A scope
+//! exists while it has a window, an override or an unfinished job.
+
+use crate::model::definitions::Override;
+use crate::model::job::{JobNumber, KindNumber, ScopeNumber};
+use crate::model::window::Window;
+use alloc::boxed::Box;
+use serde::{Deserialize, Serialize};
+
+/// A pool or a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scope {
+    /// `cap:KEY`, `event:ID`, `node:NODE@JOB`, `job:ID` or `rate:KEY`.
+    pub name: Box<str>,
+    /// The current window. An expired one must be ignored (S30).
+    pub window: Option<Window>,
+    /// The override, if one is set (S33).
+    pub sizes: Option<Override>,
+    /// Unfinished jobs of the pool.
+    pub members: u32,
+    /// Starting and active jobs of the pool.
+    pub running: u32,
+    /// The head of the queue, or `None` if the queue is empty.
+    pub head: Option<Head>,
+}
+
+/// The first job in a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    /// The job.
+    pub job: JobNumber,
+    /// What the job waits for.
+    pub waits: Waits,
+}
+
+/// How a head waits for the gate that blocked it (S20).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Waits {
+    /// Individually, at this gate.
+    Alone(Gate),
+    /// In a waiter class. The head's segment records the bucket or server gate.
+    InKind(KindNumber),
+}
+
+/// What a head waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Gate {
+    /// Nothing: the head is due for evaluation.
+    Due,
+    /// A slot of its pool.
+    Slot,
+    /// The rate of its pool, or of a bucket.
+    Rate(ScopeNumber),
+    /// A server with enough capacity.
+    Server,
+}
+
+impl Gate {
+    /// Whether the gate is shared with other pools, as buckets and servers are.
+    pub(crate) fn is_shared_by(self, pool: ScopeNumber) -> bool {
+        match self {
+            Gate::Due | Gate::Slot => false,
+            Gate::Rate(scope) => scope != pool,
+            Gate::Server => true,
+        }
+    }
+}
+
+impl Scope {
+    /// The effective concurrency limit: the override's if set, or else the job's own `amount`.
+    /// `None` means unlimited (S33).
+    #[must_use]
+    pub fn amount_in_force(&self, amount: u32) -> Option<u32> {
+        match self.sizes.as_ref().and_then(|sizes| sizes.amount) {
+            Some(amount) => Some(amount),
+            None => Some(amount).filter(|amount| *amount > 0),
+        }
+    }
+}

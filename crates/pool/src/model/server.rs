@@ -1,0 +1,64 @@
+//! A server's definition, liveness and load.
+
+use crate::model::definitions::ServerDefinition;
+use crate::model::time::Instant;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of superseded incarnations kept per server.
+pub const SUPERSEDED_MAX: usize = 64;
+
+/// A target that executes jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// The configuration.
+    pub definition: ServerDefinition,
+    /// Increases with each update of the definition.
+    pub revision: u64,
+    /// The worker's current incarnation.
+    pub incarnation: Option<Box<str>>,
+    /// Fenced incarnations, oldest first (S42). An even older one would be accepted as new, but its
+    /// jobs have long since ended.
+    pub superseded: Vec<Box<str>>,
+    /// False before the first heartbeat and after a timeout (S42).
+    pub online: bool,
+    /// Whether the worker is finishing its active jobs before it exits.
+    pub draining: bool,
+    /// The takeover under which it was last seen, counted from 1.
+    pub seen_under: u64,
+    /// The last replicated renewal: the first heartbeat under a leader, or a takeover. The leader
+    /// may know a later one (S41).
+    pub heard_at: Instant,
+    /// Until when the worker may rely on a lease granted before the settings shortened it (S41).
+    /// Cleared when the worker acknowledges the new settings.
+    pub told_until: Instant,
+    /// Jobs in `starting` and `active`.
+    pub jobs: u32,
+    /// The total weight of those jobs.
+    pub used: u32,
+}
+
+impl Server {
+    /// Free capacity in weight units; 0 if the server is offline, draining or disabled.
+    #[must_use]
+    pub fn room(&self) -> u32 {
+        if !self.online || self.draining || !self.definition.enabled {
+            return 0;
+        }
+        match self.definition.max_jobs {
+            None => u32::MAX,
+            Some(max_jobs) => max_jobs.saturating_sub(self.used),
+        }
+    }
+
+    /// The targets that match this server: the wildcard, its id and its groups.
+    pub(crate) fn target_names(&self) -> impl Iterator<Item = &str> {
+        let own = [ANY_SERVER, &self.definition.id];
+        let groups = self.definition.groups.iter().map(|group| &**group);
+        own.into_iter().chain(groups)
+    }
+}
+
+/// The target that matches every server.
+pub(crate) const ANY_SERVER: &str = "";

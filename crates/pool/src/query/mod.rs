@@ -1,0 +1,14 @@
+//! Read-only views of the state.
+//!
+//! Views borrow their rows. Lists are in key order and take a cursor, so a response never needs
+//! more than one page.
+
+mod cluster;
+mod definitions;
+mod jobs;
+pub(crate) mod pools;
+
+pub use crate::model::stats::Stats;
+pub use definitions::Stored;
+pub use jobs::{JobCounts, JobFilter, JobView, JobsPage, LeaseView, StateKind};
+pub use pools::{PoolView, WindowView};

@@ -1,0 +1,491 @@
+//! Indexes servers with free capacity, and the heads that wait for them, by target (S18, S20).
+//!
+//! A target is a server id, a group name, or the empty string for any server. Within a target,
+//! servers are sorted by size class (log₂ of free capacity), job count and id. An integer [`Label`]
+//! replaces the id to make comparisons cheap. The least loaded server for a weight is either the
+//! first of a higher class or the first that fits in the weight's own class. Waiting heads are
+//! sorted by weight and queue order, with one representative per waiter class.
+//!
+//! Some cases need a linear scan. Servers that are too full are skipped one by one within the
+//! weight's own class, and by `round_robin` and `prefer_*` for weights above 1. `random` enumerates
+//! the eligible servers for weights above 1 or multiple targets.
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::definitions::Algo;
+use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::server::{ANY_SERVER, Server};
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
+
+/// An integer that sorts like the server's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Label(u64);
+
+/// The middle of the range, so that labels can grow in both directions.
+const LABEL_FIRST: u64 = 1 << 63;
+
+/// The gap before a new first or last label. It leaves space for insertions, and still fits the
+/// maximum number of servers on either side.
+const LABEL_STEP: u64 = 1 << 44;
+
+/// A server's sort key: size class, job count, label.
+type Place = (u32, u32, Label);
+
+#[derive(Debug, Default)]
+pub(crate) struct Fleet {
+    numbers: SortedMap<Arc<str>, (ServerNumber, Label)>,
+    labels: SortedMap<Label, ServerNumber>,
+    /// Group membership of all servers, including full ones.
+    in_group: SortedSet<(Box<str>, ServerNumber)>,
+    /// The indexed values of each server with free capacity.
+    placed: SortedMap<ServerNumber, Placed>,
+    /// Servers with free capacity, by group and under [`ANY_SERVER`].
+    groups: SortedMap<Arc<str>, Group>,
+    /// Heads that wait for a server: by target, then weight and order.
+    waiting: SortedMap<Box<str>, SortedSet<(u32, u64, ScopeNumber)>>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    by_load: SortedSet<Place>,
+    /// Free capacity by server.
+    by_id: SortedMap<Label, u32>,
+    /// The same servers, for selection by rank in `random`.
+    ranked: Ranked,
+}
+
+#[derive(Debug)]
+struct Placed {
+    label: Label,
+    class: u32,
+    jobs: u32,
+    room: u32,
+    groups: Vec<Arc<str>>,
+}
+
+/// A job's server requirements.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Request<'a> {
+    pub(crate) targets: &'a [Box<str>],
+    pub(crate) weight: u32,
+    pub(crate) algo: Algo,
+    /// The last pick of the event, for `round_robin`.
+    pub(crate) last_pick: Option<&'a str>,
+    /// The start's position in the log, for `random`.
+    pub(crate) place: u64,
+}
+
+impl Fleet {
+    pub(crate) fn number(&self, id: &str) -> Option<ServerNumber> {
+        self.numbers.get(id).map(|(number, _)| *number)
+    }
+
+    /// Servers with a greater id, in id order.
+    pub(crate) fn after(&self, id: &str) -> impl Iterator<Item = ServerNumber> {
+        let after = (Excluded(id), Unbounded);
+        self.numbers
+            .range::<str, _>(after)
+            .map(|(_, (number, _))| *number)
+    }
+
+    /// Replaces a server's group memberships.
+    pub(crate) fn define(&mut self, number: ServerNumber, old: &[Box<str>], new: &[Box<str>]) {
+        for group in old {
+            self.in_group.remove(&(group.clone(), number));
+        }
+        self.in_group
+            .extend(new.iter().map(|group| (group.clone(), number)));
+    }
+
+    /// All servers that match the targets, including full ones.
+    pub(crate) fn targeted<'a>(
+        &'a self,
+        targets: &'a [Box<str>],
+    ) -> impl Iterator<Item = ServerNumber> + 'a {
+        let every = targets.is_empty().then(|| self.numbers.values());
+        let every = every.into_iter().flatten().map(|(number, _)| *number);
+        let named = targets.iter().flat_map(|target| {
+            let first = (target.clone(), ServerNumber(0));
+            let last = (target.clone(), ServerNumber(u32::MAX));
+            let members = self.in_group.range(first..=last).map(|(_, number)| *number);
+            self.number(target).into_iter().chain(members)
+        });
+        every.chain(named)
+    }
+
+    /// Reindexes a server, or removes it if `server` is `None`.
+    pub(crate) fn place(&mut self, id: &str, number: ServerNumber, server: Option<&Server>) {
+        if server.is_some_and(|server| self.move_within_groups(number, server)) {
+            return;
+        }
+        if let Some(old) = self.placed.remove(&number) {
+            for name in &old.groups {
+                self.leave(name, &old);
+            }
+        }
+        let Some(server) = server else {
+            if let Some((_, label)) = self.numbers.remove(id) {
+                self.labels.remove(&label);
+            }
+            return;
+        };
+        let label = match self.numbers.get(id) {
+            Some((_, label)) => *label,
+            None => self.assign_label(id, number),
+        };
+        let room = server.room();
+        if room == 0 {
+            return;
+        }
+        let named = server.definition.groups.iter().map(|group| &**group);
+        let groups: Vec<Arc<str>> = core::iter::once(ANY_SERVER)
+            .chain(named)
+            .map(|name| self.group_name(name))
+            .collect();
+        let placed = Placed {
+            label,
+            class: room.ilog2(),
+            jobs: server.jobs,
+            room,
+            groups,
+        };
+        self.enter(&placed);
+        self.placed.insert(number, placed);
+    }
+
+    fn assign_label(&mut self, id: &str, number: ServerNumber) -> Label {
+        let label = match self.free_label(id) {
+            Some(label) => label,
+            None => {
+                self.relabel();
+                self.free_label(id).unwrap_or(Label(LABEL_FIRST))
+            }
+        };
+        self.numbers.insert(Arc::from(id), (number, label));
+        self.labels.insert(label, number);
+        label
+    }
+
+    /// An unused label between those of the neighbouring ids.
+    fn free_label(&self, id: &str) -> Option<Label> {
+        let label = |(_, (_, label)): (&Arc<str>, &(ServerNumber, Label))| label.0;
+        let until = (Unbounded, Excluded(id));
+        let before = self.numbers.range::<str, _>(until).next_back().map(label);
+        let from = (Excluded(id), Unbounded);
+        let after = self.numbers.range::<str, _>(from).next().map(label);
+        let free = match (before, after) {
+            (None, None) => LABEL_FIRST,
+            (Some(before), None) => before.checked_add(LABEL_STEP)?,
+            (None, Some(after)) => after.checked_sub(LABEL_STEP)?,
+            (Some(before), Some(after)) => before + (after - before) / 2,
+        };
+        Some(Label(free)).filter(|free| before != Some(free.0))
+    }
+
+    /// Spreads all labels evenly. This is rare, since a gap can be halved over forty times.
+    fn relabel(&mut self) {
+        let mut placed = core::mem::take(&mut self.placed);
+        (self.groups, self.labels) = (SortedMap::default(), SortedMap::default());
+        let mut numbers = core::mem::take(&mut self.numbers);
+        let count = numbers.values().count() as u64;
+        let mut next = LABEL_FIRST - count / 2 * LABEL_STEP;
+        for (number, label) in numbers.values_mut() {
+            *label = Label(next);
+            next += LABEL_STEP;
+            self.labels.insert(*label, *number);
+            if let Some(mut placed) = placed.remove(number) {
+                placed.label = *label;
+                self.enter(&placed);
+                self.placed.insert(*number, placed);
+            }
+        }
+        self.numbers = numbers;
+    }
+
+    fn enter(&mut self, placed: &Placed) {
+        for name in &placed.groups {
+            let group = self.groups.entry(Arc::clone(name)).or_default();
+            group
+                .by_load
+                .insert((placed.class, placed.jobs, placed.label));
+            group.by_id.insert(placed.label, placed.room);
+            group.ranked.insert(placed.label.0);
+        }
+    }
+
+    /// Fast path for a server whose load changed but whose groups did not. Returns whether it
+    /// applied.
+    fn move_within_groups(&mut self, number: ServerNumber, server: &Server) -> bool {
+        let room = server.room();
+        let Some(placed) = self.placed.get_mut(&number).filter(|_| room > 0) else {
+            return false;
+        };
+        let same = placed.groups.iter().skip(1).map(|name| &**name);
+        if !same.eq(server.definition.groups.iter().map(|name| &**name)) {
+            return false;
+        }
+        let class = room.ilog2();
+        for name in &placed.groups {
+            let Some(group) = self.groups.get_mut(name) else {
+                continue;
+            };
+            group
+                .by_load
+                .remove(&(placed.class, placed.jobs, placed.label));
+            group.by_load.insert((class, server.jobs, placed.label));
+            if placed.room != room
+                && let Some(known) = group.by_id.get_mut(&placed.label)
+            {
+                *known = room;
+            }
+        }
+        (placed.class, placed.jobs, placed.room) = (class, server.jobs, room);
+        true
+    }
+
+    fn group_name(&self, name: &str) -> Arc<str> {
+        self.groups
+            .get_key_value(name)
+            .map_or_else(|| Arc::from(name), |(it, _)| Arc::clone(it))
+    }
+
+    fn leave(&mut self, name: &Arc<str>, old: &Placed) {
+        let Some(group) = self.groups.get_mut(name) else {
+            return;
+        };
+        group.by_load.remove(&(old.class, old.jobs, old.label));
+        group.by_id.remove(&old.label);
+        group.ranked.remove(old.label.0);
+        if group.by_id.is_empty() {
+            self.groups.remove(name);
+        }
+    }
+
+    /// Resolves targets to the groups and servers that have free capacity.
+    fn named<'a>(&'a self, targets: &'a [Box<str>]) -> impl Iterator<Item = Target<'a>> {
+        let every = targets
+            .is_empty()
+            .then(|| self.groups.get(ANY_SERVER))
+            .flatten();
+        let groups = targets.iter().filter_map(|name| self.groups.get(&**name));
+        let single = targets
+            .iter()
+            .filter_map(|name| self.placed.get(&self.number(name)?));
+        every
+            .into_iter()
+            .chain(groups)
+            .map(Target::Group)
+            .chain(single.map(Target::Single))
+    }
+
+    /// Picks a server with enough capacity (S18).
+    pub(crate) fn pick(&self, request: &Request<'_>) -> Option<ServerNumber> {
+        let named = self.named(request.targets);
+        let weight = request.weight;
+        let label = match request.algo {
+            Algo::FewestJobs => named.filter_map(|it| it.least_loaded(weight)).min()?.1,
+            Algo::PreferFirst => named.filter_map(|it| it.first_from(None, weight)).min()?,
+            Algo::PreferLast => named.filter_map(|it| it.last(weight)).max()?,
+            Algo::RoundRobin => {
+                let next = request.last_pick.and_then(|last| {
+                    let from = self.label_after(last)?;
+                    let eligible = self.named(request.targets);
+                    eligible
+                        .filter_map(|it| it.first_from(Some(from), weight))
+                        .min()
+                });
+                match next {
+                    Some(next) => next,
+                    None => named.filter_map(|it| it.first_from(None, weight)).min()?,
+                }
+            }
+            Algo::Random => match self.all_eligible(request) {
+                Some(all) => {
+                    let chosen = request.place.checked_rem(all.len() as u64)?;
+                    Label(all.nth(usize::try_from(chosen).ok()?)?)
+                }
+                None => {
+                    let eligible = named.flat_map(|it| it.eligible_from(None, weight));
+                    let eligible: BTreeSet<Label> = eligible.collect();
+                    let chosen = request.place.checked_rem(eligible.len() as u64)?;
+                    eligible.into_iter().nth(usize::try_from(chosen).ok()?)?
+                }
+            },
+        };
+        self.labels.get(&label).copied()
+    }
+
+    /// The eligible servers, if they are exactly the available servers of one group.
+    fn all_eligible(&self, request: &Request<'_>) -> Option<&Ranked> {
+        let name = match request.targets {
+            [] => ANY_SERVER,
+            // A group name may also be a server id.
+            [name] if self.number(name).is_none() => name,
+            _ => return None,
+        };
+        let group = self.groups.get(name).filter(|_| request.weight == 1);
+        group.map(|group| &group.ranked)
+    }
+
+    /// The label of the first server after an id.
+    fn label_after(&self, id: &str) -> Option<Label> {
+        let after = (Excluded(id), Unbounded);
+        let next = self.numbers.range::<str, _>(after).next();
+        next.map(|(_, (_, label))| *label)
+    }
+
+    /// Adds or removes a waiting head under each of its targets.
+    pub(crate) fn register(
+        &mut self,
+        waits: bool,
+        targets: &[Box<str>],
+        head: (u32, u64, ScopeNumber),
+    ) {
+        let every: Box<str> = ANY_SERVER.into();
+        let targets = if targets.is_empty() {
+            core::slice::from_ref(&every)
+        } else {
+            targets
+        };
+        for target in targets {
+            if waits {
+                self.waiting.entry(target.clone()).or_default().insert(head);
+            } else if let Some(heads) = self.waiting.get_mut(target) {
+                heads.remove(&head);
+                if heads.is_empty() {
+                    self.waiting.remove(target);
+                }
+            }
+        }
+    }
+
+    /// The first waiting head, in queue order, that fits on this server.
+    pub(crate) fn best_fit(&self, server: &Server) -> Option<(u64, ScopeNumber)> {
+        let room = server.room();
+        if room == 0 || self.waiting.is_empty() {
+            return None;
+        }
+        let targets = server.target_names();
+        targets
+            .filter_map(|target| best_within(self.waiting.get(target)?, room))
+            .min()
+    }
+}
+
+/// The first head, in queue order, whose weight is at most `room`.
+fn best_within(
+    heads: &SortedSet<(u32, u64, ScopeNumber)>,
+    room: u32,
+) -> Option<(u64, ScopeNumber)> {
+    let mut best = None;
+    let mut next = heads.first();
+    while let Some((weight, order, pool)) = next.filter(|(weight, ..)| *weight <= room) {
+        if best.is_none_or(|best| (*order, *pool) < best) {
+            best = Some((*order, *pool));
+        }
+        next = heads.range((weight + 1, 0, ScopeNumber(0))..).next();
+    }
+    best
+}
+
+enum Target<'a> {
+    Group(&'a Group),
+    Single(&'a Placed),
+}
+
+impl<'a> Target<'a> {
+    /// The eligible server with the fewest jobs. The lowest id wins a tie.
+    fn least_loaded(&self, weight: u32) -> Option<(u32, Label)> {
+        let group = match self {
+            Target::Single(server) => {
+                return (server.room >= weight).then_some((server.jobs, server.label));
+            }
+            Target::Group(group) => group,
+        };
+        let own = weight.ilog2();
+        let mut best: Option<(u32, Label)> = None;
+        let mut next = own;
+        if !weight.is_power_of_two() {
+            // Some servers in the weight's own size class may be too full.
+            let fits = |label| group.by_id.get(&label).is_some_and(|room| *room >= weight);
+            best = group
+                .by_load
+                .range((own, 0, Label(0))..(own + 1, 0, Label(0)))
+                .find(|(_, _, label)| fits(*label))
+                .map(|(_, jobs, label)| (*jobs, *label));
+            next = own + 1;
+        }
+        let highest = group.by_load.last()?.0;
+        while next <= highest {
+            let (class, jobs, label) = group.by_load.range((next, 0, Label(0))..).next()?;
+            if best.is_none_or(|best| (*jobs, *label) < best) {
+                best = Some((*jobs, *label));
+            }
+            next = class + 1;
+        }
+        best
+    }
+
+    /// The first eligible server at or after `from`.
+    fn first_from(&self, from: Option<Label>, weight: u32) -> Option<Label> {
+        self.eligible_from(from, weight).next()
+    }
+
+    fn last(&self, weight: u32) -> Option<Label> {
+        self.eligible_from(None, weight).next_back()
+    }
+
+    fn eligible_from(
+        &self,
+        from: Option<Label>,
+        weight: u32,
+    ) -> impl DoubleEndedIterator<Item = Label> + use<'a> {
+        let from = from.unwrap_or(Label(0));
+        let (group, single) = match self {
+            Target::Group(group) => (Some(*group), None),
+            Target::Single(server) => (None, Some(*server)),
+        };
+        let single = single
+            .filter(|server| server.room >= weight && server.label >= from)
+            .map(|server| server.label);
+        let members = group.map(|group| group.by_id.range(from..));
+        let members = members.into_iter().flatten();
+        let members = members
+            .filter(move |(_, room)| **room >= weight)
+            .map(|(label, _)| *label);
+        members.chain(single)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::format;
+
+    #[test]
+    fn labels_keep_the_order_of_ids_when_there_is_no_room_left_between_two() {
+        let mut fleet = Fleet::default();
+        let mut server = Server {
+            online: true,
+            ..Server::default()
+        };
+        server.definition.enabled = true;
+        server.definition.groups = Vec::from(["g".into()]);
+        // Each id sorts between the previous one and "b", which halves the gap.
+        let ids = (0..300).map(|step| format!("a{step:04}"));
+        for (number, id) in ["b".into()].into_iter().chain(ids).enumerate() {
+            let number = ServerNumber(u32::try_from(number).unwrap_or(u32::MAX));
+            fleet.place(&id, number, Some(&server));
+            let labels: Vec<Label> = fleet.numbers.values().map(|(_, label)| *label).collect();
+            assert!(labels.is_sorted_by(|one, two| one < two), "after {id}");
+        }
+        let group = fleet.groups.get("g").map(|group| group.by_load.iter());
+        let found = group.into_iter().flatten().map(|(_, _, label)| label);
+        assert!(found.eq(fleet.numbers.values().map(|(_, label)| label)));
+        assert_eq!(fleet.labels.values().count(), 301);
+    }
+}

@@ -1,0 +1,84 @@
+//! Reference-counted job specs, so that jobs with the same spec share one copy.
+
+use crate::collections::sorted::SortedMap;
+use crate::model::job::TermsNumber;
+use crate::model::job_spec::{Rules, Terms};
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+
+/// A job spec with the values derived from it.
+#[derive(Debug)]
+pub(crate) struct InternedSpec {
+    pub(crate) terms: Arc<Terms>,
+    pub(crate) rules: Rules,
+    /// `cap:KEY` or `event:ID`, or `None` if each job has its own pool. A workflow child without a
+    /// key uses its node's pool instead (S9).
+    pub(crate) pool_name: Option<Box<str>>,
+}
+
+impl InternedSpec {
+    pub(crate) fn of(terms: Arc<Terms>) -> InternedSpec {
+        let rules = Rules::of(&terms.limits);
+        let pool_name = match (&rules.cap_key, &terms.event) {
+            (Some(key), _) => Some(format!("cap:{key}").into_boxed_str()),
+            (None, Some(event)) => Some(format!("event:{event}").into_boxed_str()),
+            (None, None) => None,
+        };
+        InternedSpec {
+            terms,
+            rules,
+            pool_name,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Interner {
+    by_terms: SortedMap<Arc<Terms>, TermsNumber>,
+    by_number: SortedMap<TermsNumber, (Arc<InternedSpec>, u64)>,
+}
+
+impl Interner {
+    pub(crate) fn get(&self, number: TermsNumber) -> Option<&Arc<InternedSpec>> {
+        self.by_number.get(&number).map(|(interned, _)| interned)
+    }
+
+    pub(crate) fn find(&self, terms: &Terms) -> Option<TermsNumber> {
+        self.by_terms.get(terms).copied()
+    }
+
+    /// Adds a spec with a reference count of zero.
+    pub(crate) fn insert(&mut self, number: TermsNumber, terms: Arc<Terms>) {
+        let interned = Arc::new(InternedSpec::of(Arc::clone(&terms)));
+        self.by_terms.insert(terms, number);
+        self.by_number.insert(number, (interned, 0));
+    }
+
+    /// Increments the reference count. Returns `None` for an unknown spec.
+    pub(crate) fn acquire_spec(&mut self, number: TermsNumber) -> Option<Arc<InternedSpec>> {
+        let (interned, uses) = self.by_number.get_mut(&number)?;
+        *uses += 1;
+        Some(Arc::clone(interned))
+    }
+
+    /// Decrements the reference count. Returns whether the spec was removed.
+    pub(crate) fn release(&mut self, number: TermsNumber) -> bool {
+        let Some((interned, uses)) = self.by_number.get_mut(&number) else {
+            return false;
+        };
+        *uses = uses.saturating_sub(1);
+        if *uses > 0 {
+            return false;
+        }
+        let terms = Arc::clone(&interned.terms);
+        self.by_number.remove(&number);
+        self.by_terms.remove(&terms);
+        true
+    }
+
+    /// Whether any spec is unreferenced, which means that the state is inconsistent.
+    pub(crate) fn has_unused(&self) -> bool {
+        self.by_number.values().any(|(_, uses)| *uses == 0)
+    }
+}

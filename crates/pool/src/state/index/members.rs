@@ -1,0 +1,179 @@
+//! Indexes each pool's jobs by spec, to detect mismatched limits (S35).
+//!
+//! The distinct concurrency, rate and queue settings of a pool are sorted, so checking the first
+//! and last value finds any mismatch.
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::format::text;
+use crate::model::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
+use crate::model::job_spec::{RateSettings, Rules};
+use crate::model::limits::{Align, Style};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+/// The settings that all jobs in a pool should share.
+fn pool_settings(rules: &Rules) -> (u32, Option<RateSettings>, Option<u32>) {
+    (rules.amount, rules.rate, rules.queue)
+}
+
+/// Unfinished jobs by pool and spec.
+#[derive(Debug, Default)]
+pub(crate) struct Members {
+    jobs: SortedMap<(ScopeNumber, TermsNumber), Ranked>,
+    amounts: SortedSet<(ScopeNumber, u32, TermsNumber)>,
+    rates: SortedSet<(ScopeNumber, Option<RateSettings>, TermsNumber)>,
+    queues: SortedSet<(ScopeNumber, u32, TermsNumber)>,
+}
+
+const TERMS_MIN: TermsNumber = TermsNumber(0);
+
+const TERMS_MAX: TermsNumber = TermsNumber(u64::MAX);
+
+impl Members {
+    pub(super) fn any(&self, pool: ScopeNumber, terms: TermsNumber) -> Option<JobNumber> {
+        let jobs = self.jobs.get(&(pool, terms))?;
+        jobs.first().map(JobNumber)
+    }
+
+    /// The most recently interned spec used in the pool.
+    pub(crate) fn newest_spec(&self, pool: ScopeNumber) -> Option<TermsNumber> {
+        let all = (pool, TERMS_MIN)..=(pool, TERMS_MAX);
+        let newest = self.jobs.range(all).next_back();
+        newest.map(|((_, terms), _)| *terms)
+    }
+
+    /// `None` for an empty pool, and `Some(None)` if its jobs have several specs.
+    fn only_spec(&self, pool: ScopeNumber) -> Option<Option<TermsNumber>> {
+        let all = (pool, TERMS_MIN)..=(pool, TERMS_MAX);
+        let mut terms = self.jobs.range(all).map(|((_, terms), _)| *terms);
+        let first = terms.next()?;
+        Some(Some(first).filter(|_| terms.next().is_none()))
+    }
+
+    pub(crate) fn join(
+        &mut self,
+        pool: ScopeNumber,
+        terms: TermsNumber,
+        rules: &Rules,
+        job: JobNumber,
+    ) {
+        let jobs = self.jobs.entry((pool, terms)).or_default();
+        jobs.insert(job.0);
+        if jobs.len() == 1 {
+            let (amount, rate, queue) = pool_settings(rules);
+            self.amounts.insert((pool, amount, terms));
+            self.rates.insert((pool, rate, terms));
+            self.queues.extend(queue.map(|queue| (pool, queue, terms)));
+        }
+    }
+
+    pub(crate) fn leave(
+        &mut self,
+        pool: ScopeNumber,
+        terms: TermsNumber,
+        rules: &Rules,
+        job: JobNumber,
+    ) {
+        let Some(jobs) = self.jobs.get_mut(&(pool, terms)) else {
+            return;
+        };
+        jobs.remove(job.0);
+        if jobs.is_empty() {
+            self.jobs.remove(&(pool, terms));
+            let (amount, rate, queue) = pool_settings(rules);
+            self.amounts.remove(&(pool, amount, terms));
+            self.rates.remove(&(pool, rate, terms));
+            if let Some(queue) = queue {
+                self.queues.remove(&(pool, queue, terms));
+            }
+        }
+    }
+
+    /// Whether any job in the pool has a different rate.
+    pub(crate) fn rates_differ(&self, pool: ScopeNumber, rate: RateSettings) -> bool {
+        self.differing_rate(pool, Some(rate)).is_some()
+    }
+
+    fn differing_rate(
+        &self,
+        pool: ScopeNumber,
+        ours: Option<RateSettings>,
+    ) -> Option<(Option<RateSettings>, TermsNumber)> {
+        let all = (pool, None, TERMS_MIN)..=(pool, Some(RATE_MAX), TERMS_MAX);
+        let mut ends = self.rates.range(all);
+        let found = [ends.next(), ends.next_back()];
+        let found = found
+            .into_iter()
+            .flatten()
+            .find(|(_, theirs, _)| *theirs != ours);
+        found.map(|(_, theirs, terms)| (*theirs, *terms))
+    }
+
+    /// Compares a new job's amount, rate and queue with the pool's. Returns each mismatch with a
+    /// job that shows it (S35).
+    pub(crate) fn differences(
+        &self,
+        pool: ScopeNumber,
+        terms: TermsNumber,
+        rules: &Rules,
+    ) -> Vec<(JobNumber, Difference)> {
+        let mut found = Vec::new();
+        if self.only_spec(pool).is_none_or(|only| only == Some(terms)) {
+            return found;
+        }
+        let (amount, rate, queue) = pool_settings(rules);
+        let mut warn = |what: &str, ours: String, theirs: String, terms: TermsNumber| {
+            if let Some(job) = self.any(pool, terms) {
+                let difference = Difference {
+                    what: what.into(),
+                    ours,
+                    theirs,
+                    job: "".into(),
+                };
+                found.push((job, difference));
+            }
+        };
+        if let Some((theirs, terms)) = differing(&self.amounts, pool, amount) {
+            warn(text::AMOUNT, amount.to_string(), theirs.to_string(), terms);
+        }
+        if let Some((theirs, terms)) = self.differing_rate(pool, rate) {
+            warn(text::RATE, text::rate(rate), text::rate(theirs), terms);
+        }
+        if let Some(ours) = queue
+            && let Some((theirs, terms)) = differing(&self.queues, pool, ours)
+        {
+            warn(
+                text::QUEUE_AMOUNT,
+                ours.to_string(),
+                theirs.to_string(),
+                terms,
+            );
+        }
+        found
+    }
+}
+
+/// The upper bound for range scans.
+const RATE_MAX: RateSettings = RateSettings {
+    rate: u32::MAX,
+    window_s: u32::MAX,
+    style: Style::TokenBucket,
+    align: Align::Utc,
+    burst: u32::MAX,
+};
+
+/// The pool's lowest or highest value, if it differs from `ours`.
+fn differing(
+    values: &SortedSet<(ScopeNumber, u32, TermsNumber)>,
+    pool: ScopeNumber,
+    ours: u32,
+) -> Option<(u32, TermsNumber)> {
+    let mut ends = values.range((pool, 0, TERMS_MIN)..=(pool, u32::MAX, TERMS_MAX));
+    let found = [ends.next(), ends.next_back()];
+    found
+        .into_iter()
+        .flatten()
+        .find(|(_, it, _)| *it != ours)
+        .map(|(_, it, terms)| (*it, *terms))
+}

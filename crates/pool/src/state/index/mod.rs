@@ -1,0 +1,88 @@
+//! Indexes derived from the tables. Snapshots omit them, and a restore rebuilds them.
+
+pub(crate) mod demand;
+pub(crate) mod fleet;
+pub(crate) mod interner;
+pub(crate) mod job_ids;
+pub(crate) mod members;
+pub(crate) mod waiter_classes;
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
+use crate::model::time::Instant;
+use crate::state::index::demand::DemandIndex;
+use crate::state::index::fleet::Fleet;
+use crate::state::index::interner::Interner;
+use crate::state::index::job_ids::JobIds;
+use crate::state::index::members::Members;
+use crate::state::index::waiter_classes::WaiterClasses;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+/// Why a head became a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WakeSource {
+    /// The head is new, or its pool has a free slot.
+    Due,
+    /// A rate opened.
+    Rate(ScopeNumber),
+    /// A server has free capacity.
+    Server(ServerNumber),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    pub(crate) job_ids: JobIds,
+    pub(crate) scope_names: SortedMap<Arc<str>, ScopeNumber>,
+    pub(crate) scopes: SortedMap<ScopeNumber, Box<ScopeIndex>>,
+    pub(crate) interner: Interner,
+    /// Cached specs for launches that inherit everything, by event. Definition changes clear it.
+    pub(crate) plain: SortedMap<Box<str>, TermsNumber>,
+    pub(crate) members: Members,
+    pub(crate) fleet: Fleet,
+    /// Attempts by the server that holds them.
+    pub(crate) held: SortedSet<(ServerNumber, JobNumber)>,
+    /// How many jobs are starting or active.
+    pub(crate) running: u64,
+    /// Delayed jobs by due time.
+    pub(crate) delayed: SortedSet<(Instant, JobNumber)>,
+    /// Starting jobs by confirmation deadline.
+    pub(crate) starting: SortedSet<(Instant, JobNumber)>,
+    /// Active jobs by the end of their time limit (S50).
+    pub(crate) time_limits: SortedSet<(Instant, JobNumber)>,
+    /// Finished jobs by end time.
+    pub(crate) finished: SortedSet<(Instant, JobNumber)>,
+    /// Unfinished jobs with a caller lease.
+    pub(crate) leased: SortedSet<JobNumber>,
+    /// Open windows by expiry time.
+    pub(crate) expiries: SortedSet<(Instant, ScopeNumber)>,
+    /// Rates with waiters, by the time that they open.
+    pub(crate) openings: SortedSet<(Instant, ScopeNumber)>,
+    /// Overrides by expiry time.
+    pub(crate) override_ends: SortedSet<(Instant, ScopeNumber)>,
+    /// Scopes with an override.
+    pub(crate) overrides: SortedSet<ScopeNumber>,
+    pub(crate) demand: DemandIndex,
+    pub(crate) classes: WaiterClasses,
+    /// The number of heads evaluated and segments moved.
+    pub(crate) visited: u64,
+    /// Lone heads and class representatives that wait for a rate, as (rate, order, pool).
+    pub(crate) rate_waiters: SortedSet<(ScopeNumber, u64, ScopeNumber)>,
+    /// Heads to evaluate, in S19 order across pools.
+    pub(crate) candidates: SortedSet<(u64, ScopeNumber, WakeSource)>,
+    /// Closed windows whose history rows are not swept yet.
+    pub(crate) closed_windows: SortedSet<u64>,
+}
+
+/// The derived data of one scope.
+#[derive(Debug, Default)]
+pub(crate) struct ScopeIndex {
+    /// The orders of queued jobs.
+    pub(crate) queue: Ranked,
+    /// The numbers of starting and active jobs.
+    pub(crate) running: Ranked,
+    pub(crate) delayed: u64,
+    pub(crate) expiry: Option<Instant>,
+    pub(crate) opening: Option<Instant>,
+}

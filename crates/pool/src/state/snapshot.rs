@@ -1,0 +1,216 @@
+//! Writes the state as a sequence of rows.
+//!
+//! A walk is an incremental scan that sees all tables as they were when it began, while later
+//! entries are applied. It covers the header and tables; `engine/restore.rs` rebuilds the indexes.
+
+use crate::model::audit::{AuditRecord, AuditValues};
+use crate::model::format::{AUDIT_VALUES, FORMAT_FIRST};
+use crate::model::job::{
+    Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
+};
+use crate::model::job_spec::Terms;
+use crate::model::scope::{Gate, Scope};
+use crate::model::server::Server;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::tables::{Header, StoredCategory, StoredEvent};
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// One row of a snapshot: the header, then the tables in this order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Row<'a> {
+    /// The header and the digest of the whole state. Always the first row.
+    Header(Box<Header>, u64),
+    /// An event.
+    Event(Cow<'a, StoredEvent>),
+    /// A category.
+    Category(Cow<'a, StoredCategory>),
+    /// A server.
+    Server(ServerNumber, Cow<'a, Server>),
+    /// An interned job spec.
+    Terms(TermsNumber, Cow<'a, Terms>),
+    /// A pool or bucket.
+    Scope(ScopeNumber, Cow<'a, Scope>),
+    /// A job.
+    Job(JobNumber, Cow<'a, Job>),
+    /// The parameters of a job.
+    Params(JobNumber, Cow<'a, Params>),
+    /// Sliding window history: window number, time and number of starts.
+    Run(u64, Instant, u32),
+    /// A waiter class segment: class, order of the first head, and gate.
+    Stretch(KindNumber, u64, Gate),
+    /// An audit record and its number.
+    Audit(u64, Cow<'a, AuditRecord>),
+    /// The before and after values of the audit record with this number.
+    AuditValues(u64, Cow<'a, AuditValues>),
+}
+
+impl Row<'_> {
+    /// The format that introduced this kind of row (S52).
+    #[must_use]
+    pub fn format(&self) -> u32 {
+        match self {
+            Row::Header(..)
+            | Row::Event(..)
+            | Row::Category(..)
+            | Row::Server(..)
+            | Row::Terms(..)
+            | Row::Scope(..)
+            | Row::Job(..)
+            | Row::Params(..)
+            | Row::Run(..)
+            | Row::Stretch(..)
+            | Row::Audit(..) => FORMAT_FIRST,
+            Row::AuditValues(..) => AUDIT_VALUES,
+        }
+    }
+}
+
+/// Another snapshot scan is in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WalkUnderWay;
+
+impl fmt::Display for WalkUnderWay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a snapshot scan is already in progress")
+    }
+}
+
+impl core::error::Error for WalkUnderWay {}
+
+/// The progress of a snapshot scan.
+#[derive(Debug)]
+pub(crate) struct WalkState {
+    /// The captured header and digest, until they are emitted.
+    header: Option<(Box<Header>, u64)>,
+    /// The table being scanned.
+    table: u8,
+}
+
+impl Pool {
+    /// Starts a point-in-time scan and returns its number of rows.
+    ///
+    /// # Errors
+    /// Another scan is in progress.
+    pub fn begin_walk(&mut self) -> Result<u64, WalkUnderWay> {
+        if self.walk.is_some() {
+            return Err(WalkUnderWay);
+        }
+        let header = Some((Box::new(self.header.clone()), self.digest()));
+        self.walk = Some(WalkState { header, table: 0 });
+        self.events.begin_walk();
+        self.categories.begin_walk();
+        self.servers.begin_walk();
+        self.terms.begin_walk();
+        self.scopes.begin_walk();
+        self.jobs.begin_walk();
+        self.params.begin_walk();
+        self.runs.begin_walk();
+        self.segments.begin_walk();
+        self.audit.begin_walk();
+        self.audit_values.begin_walk();
+        let tables = [
+            self.events.len(),
+            self.categories.len(),
+            self.servers.len(),
+            self.terms.len(),
+            self.scopes.len(),
+            self.jobs.len(),
+            self.params.len(),
+            self.runs.len(),
+            self.segments.len(),
+            self.audit.len(),
+            self.audit_values.len(),
+        ];
+        let header = 1;
+        Ok(header + tables.into_iter().map(|rows| rows as u64).sum::<u64>())
+    }
+
+    /// Emits the next rows in [`Row`] order, up to `rows_max` (treated as at least 1). Returns
+    /// false if the scan is finished or none is in progress.
+    pub fn walk(&mut self, rows_max: usize, emit: &mut dyn FnMut(&Row<'_>)) -> bool {
+        let mut left = rows_max.max(1);
+        while left > 0 {
+            let Some(walk) = &mut self.walk else {
+                return false;
+            };
+            if let Some((header, digest)) = walk.header.take() {
+                emit(&Row::Header(header, digest));
+                left -= 1;
+                continue;
+            }
+            let table = walk.table;
+            let given = self.walk_one(table, left, emit);
+            if given < left
+                && let Some(walk) = &mut self.walk
+            {
+                walk.table += 1;
+                if table == LAST_TABLE {
+                    self.walk = None;
+                    return false;
+                }
+            }
+            left -= given;
+        }
+        true
+    }
+
+    fn walk_one(&mut self, table: u8, rows_max: usize, emit: &mut dyn FnMut(&Row<'_>)) -> usize {
+        match table {
+            0 => self
+                .events
+                .walk(rows_max, |_, it| emit(&Row::Event(Cow::Borrowed(it)))),
+            1 => self.categories.walk(rows_max, |_, it| {
+                emit(&Row::Category(Cow::Borrowed(it)));
+            }),
+            2 => self.servers.walk(rows_max, |key, it| {
+                emit(&Row::Server(*key, Cow::Borrowed(it)));
+            }),
+            3 => self.terms.walk(rows_max, |key, it| {
+                emit(&Row::Terms(*key, Cow::Borrowed(it)));
+            }),
+            4 => self.scopes.walk(rows_max, |key, it| {
+                emit(&Row::Scope(*key, Cow::Borrowed(it)));
+            }),
+            5 => self.jobs.walk(rows_max, |key, it| {
+                emit(&Row::Job(*key, Cow::Borrowed(it)));
+            }),
+            6 => self.params.walk(rows_max, |key, it| {
+                emit(&Row::Params(*key, Cow::Borrowed(it)));
+            }),
+            7 => self.runs.walk(rows_max, |(window, at), starts| {
+                emit(&Row::Run(*window, *at, *starts));
+            }),
+            8 => self.segments.walk(rows_max, |(class, begin), gate| {
+                emit(&Row::Stretch(*class, *begin, *gate));
+            }),
+            9 => self.audit.walk(rows_max, |number, it| {
+                emit(&Row::Audit(*number, Cow::Borrowed(it)));
+            }),
+            _ => self.audit_values.walk(rows_max, |number, it| {
+                emit(&Row::AuditValues(*number, Cow::Borrowed(it)));
+            }),
+        }
+    }
+
+    /// Cancels the current scan, if any.
+    pub fn end_walk(&mut self) {
+        self.walk = None;
+        self.events.end_walk();
+        self.categories.end_walk();
+        self.servers.end_walk();
+        self.terms.end_walk();
+        self.scopes.end_walk();
+        self.jobs.end_walk();
+        self.params.end_walk();
+        self.runs.end_walk();
+        self.segments.end_walk();
+        self.audit.end_walk();
+        self.audit_values.end_walk();
+    }
+}
+
+const LAST_TABLE: u8 = 10;

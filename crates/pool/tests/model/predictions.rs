@@ -1,0 +1,448 @@
+//! Checks predictions by running a copy of the pool forward with empty entries.
+//!
+//! Starting jobs are confirmed, since a start timeout would be an outside event. Each job is
+//! checked alone, among queued jobs, and among delayed jobs too. Alone, every prediction must be
+//! exact. Among others, exact predictions must hold and the rest must be lower bounds.
+//!
+//! Batch dry runs are compared with the result of applying the batch.
+
+use crate::history::{Fact, Model};
+use crate::restore_copy;
+use crate::windows::Opening;
+use fermata_pool::Pool;
+use fermata_pool::command::{Command, Entry, Launch};
+use fermata_pool::outcome::{Applied, JobOutcome, Move, Outcome, Reason, Refusal, Standing};
+use fermata_pool::query::{JobFilter, StateKind};
+use fermata_pool::terms::RateSettings;
+use fermata_pool::time::{Boundaries, Instant, Stamp};
+use std::collections::BTreeMap;
+
+type Holds = Result<(), String>;
+
+/// Maximum entries simulated per job.
+const ENTRIES_MAX: usize = 300;
+/// More jobs than any scenario has.
+const JOBS_MAX: usize = 1_000;
+
+/// The local boundaries after an instant.
+pub(crate) type Calendar<'a> = &'a dyn Fn(Instant) -> Boundaries;
+
+impl Model {
+    /// When one more start is allowed by a rate, if nothing but time happens.
+    fn next_start(&self, scope: &str, calendar: Calendar<'_>) -> Option<Instant> {
+        let sizes = self.override_of(scope);
+        let opening = |model: &Model| match model.window(scope) {
+            Some(window) => window.opening(),
+            None if model.override_of(scope).and_then(|it| it.count) == Some(0) => Opening::Never,
+            None => Opening::Open,
+        };
+        let ends = sizes.and_then(|sizes| sizes.expires_at);
+        match opening(self) {
+            Opening::Open => return Some(self.now()),
+            Opening::At(at) if ends.is_none_or(|ends| at < ends) => return Some(at),
+            Opening::At(_) | Opening::Never => {}
+        }
+        let mut later = self.clone();
+        later.push(Fact::Entry {
+            index: self.entry().0,
+            at: ends?,
+            boundaries: calendar(ends?),
+        });
+        later.push(Fact::OverrideRanOut(scope.into()));
+        match opening(&later) {
+            Opening::Open => ends,
+            Opening::At(at) => Some(at),
+            Opening::Never => None,
+        }
+    }
+}
+
+/// The rates of all pools and buckets.
+pub(crate) fn rates(model: &Model, pool: &Pool, calendar: Calendar<'_>) -> Holds {
+    for scope in model.scopes() {
+        let expected = model.next_start(&scope, calendar);
+        let found = pool.rate_opens_at(&scope, model.now(), calendar);
+        if expected != found {
+            return Err(format!(
+                "{scope} allows one more start: the list says {expected:?}, the pool {found:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A copy of the pool in which only time passes.
+struct Future<'a> {
+    pool: Pool,
+    index: u64,
+    calendar: Calendar<'a>,
+    /// Jobs delayed for a retry since the copy was made.
+    delayed: Vec<Box<str>>,
+}
+
+impl<'a> Future<'a> {
+    fn of(pool: &mut Pool, index: u64, calendar: Calendar<'a>) -> Result<Self, String> {
+        let mut future = Future {
+            pool: restore_copy(pool)?,
+            index,
+            calendar,
+            delayed: Vec::new(),
+        };
+        let now = future.pool.stamp().at;
+        future.confirm(now);
+        Ok(future)
+    }
+
+    fn apply(&mut self, at: Instant, commands: Vec<Command>) -> Vec<Outcome> {
+        self.index += 1;
+        let entry = Entry {
+            claim: self.pool.claim(),
+            stamp: Stamp {
+                at,
+                boundaries: (self.calendar)(at),
+            },
+            commands,
+        };
+        let applied = self.pool.apply(self.index, &entry);
+        let is_delayed = |it: &&Move| it.standing == Standing::Delayed;
+        let delayed = applied.moves.iter().filter(is_delayed);
+        self.delayed.extend(delayed.map(|it| Box::from(&*it.job)));
+        applied.outcomes.expect("the claim in force")
+    }
+
+    fn in_state(&self, state: StateKind) -> Vec<Box<str>> {
+        let filter = JobFilter {
+            state: Some(state),
+            ..JobFilter::default()
+        };
+        let page = self.pool.jobs(&filter, None, JOBS_MAX, JOBS_MAX);
+        page.jobs.iter().map(|it| Box::from(&*it.job.id)).collect()
+    }
+
+    /// Every job that is starting is confirmed.
+    fn confirm(&mut self, at: Instant) {
+        let starting = self.in_state(StateKind::Starting);
+        let attempt = |id: &str| self.pool.job(id).map_or(0, |view| view.job.attempt);
+        let confirmations = starting.iter().map(|id| Command::Started {
+            job: id.clone(),
+            attempt: attempt(id),
+            from: None,
+        });
+        let confirmations: Vec<Command> = confirmations.collect();
+        if !confirmations.is_empty() {
+            self.apply(at, confirmations);
+        }
+    }
+
+    /// Advances to the next deadline. Returns false if there is none.
+    fn tick(&mut self, until: Option<Instant>) -> bool {
+        let now = self.pool.stamp().at;
+        let next = self.pool.next_deadline().map(|next| next.max(now));
+        let next = match (next, until) {
+            (Some(next), Some(until)) => next.min(until),
+            (Some(next), None) => next,
+            (None, until) => match until {
+                Some(until) => until,
+                None => return false,
+            },
+        };
+        self.apply(next, Vec::new());
+        self.confirm(next);
+        true
+    }
+
+    /// Runs until the job stops waiting, and returns the time and its status.
+    fn follow(&mut self, id: &str) -> Option<(Instant, Standing)> {
+        for _ in 0..ENTRIES_MAX {
+            match self.pool.standing(id)? {
+                Standing::Queued | Standing::Delayed => {}
+                Standing::Active { attempt, server } => {
+                    let started = Standing::Starting { attempt, server };
+                    return Some((self.pool.stamp().at, started));
+                }
+                other => return Some((self.pool.stamp().at, other)),
+            }
+            if !self.tick(None) {
+                break;
+            }
+        }
+        None
+    }
+
+    /// Cancels all other delayed jobs, so that they cannot interfere.
+    fn cancel_delayed(&mut self, but: &str) {
+        let delayed = self.in_state(StateKind::Delayed).into_iter();
+        let others = delayed.filter(|other| **other != *but);
+        let cancel = others.map(|job| Command::Cancel { job }).collect();
+        let now = self.pool.stamp().at;
+        self.apply(now, cancel);
+        self.confirm(now);
+    }
+
+    /// Whether another job was scheduled for a retry.
+    fn others_were_delayed(&self, id: &str) -> bool {
+        self.delayed.iter().any(|delayed| **delayed != *id)
+    }
+
+    fn settings(&self) -> BTreeMap<u64, RateSettings> {
+        let windows = self.pool.windows("", Instant::EPOCH);
+        windows.map(|it| (it.number, it.settings)).collect()
+    }
+}
+
+/// A prediction for one job.
+#[derive(Debug)]
+struct Prediction {
+    earliest: Option<Instant>,
+    is_exact: bool,
+    aborts: Option<(Instant, Reason)>,
+    /// Whether the limits, and so the pool, are resolved.
+    is_fixed: bool,
+}
+
+fn foretold(future: &Future<'_>, id: &str) -> Option<Prediction> {
+    let why = future
+        .pool
+        .why(id, future.pool.stamp().at, future.calendar)?;
+    Some(Prediction {
+        earliest: why.earliest,
+        is_exact: why.is_exact,
+        aborts: why.aborts,
+        is_fixed: why.pool.is_some(),
+    })
+}
+
+/// Whether an exact prediction came true.
+fn has_come(told: &Prediction, came: Option<&(Instant, Standing)>) -> bool {
+    match (told.earliest, told.aborts, came) {
+        (Some(starts), None, Some((at, Standing::Starting { .. }))) => starts == *at,
+        (None, Some((aborts, why)), Some((at, Standing::Aborted { reason }))) => {
+            (aborts, why) == (*at, *reason)
+        }
+        (None, None, None) => true,
+        _ => false,
+    }
+}
+
+/// Every job that waits or is delayed, alone and among the others.
+pub(crate) fn jobs(pool: &mut Pool, index: u64, calendar: Calendar<'_>) -> Holds {
+    let now = Future::of(pool, index, calendar)?;
+    let mut waiting = now.in_state(StateKind::Queued);
+    waiting.extend(now.in_state(StateKind::Delayed));
+    for id in &waiting {
+        alone(Future::of(pool, index, calendar)?, id, &waiting)?;
+        among_waiting(Future::of(pool, index, calendar)?, id)?;
+        among_others(Future::of(pool, index, calendar)?, id)?;
+    }
+    Ok(())
+}
+
+fn alone(mut future: Future<'_>, id: &str, waiting: &[Box<str>]) -> Holds {
+    let others = waiting.iter().filter(|other| ***other != *id);
+    let cancel = others.map(|job| Command::Cancel { job: job.clone() });
+    let now = future.pool.stamp().at;
+    future.apply(now, cancel.collect());
+    future.confirm(now);
+    if !matches!(
+        future.pool.standing(id),
+        Some(Standing::Queued | Standing::Delayed)
+    ) {
+        return Ok(());
+    }
+    let told = foretold(&future, id).ok_or("no reason of a job that waits")?;
+    let came = future.follow(id);
+    let is_right = if told.is_fixed {
+        has_come(&told, came.as_ref()) && (told.is_exact || told.earliest.is_none())
+    } else {
+        !told.is_exact
+            && came
+                .as_ref()
+                .is_none_or(|(at, _)| told.earliest <= Some(*at))
+    };
+    if is_right {
+        return Ok(());
+    }
+    Err(format!(
+        "{id} alone: it is foretold {told:?}, and came {came:?}"
+    ))
+}
+
+fn among_waiting(mut future: Future<'_>, id: &str) -> Holds {
+    future.cancel_delayed(id);
+    if !matches!(
+        future.pool.standing(id),
+        Some(Standing::Queued | Standing::Delayed)
+    ) {
+        return Ok(());
+    }
+    let told = foretold(&future, id).ok_or("no reason of a job that waits")?;
+    if !told.is_exact && told.aborts.is_none() {
+        return Ok(());
+    }
+    let came = future.follow(id);
+    if future.others_were_delayed(id) || has_come(&told, came.as_ref()) {
+        return Ok(());
+    }
+    Err(format!(
+        "{id} among those that wait: it is foretold {told:?}, and came {came:?}"
+    ))
+}
+
+fn among_others(mut future: Future<'_>, id: &str) -> Holds {
+    if !matches!(
+        future.pool.standing(id),
+        Some(Standing::Queued | Standing::Delayed)
+    ) {
+        return Ok(());
+    }
+    let told = foretold(&future, id).ok_or("no reason of a job that waits")?;
+    let settings = future.settings();
+    let came = future.follow(id);
+    // A retry's due time was unknown at the time of the prediction.
+    let is_known = !future.others_were_delayed(id);
+    let is_certain = told.is_exact || told.aborts.is_some();
+    // Another job may change the settings of a sliding window or token bucket (S26).
+    let now = future.settings();
+    let resized = settings
+        .iter()
+        .any(|(window, settings)| now.get(window).is_some_and(|it| it != settings));
+    let is_right = match (&came, told.earliest) {
+        _ if is_certain && is_known => has_come(&told, came.as_ref()),
+        (Some((at, Standing::Starting { .. })), Some(earliest)) => resized || *at >= earliest,
+        _ => true,
+    };
+    if is_right {
+        return Ok(());
+    }
+    Err(format!(
+        "{id} among others: it is foretold {told:?}, and came {came:?}"
+    ))
+}
+
+/// Relaunching an aborted job succeeds at the predicted time and fails just before it.
+pub(crate) fn retry(pool: &mut Pool, index: u64, calendar: Calendar<'_>, launch: &Launch) -> Holds {
+    for falls_due in [false, true] {
+        let mut future = Future::of(pool, index, calendar)?;
+        if !falls_due {
+            future.cancel_delayed(&launch.id);
+        }
+        admitted(future, launch, calendar)?;
+    }
+    Ok(())
+}
+
+fn admitted(mut future: Future<'_>, launch: &Launch, calendar: Calendar<'_>) -> Holds {
+    let reason = |future: &Future<'_>, at| {
+        let mut again = launch.clone();
+        again.id = "again".into();
+        let would = future.pool.would(&again, at, calendar).ok()?;
+        Some(match would.standing {
+            Standing::Aborted { reason } => Some(reason),
+            _ => None,
+        })
+    };
+    let now = future.pool.stamp().at;
+    let Some(admits) = future.pool.admits_at(&launch.id, now, calendar) else {
+        return Ok(());
+    };
+    for (at, aborted) in [(admits.plus_us(-1), true), (admits, false)] {
+        if at < now {
+            continue;
+        }
+        for _ in 0..ENTRIES_MAX {
+            if future.pool.stamp().at >= at {
+                break;
+            }
+            future.tick(Some(at));
+        }
+        if future.others_were_delayed(&launch.id) {
+            return Ok(());
+        }
+        let Some(came) = reason(&future, at) else {
+            // Rejected because its parent was cancelled with the delayed jobs.
+            return Ok(());
+        };
+        if came.is_some() != aborted {
+            return Err(format!(
+                "{} may be launched again at {admits:?}, but at {at:?} that comes to {came:?}",
+                launch.id
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Dry-runs an entry's launches. Returns `None` if the entry has other commands, follows a pending
+/// deadline, or is late.
+pub(crate) fn rehearse(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing, Refusal>>> {
+    let launches = entry.commands.iter().map(|command| match command {
+        Command::Launch(launch) => Some(&**launch),
+        _ => None,
+    });
+    let launches: Vec<&Launch> = launches.collect::<Option<_>>()?;
+    let at = entry.stamp.at;
+    let is_owed = pool.next_deadline().is_some_and(|next| next <= at);
+    if launches.is_empty() || is_owed || at < pool.stamp().at || entry.claim != pool.claim() {
+        return None;
+    }
+    let calendar = |_| entry.stamp.boundaries;
+    let rehearsal = pool.rehearse(&launches, at, &calendar);
+    let mut rehearsal = rehearsal.expect("a story is small");
+    let mut told = Vec::new();
+    for launch in launches {
+        told.push(rehearsal.would(launch).map(|why| why.standing));
+        rehearsal.launch(launch);
+    }
+    Some(told)
+}
+
+/// Whether a job started on a server that the dry run did not name.
+fn is_random(told: &Result<Standing, Refusal>, came: &Outcome) -> bool {
+    let Outcome::Job(came) = came else {
+        return false;
+    };
+    match (told, &came.standing) {
+        (Ok(Standing::Starting { server, .. }), Standing::Starting { server: on, .. }) => {
+            server.is_none() && on.is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Compares outcomes with the dry run, except for servers chosen by `random`.
+pub(crate) fn matches_dry_run(
+    told: &Option<Vec<Result<Standing, Refusal>>>,
+    applied: &Applied,
+) -> Holds {
+    let (Some(told), Ok(outcomes)) = (told, &applied.outcomes) else {
+        return Ok(());
+    };
+    for (told, came) in told.iter().zip(outcomes) {
+        if is_random(told, came) {
+            // The capacity left for later launches is unknown too.
+            return Ok(());
+        }
+        let is_right = match (told, came) {
+            (
+                Ok(Standing::Starting { attempt, server }),
+                Outcome::Job(JobOutcome {
+                    standing:
+                        Standing::Starting {
+                            attempt: came,
+                            server: on,
+                        },
+                    ..
+                }),
+            ) => attempt == came && server == on,
+            (Ok(told), Outcome::Job(came)) => *told == came.standing,
+            (Err(told), Outcome::Refused(came)) => told == came,
+            _ => false,
+        };
+        if !is_right {
+            return Err(format!(
+                "it was rehearsed as {told:?}, and came as {came:?}"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,310 @@
+//! Both sides of the protocol by which a node joins a cluster.
+//!
+//! The first node generates the cluster id. Every other node learns it from a peer ([`seek`]),
+//! opens its data directory under that id, and announces itself to the leader until it is a voter
+//! ([`announce`]). The same announcement reports changed addresses.
+//!
+//! A node id belongs to one disk. An empty data directory under a known id has lost its votes and
+//! acknowledgements, so it is rejected: remove the old id and join under a new one.
+//!
+//! A node that was removed while offline finds out when it has had no leader for a while and
+//! announces itself. Until then it campaigns and gets no votes.
+
+use super::membership::{
+    CHANGE_TIMEOUT, PROBE_TIMEOUT, admit, change, check, has_caught_up, id_reuse_error, is_leader,
+    promote,
+};
+use crate::core::Core;
+use crate::format::log::MemberRecord;
+use crate::format::raft::NodeId;
+use crate::format::wire::{Answer, Purpose, Request};
+use crate::model::config::Member;
+use crate::model::error::ReplicaError;
+use crate::model::request_error::MembershipError;
+use crate::peer::connection::{Dialer, PeerError};
+use fermata_pool::command::{Command, MemberChange};
+use fermata_pool::state::FORMAT_LATEST;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{ChangeMembers, ReadPolicy};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a new node tries to discover its cluster.
+const SEEK_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// How often a voter checks that there is a leader.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time without a leader after which a node checks whether it was removed.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Discovers the cluster id, retrying the peers until one knows the leader.
+///
+/// # Errors
+/// No peer responds, or the leader rejects an empty data directory under this node id.
+pub(crate) async fn seek(
+    without_cluster: &Dialer,
+    peers: &[String],
+    format_max: u32,
+) -> Result<u128, ReplicaError> {
+    let until = Instant::now() + SEEK_TIMEOUT;
+    let mut last = "no peers configured".to_owned();
+    while Instant::now() < until {
+        for peer in peers {
+            match seek_at(without_cluster, peer, format_max).await {
+                Ok(Ok(cluster)) => return Ok(cluster),
+                Ok(Err(why)) => return Err(ReplicaError::NotJoined { why }),
+                Err(error) => last = error.to_string(),
+            }
+        }
+        sleep(RETRY_DELAY).await;
+    }
+    Err(ReplicaError::NotJoined { why: last })
+}
+
+/// The cluster id of the first peer that responds promptly. Best effort, so that a restart does not
+/// depend on the peers.
+pub(crate) async fn cluster_of(dialer: &Dialer, peers: &[String]) -> Option<u128> {
+    // Id 0 is never in use. Another cluster may have a node with our id, and would refuse it.
+    let nobody = dialer.without_cluster(0);
+    for peer in peers {
+        let seek = Request::Seek {
+            format_max: FORMAT_LATEST,
+        };
+        let question = ask(&nobody, peer, None, seek);
+        if let Ok(Ok(Answer::Cluster { cluster, .. })) = timeout(PROBE_TIMEOUT, question).await {
+            return Some(cluster);
+        }
+    }
+    None
+}
+
+/// Returns the cluster id, or the leader's reason for rejection.
+async fn seek_at(
+    dialer: &Dialer,
+    peer: &str,
+    format_max: u32,
+) -> Result<Result<u128, String>, PeerError> {
+    let mut at = peer.to_owned();
+    // Follows redirects: two requests, unless the leader changes.
+    for _ in 0..3 {
+        let question = ask(dialer, &at, None, Request::Seek { format_max });
+        let Answer::Cluster {
+            cluster,
+            leader,
+            refusal,
+        } = question.await?
+        else {
+            return Err(PeerError::Unexpected("no cluster id".to_owned()));
+        };
+        match leader {
+            None => {
+                return Err(PeerError::Unexpected(
+                    "the cluster has no leader".to_owned(),
+                ));
+            }
+            Some(leader) if leader.peer == at => {
+                return Ok(refusal.map_or(Ok(cluster), Err));
+            }
+            Some(leader) => at = leader.peer,
+        }
+    }
+    Err(PeerError::Unexpected(
+        "the leader keeps changing".to_owned(),
+    ))
+}
+
+async fn ask(
+    dialer: &Dialer,
+    address: &str,
+    to: Option<NodeId>,
+    request: Request,
+) -> Result<Answer, PeerError> {
+    let asking = async {
+        let mut connection = dialer.open(address, to, Purpose::Membership).await?;
+        connection.ask(&request, &[]).await
+    };
+    let Ok(answer) = timeout(CHANGE_TIMEOUT + RETRY_DELAY, asking).await else {
+        return Err(PeerError::Broken(std::io::ErrorKind::TimedOut.into()));
+    };
+    answer
+}
+
+/// Announces this node until it is a voter with current addresses, and again after a period without
+/// a leader, in case it was removed. `peers` are the configured join addresses.
+pub(crate) async fn announce(core: &Core, peers: &[String]) {
+    let mut hint: Option<Member> = None;
+    let mut turn = 0;
+    let mut led = Instant::now();
+    // A node with a log has joined before, and must not rejoin after removal.
+    let has_log = core.raft.is_initialized().await;
+    let mut join = !peers.is_empty() && has_log.is_ok_and(|has_log| !has_log);
+    loop {
+        if is_leader(core) || core.other_leader().is_some() {
+            led = Instant::now();
+        }
+        if is_registered_voter(core) && led.elapsed() < LEADERLESS_TIMEOUT {
+            join = false;
+            sleep(CHECK_INTERVAL).await;
+            continue;
+        }
+        let leader = core.other_leader().or_else(|| hint.take());
+        let address = leader.map(|leader| leader.peer).or_else(|| {
+            let others = others(core, peers);
+            turn += 1;
+            let place = turn % others.len().max(1);
+            others.into_iter().nth(place)
+        });
+        let own = core.own.clone().into();
+        match address {
+            _ if is_leader(core) => drop(handle_announce(core, own, join, core.format_max).await),
+            Some(address) => {
+                let request = Request::Announce {
+                    member: own,
+                    join,
+                    format_max: core.format_max,
+                };
+                match ask(&core.dialer, &address, None, request).await {
+                    Ok(Answer::AskLeader { leader }) => hint = leader.map(Into::into),
+                    Ok(Answer::Refused { why }) => {
+                        tracing::error!(why, "the cluster rejected this node");
+                        core.raft.runtime_config().elect(false);
+                        core.kept_out.get_or_init(|| why);
+                        // Wake leadership watchers so that they see `kept_out`.
+                        core.leadership.send_modify(|_| {});
+                        return;
+                    }
+                    Ok(_) => {}
+                    Err(error) => tracing::debug!(%error, address, "cannot announce this node"),
+                }
+            }
+            None => {}
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Addresses of all peers that may know the leader.
+fn others(core: &Core, peers: &[String]) -> Vec<String> {
+    let members = core.members();
+    let others = members.nodes().filter(|(node, _)| **node != core.node);
+    let others = others.map(|(_, at)| at.peer.clone());
+    peers.iter().cloned().chain(others).collect()
+}
+
+/// Whether this node is a voter with up-to-date addresses.
+fn is_registered_voter(core: &Core) -> bool {
+    core.member(core.node).as_ref() == Some(&core.own)
+        && core.members().voter_ids().any(|voter| voter == core.node)
+}
+
+/// Responds to a discovery request.
+pub(crate) fn handle_seek(core: &Core, from: NodeId, format_max: u32) -> Answer {
+    let known = core.members().membership().get_node(&from).is_some();
+    let has_log = core
+        .raft
+        .data_metrics()
+        .borrow_watched()
+        .replication
+        .as_ref()
+        .and_then(|all| all.get(&from).copied().flatten())
+        .is_some();
+    let votes = core.members().voter_ids().any(|voter| voter == from);
+    let forgot = (known && (votes || has_log)).then(|| {
+        format!(
+            "node {from} is already in the cluster and cannot rejoin with an empty data \
+             directory: remove node {from}, then join with an id that was never used"
+        )
+    });
+    let gone = || id_reuse_error(core, from).filter(|_| !known);
+    let refusal = forgot
+        .or_else(gone)
+        .or_else(|| format_error(core, format_max));
+    Answer::Cluster {
+        cluster: core.cluster,
+        leader: core.leader().map(Into::into),
+        refusal,
+    }
+}
+
+/// An error if the cluster's format is newer than `format_max`.
+fn format_error(core: &Core, format_max: u32) -> Option<String> {
+    let format = core.state.read(fermata_pool::Pool::format);
+    let most = format_max;
+    (format > most).then(|| ReplicaError::TooNew { format, most }.to_string())
+}
+
+/// Admits, updates or promotes the announcing node.
+pub(crate) async fn handle_announce(
+    core: &Core,
+    record: MemberRecord,
+    join: bool,
+    format_max: u32,
+) -> Answer {
+    if !is_leader(core) {
+        return Answer::AskLeader {
+            leader: core.other_leader().map(Into::into),
+        };
+    }
+    let member = Member::from(record);
+    if let Err(why) = check(&member) {
+        return Answer::Refused { why };
+    }
+    if let Some(why) = format_error(core, format_max) {
+        return Answer::Refused { why };
+    }
+    let known = core.member(member.node);
+    let done = match known {
+        None if !join => return reject_removed(core, member.node).await,
+        None => admit_joiner(core, &member).await,
+        Some(known) if known != member => update_addresses(core, &member).await,
+        Some(_) if has_caught_up(core, member.node) => promote(core, member.node).await,
+        Some(_) => Ok(()),
+    };
+    match done {
+        Ok(()) => Answer::Announced {
+            votes: core.members().voter_ids().any(|voter| voter == member.node),
+        },
+        Err(MembershipError::Invalid(why)) => Answer::Refused { why },
+        // The node will retry.
+        Err(_) => Answer::Announced { votes: false },
+    }
+}
+
+/// Admits a joining node and writes the audit record, since no operator request does.
+async fn admit_joiner(core: &Core, member: &Member) -> Result<(), MembershipError> {
+    admit(core, member).await?;
+    let change = MemberChange::Added {
+        node: member.node,
+        peer: member.peer.as_str().into(),
+    };
+    if let Err(error) = core.queue.enqueue(vec![Command::MembersChanged(change)]) {
+        tracing::warn!(%error, node = member.node, "cannot record the join in the audit log");
+    }
+    Ok(())
+}
+
+/// The rejection is final for the node, so leadership is confirmed with a quorum first.
+async fn reject_removed(core: &Core, node: NodeId) -> Answer {
+    let confirmed = core.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+    if confirmed.is_err() {
+        return Answer::AskLeader { leader: None };
+    }
+    let why = format!(
+        "node {node} was removed from this cluster: replace it with a node that has an empty data \
+         directory and an id that was never used"
+    );
+    Answer::Refused { why }
+}
+
+async fn update_addresses(core: &Core, member: &Member) -> Result<(), MembershipError> {
+    let nodes = BTreeMap::from([(member.node, member.to_node())]);
+    let change_to = ChangeMembers::SetNodes(nodes);
+    change(core, || {
+        core.raft.change_membership(change_to.clone(), true)
+    })
+    .await
+}

@@ -1,0 +1,8 @@
+//! Cluster management: membership, peer status, divergence detection and format upgrades.
+
+pub(crate) mod divergence;
+pub(crate) mod join;
+pub(crate) mod membership;
+pub(crate) mod peer_status;
+pub(crate) mod upgrade;
+pub(crate) mod warnings;

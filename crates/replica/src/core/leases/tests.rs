@@ -1,0 +1,303 @@
+use super::*;
+use fermata_pool::command::ServerDefinition;
+use std::slice::from_ref;
+
+const SECOND: i64 = 1_000_000;
+const TIMEOUTS: Timeouts = Timeouts {
+    server_us: 30 * SECOND,
+    job_us: 120 * SECOND,
+};
+
+fn holder(incarnation: &str) -> Holder {
+    Holder {
+        server: "s1".into(),
+        incarnation: incarnation.into(),
+    }
+}
+
+fn server(online: bool, jobs: u32, heard_s: i64) -> Server {
+    Server {
+        definition: ServerDefinition {
+            id: "s1".into(),
+            ..ServerDefinition::default()
+        },
+        revision: 1,
+        incarnation: Some("a".into()),
+        online,
+        draining: false,
+        superseded: Vec::new(),
+        seen_under: 1,
+        heard_at: Instant::from_us(heard_s * SECOND),
+        told_until: Instant::EPOCH,
+        jobs,
+        used: jobs,
+    }
+}
+
+fn leases() -> Leases {
+    let mut leases = Leases::default();
+    leases.set_timeouts(TIMEOUTS);
+    leases
+}
+
+fn take(leases: &mut Leases, server: &Server, at_s: i64, now_s: i64) {
+    let at = Instant::from_us(at_s * SECOND);
+    leases.load_server(server, at, now_s * SECOND);
+}
+
+fn due(leases: &mut Leases, at_s: i64) -> Vec<Due> {
+    leases.due(at_s * SECOND)
+}
+
+fn next_s(leases: &Leases) -> Option<i64> {
+    leases.next_due_us().map(|us| us / SECOND)
+}
+
+#[test]
+fn the_first_renewal_is_committed_and_the_next_are_noted() {
+    let mut leases = leases();
+    let a = holder("a");
+    assert_eq!(leases.renew_server(&a, 0, false), Renewal::Commit);
+    leases.server_renewal_committed(&a, 0);
+    assert_eq!(
+        leases.renew_server(&a, 10 * SECOND, true),
+        Renewal::InMemory
+    );
+    assert_eq!(next_s(&leases), Some(40));
+    assert_eq!(
+        leases.renew_server(&a, 5 * SECOND, true),
+        Renewal::InMemory,
+        "one that arrived earlier and was confirmed later"
+    );
+    assert_eq!(next_s(&leases), Some(40), "never takes anything back");
+    assert_eq!(
+        leases.renew_server(&a, 11 * SECOND, false),
+        Renewal::Commit,
+        "the pool has another opinion"
+    );
+    assert_eq!(
+        leases.renew_server(&holder("b"), 12 * SECOND, false),
+        Renewal::Commit,
+        "a new incarnation"
+    );
+}
+
+#[test]
+fn silence_makes_a_server_offline_and_then_lost() {
+    let mut leases = leases();
+    let a = holder("a");
+    leases.server_renewal_committed(&a, 0);
+    assert_eq!(due(&mut leases, 29), []);
+    let offline = Due::Offline(a.clone());
+    assert_eq!(due(&mut leases, 30), from_ref(&offline));
+    assert_eq!(due(&mut leases, 31), [], "given out once");
+    leases.ended(&offline, ExpiryResult::Failed);
+    assert_eq!(
+        due(&mut leases, 31),
+        from_ref(&offline),
+        "and again if it failed"
+    );
+    leases.ended(&offline, ExpiryResult::Committed);
+    assert_eq!(next_s(&leases), Some(150));
+    assert_eq!(due(&mut leases, 149), []);
+    let lost = Due::Lost(a);
+    assert_eq!(due(&mut leases, 150), from_ref(&lost));
+    leases.ended(&lost, ExpiryResult::Committed);
+    assert_eq!(next_s(&leases), None);
+}
+
+#[test]
+fn what_the_pool_refuses_to_end_is_forgotten() {
+    let mut leases = leases();
+    leases.server_renewal_committed(&holder("a"), 0);
+    for given in due(&mut leases, 30) {
+        leases.ended(&given, ExpiryResult::Refused);
+    }
+    leases.put_caller("j", 30, 0, true);
+    for given in due(&mut leases, 30) {
+        leases.ended(&given, ExpiryResult::Refused);
+    }
+    assert_eq!(next_s(&leases), None);
+}
+
+#[test]
+fn a_renewal_behind_an_end_that_is_on_its_way_is_committed() {
+    let mut leases = leases();
+    let a = holder("a");
+    leases.server_renewal_committed(&a, 0);
+    let offline = Due::Offline(a.clone());
+    assert_eq!(due(&mut leases, 30), from_ref(&offline));
+    assert_eq!(leases.renew_server(&a, 30 * SECOND, true), Renewal::Commit);
+    leases.server_renewal_committed(&a, 30 * SECOND);
+    leases.ended(&offline, ExpiryResult::Committed);
+    assert_eq!(
+        next_s(&leases),
+        Some(60),
+        "the renewal came last and stands"
+    );
+    assert_eq!(
+        leases.renew_server(&a, 31 * SECOND, true),
+        Renewal::InMemory
+    );
+}
+
+#[test]
+fn a_renewal_that_is_being_committed_is_not_overtaken_by_an_older_end() {
+    let mut leases = leases();
+    take(&mut leases, &server(false, 1, 0), 100, 100);
+    assert_eq!(next_s(&leases), Some(150));
+    assert_eq!(
+        leases.renew_server(&holder("a"), 149 * SECOND, false),
+        Renewal::Commit
+    );
+    assert_eq!(due(&mut leases, 151), []);
+    leases.server_renewal_committed(&holder("a"), 149 * SECOND);
+    assert_eq!(next_s(&leases), Some(179));
+}
+
+#[test]
+fn a_new_leader_counts_on_from_where_the_pool_says() {
+    let taken = |server: &Server| {
+        let mut leases = leases();
+        take(&mut leases, server, 1_000, 7);
+        leases
+    };
+    let mut renewed = taken(&server(true, 1, 1_000));
+    assert_eq!(next_s(&renewed), Some(37), "a full lease anew");
+    assert_eq!(
+        renewed.renew_server(&holder("a"), 8 * SECOND, true),
+        Renewal::Commit,
+        "not heard under this claim yet"
+    );
+    assert_eq!(next_s(&taken(&server(true, 1, 980))), Some(17));
+    assert_eq!(next_s(&taken(&server(false, 1, 980))), Some(137));
+    assert_eq!(
+        next_s(&taken(&server(false, 0, 980))),
+        None,
+        "offline with nothing to lose"
+    );
+    let mut overdue = taken(&server(true, 1, 0));
+    let offline = Due::Offline(holder("a"));
+    assert_eq!(due(&mut overdue, 7), from_ref(&offline));
+    overdue.ended(&offline, ExpiryResult::Committed);
+    assert_eq!(due(&mut overdue, 7), [Due::Lost(holder("a"))]);
+}
+
+#[test]
+fn a_callers_lease_has_its_own_length() {
+    let mut leases = leases();
+    assert_eq!(leases.renew_caller("j", 0), Renewal::Commit);
+    leases.put_caller("j", 10, 0, true);
+    leases.put_caller("k", 60, 0, true);
+    assert_eq!(leases.renew_caller("j", 5 * SECOND), Renewal::InMemory);
+    assert_eq!(next_s(&leases), Some(15));
+    let expired = Due::Expired("j".into());
+    assert_eq!(due(&mut leases, 15), from_ref(&expired));
+    assert_eq!(leases.renew_caller("j", 15 * SECOND), Renewal::Commit);
+    leases.ended(&expired, ExpiryResult::Failed);
+    assert_eq!(due(&mut leases, 16), from_ref(&expired));
+    leases.ended(&expired, ExpiryResult::Committed);
+    assert_eq!(next_s(&leases), Some(60));
+}
+
+/// S41. An expiry with an unknown outcome could still commit after an in-memory renewal.
+#[test]
+fn behind_an_end_that_may_come_yet_a_renewal_is_committed() {
+    let mut leases = leases();
+    leases.put_caller("j", 10, 0, true);
+    let expired = Due::Expired("j".into());
+    assert_eq!(due(&mut leases, 10), from_ref(&expired));
+    leases.ended(&expired, ExpiryResult::Failed);
+    assert_eq!(leases.renew_caller("j", 11 * SECOND), Renewal::Commit);
+}
+
+/// S46. Cancelling a dead caller's job must not hold its slot for another lease.
+#[test]
+fn what_others_do_to_a_job_renews_no_lease() {
+    let mut leases = leases();
+    leases.ensure_caller("j", 10, 0, true);
+    leases.ensure_caller("j", 10, 5 * SECOND, true);
+    assert_eq!(next_s(&leases), Some(10));
+    let expired = Due::Expired("j".into());
+    assert_eq!(due(&mut leases, 10), from_ref(&expired));
+    leases.ensure_caller("j", 10, 10 * SECOND, true);
+    leases.ended(&expired, ExpiryResult::Committed);
+    assert_eq!(next_s(&leases), Some(20), "it is tried again");
+}
+
+#[test]
+fn a_new_leader_has_each_caller_commit_once() {
+    let mut leases = leases();
+    let lease = LeaseView {
+        job: "j",
+        lease_s: 30,
+        heard_at: Instant::from_us(90 * SECOND),
+        seen: false,
+    };
+    leases.load_caller(&lease, Instant::from_us(100 * SECOND), 0);
+    assert_eq!(next_s(&leases), Some(20));
+    assert_eq!(leases.renew_caller("j", SECOND), Renewal::Commit);
+    assert_eq!(next_s(&leases), Some(31));
+    leases.put_caller("j", 30, SECOND, true);
+    assert_eq!(leases.renew_caller("j", 2 * SECOND), Renewal::InMemory);
+}
+
+#[test]
+fn gives_out_a_bounded_number_in_one_go() {
+    let mut leases = leases();
+    for number in 0..=DUE_MAX {
+        leases.put_caller(&format!("j{number}"), 30, 0, true);
+    }
+    assert_eq!(due(&mut leases, 30).len(), DUE_MAX);
+    assert_eq!(due(&mut leases, 30).len(), 1);
+}
+
+#[test]
+fn a_job_that_ended_takes_its_callers_lease_along() {
+    let mut leases = leases();
+    leases.put_caller("j", 86_400, 0, true);
+    leases.put_caller("k", 60, 0, true);
+    let expired = Due::Expired("k".into());
+    assert_eq!(due(&mut leases, 60), from_ref(&expired));
+    for job in ["j", "k", "nobody"] {
+        leases.remove_caller(job);
+    }
+    leases.ended(&expired, ExpiryResult::Failed);
+    assert_eq!(next_s(&leases), None);
+}
+
+#[test]
+fn jobs_are_kept_for_the_longest_lease_that_was_told() {
+    let a = holder("a");
+    let shorter = Timeouts {
+        server_us: 3 * SECOND,
+        job_us: SECOND,
+    };
+    let offline = Due::Offline(a.clone());
+    let lost = [Due::Lost(a.clone())];
+
+    let mut leases = leases();
+    leases.server_renewal_committed(&a, 0);
+    leases.set_timeouts(shorter);
+    assert_eq!(next_s(&leases), Some(30), "it was not heard since");
+    assert_eq!(
+        leases.renew_server(&a, 10 * SECOND, true),
+        Renewal::InMemory
+    );
+    assert_eq!(next_s(&leases), Some(13), "nothing hangs on being offline");
+    assert_eq!(due(&mut leases, 13), from_ref(&offline));
+    leases.ended(&offline, ExpiryResult::Committed);
+    assert_eq!(due(&mut leases, 149), [], "the answer may not have arrived");
+    assert_eq!(due(&mut leases, 150), lost);
+
+    // The pool stores this deadline, so it survives a failover.
+    let mut leases = Leases::default();
+    leases.set_timeouts(shorter);
+    let row = Server {
+        told_until: Instant::from_us(1_140 * SECOND),
+        ..server(false, 1, 1_000)
+    };
+    take(&mut leases, &row, 1_000, 0);
+    assert_eq!(due(&mut leases, 139), []);
+    assert_eq!(due(&mut leases, 140), lost);
+}

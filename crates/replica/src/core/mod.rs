@@ -1,0 +1,342 @@
+//! State shared by a node's tasks.
+//!
+//! [`Core`] holds the Raft handle, membership, leadership, clock, leases and queues. The submodules
+//! are its data structures and do not depend on it. The tasks that use it are in the layers above.
+
+pub(crate) mod clock;
+pub(crate) mod leases;
+pub(crate) mod proposal_queue;
+pub(crate) mod read_index;
+pub(crate) mod staleness;
+
+use self::clock::{Clock, Readings};
+use self::leases::Leases;
+use self::proposal_queue::Queue;
+use self::read_index::ReadIndexQueue;
+use self::staleness::Staleness;
+use crate::format::raft::{NodeId, StoredMembership, TypeConfig};
+use crate::model::config::{Member, Timing, UpgradePolicy};
+use crate::model::status::{Leadership, Report};
+use crate::peer::connection::Dialer;
+use crate::peer::forward::{ForwardedHandler, Forwards};
+use crate::peer::network::Network;
+use crate::platform::time::{Clocks, from_us, to_us};
+use crate::store::snapshot::Recovery;
+use crate::store::state_machine::{Shared, StateMachine};
+use fermata_calendar::Zone;
+use fermata_pool::time::{Instant, Stamp};
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::SerdeInstant;
+use openraft::type_config::alias::InstantOf;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// An instant of openraft's monotonic clock, which stops during suspend.
+pub(crate) type RaftInstant = InstantOf<TypeConfig>;
+
+/// How long a sample of a peer's clock stays valid.
+const OTHERS_CLOCK_AGE_US_MAX: i64 = 10_000_000;
+/// How long a peer's status report stays valid.
+const REPORT_AGE_US_MAX: i64 = 5_000_000;
+
+/// State shared by a node's tasks.
+pub(crate) struct Core {
+    pub(crate) node: NodeId,
+    pub(crate) cluster: u128,
+    /// This node's advertised addresses.
+    pub(crate) own: Member,
+    pub(crate) zone: Zone,
+    pub(crate) timing: Timing,
+    /// The newest state format that this node supports.
+    pub(crate) format_max: u32,
+    pub(crate) upgrade: UpgradePolicy,
+    pub(crate) raft: Raft,
+    pub(crate) state: Arc<Shared>,
+    pub(crate) recovery: Recovery,
+    pub(crate) dialer: Dialer,
+    pub(crate) network: Network,
+    pub(crate) forwards: Forwards,
+    /// Handles forwarded requests.
+    pub(crate) forwarded: OnceLock<ForwardedHandler>,
+    pub(crate) time: Clocks,
+    clock_state: Mutex<ClockState>,
+    /// Each peer's latest status, with its monotonic arrival time in microseconds.
+    reports: Mutex<BTreeMap<NodeId, (Report, i64)>>,
+    pub(crate) queue: Queue,
+    pub(crate) transfers: mpsc::Sender<TransferRequest>,
+    pub(crate) read_index: ReadIndexQueue,
+    pub(crate) leadership: watch::Sender<Leadership>,
+    /// Why the cluster rejected or removed this node, if it did.
+    pub(crate) kept_out: OnceLock<String>,
+    /// The current claim's leases; `None` unless this node is leader.
+    leases: Mutex<Option<Leases>>,
+    /// Notified when the next lease deadline may have changed.
+    pub(crate) leases_changed: Notify,
+    pub(crate) stopping: AtomicBool,
+    /// Notified when a peer's digest differs from the local one.
+    pub(crate) digest_mismatch: Notify,
+    /// Monotonic time of the last message from a leader.
+    leader_contact_us: AtomicI64,
+    /// Notified when a leader makes contact after a timeout.
+    pub(crate) leader_is_back: Notify,
+    staleness: Staleness,
+}
+
+/// Leader leases without contact after which the leader counts as unknown.
+const LEADER_SILENT_LEASES_MAX: u32 = 2;
+
+/// The local clock and samples of the peers' clocks.
+#[derive(Default)]
+struct ClockState {
+    own: Clock,
+    /// Each peer's offset from local monotonic time, and when it was sampled.
+    others: BTreeMap<NodeId, (i64, i64)>,
+}
+
+/// Arguments of [`Core::new`].
+pub(crate) struct Parts {
+    pub(crate) cluster: u128,
+    pub(crate) own: Member,
+    pub(crate) zone: Zone,
+    pub(crate) timing: Timing,
+    pub(crate) format_max: u32,
+    pub(crate) upgrade: UpgradePolicy,
+    pub(crate) raft: Raft,
+    pub(crate) state: Arc<Shared>,
+    pub(crate) recovery: Recovery,
+    pub(crate) dialer: Dialer,
+    pub(crate) time: Clocks,
+    pub(crate) network: Network,
+    pub(crate) forwards: Forwards,
+    pub(crate) queue: Queue,
+    pub(crate) transfers: mpsc::Sender<TransferRequest>,
+    pub(crate) read_index: ReadIndexQueue,
+}
+
+impl Core {
+    pub(crate) fn new(parts: Parts) -> Core {
+        Core {
+            node: parts.own.node,
+            cluster: parts.cluster,
+            own: parts.own,
+            zone: parts.zone,
+            timing: parts.timing,
+            format_max: parts.format_max,
+            upgrade: parts.upgrade,
+            raft: parts.raft,
+            state: parts.state,
+            recovery: parts.recovery,
+            dialer: parts.dialer,
+            network: parts.network,
+            forwards: parts.forwards,
+            forwarded: OnceLock::new(),
+            time: parts.time,
+            clock_state: Mutex::default(),
+            reports: Mutex::default(),
+            queue: parts.queue,
+            transfers: parts.transfers,
+            read_index: parts.read_index,
+            leadership: watch::Sender::new(Leadership::Unknown),
+            kept_out: OnceLock::new(),
+            leases: Mutex::new(None),
+            leases_changed: Notify::new(),
+            stopping: AtomicBool::new(false),
+            digest_mismatch: Notify::new(),
+            leader_contact_us: AtomicI64::new(i64::MIN),
+            leader_is_back: Notify::new(),
+            staleness: Staleness::default(),
+        }
+    }
+
+    /// The effective membership, committed or not.
+    pub(crate) fn members(&self) -> Arc<StoredMembership> {
+        let metrics = self.raft.server_metrics();
+        Arc::clone(&metrics.borrow_watched().membership_config)
+    }
+
+    pub(crate) fn member(&self, node: NodeId) -> Option<Member> {
+        self.members()
+            .membership()
+            .get_node(&node)
+            .map(|at| Member::at(node, at))
+    }
+
+    /// The known leader, which may be this node.
+    pub(crate) fn leader(&self) -> Option<Member> {
+        let metrics = self.raft.server_metrics();
+        let leader = metrics.borrow_watched().current_leader;
+        self.member(leader?)
+    }
+
+    /// Records an accepted append, sent no earlier than `sent_us`, and its commit index.
+    pub(crate) fn record_leader_contact(&self, committed: u64, sent_us: i64) {
+        let now_us = self.time.monotonic_us();
+        let applied = *self.state.applied().borrow();
+        self.staleness.record_append(sent_us, committed, applied);
+        let before_us = self.leader_contact_us.swap(now_us, Ordering::Relaxed);
+        // The driver may have seen the new vote first and published an unknown leader.
+        if self.is_leader_timed_out(now_us.saturating_sub(before_us)) {
+            self.leader_is_back.notify_one();
+        }
+    }
+
+    /// Time since the last quorum-acknowledged request was sent; `None` if there is none or this
+    /// node is not leader.
+    pub(crate) fn quorum_ack_age(&self) -> Option<Duration> {
+        if self.is_alone() {
+            return Some(Duration::ZERO);
+        }
+        self.quorum_acked_at().map(|at| at.elapsed())
+    }
+
+    /// Whether a quorum acknowledged a request sent after `since`.
+    pub(crate) fn is_confirmed_since(&self, since: RaftInstant) -> bool {
+        self.is_alone() || self.quorum_acked_at().is_some_and(|at| at > since)
+    }
+
+    fn is_alone(&self) -> bool {
+        self.members().voter_ids().nth(1).is_none()
+    }
+
+    /// When the last quorum-acknowledged request was sent.
+    fn quorum_acked_at(&self) -> Option<RaftInstant> {
+        let metrics = self.raft.data_metrics();
+        let acked = metrics.borrow_watched().last_quorum_acked;
+        acked.map(SerdeInstant::into_inner)
+    }
+
+    /// Records that a quorum acknowledged a request of this age.
+    pub(crate) fn record_quorum_ack(&self, ago: Duration) {
+        let asked_us = self.time.monotonic_us().saturating_sub(to_us(ago));
+        self.staleness.record_quorum_ack(asked_us);
+    }
+
+    /// Time since the local copy last held every committed entry.
+    pub(crate) fn copy_age(&self) -> Duration {
+        let applied = *self.state.applied().borrow();
+        let age_us = match self.staleness.at_us(applied) {
+            Some(at_us) => self.time.monotonic_us().saturating_sub(at_us),
+            // No leader contact since startup: use the age of the last entry.
+            None => self.now().since_us(self.state.read(|pool| pool.stamp().at)),
+        };
+        from_us(age_us)
+    }
+
+    /// The leader to redirect to. Excludes a timed-out leader, which openraft keeps reporting while
+    /// there is no quorum.
+    pub(crate) fn other_leader(&self) -> Option<Member> {
+        let heard_us = self.leader_contact_us.load(Ordering::Relaxed);
+        let silent_us = self.time.monotonic_us().saturating_sub(heard_us);
+        self.leader()
+            .filter(|leader| leader.node != self.node && !self.is_leader_timed_out(silent_us))
+    }
+
+    fn is_leader_timed_out(&self, silent_us: i64) -> bool {
+        from_us(silent_us) > self.timing.lease() * LEADER_SILENT_LEASES_MAX
+    }
+
+    pub(crate) fn leases(&self) -> MutexGuard<'_, Option<Leases>> {
+        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn clock_state(&self) -> MutexGuard<'_, ClockState> {
+        self.clock_state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads the timestamp clock, in Unix microseconds.
+    pub(crate) fn clock_us(&self) -> i64 {
+        self.with_clock(|clock, readings| clock.read(readings))
+    }
+
+    /// See [`Clock::resume`].
+    pub(crate) fn resume_clock(&self) {
+        self.with_clock(|clock, readings| clock.resume(readings));
+    }
+
+    pub(crate) fn with_readings<R>(&self, read: impl FnOnce(&Readings<'_>) -> R) -> R {
+        self.with_clock(|_, readings| read(readings))
+    }
+
+    fn with_clock<R>(&self, act: impl FnOnce(&mut Clock, &Readings<'_>) -> R) -> R {
+        let voters: Vec<NodeId> = self.members().voter_ids().collect();
+        let (last_stamp, step_s) = self
+            .state
+            .read(|pool| (pool.stamp().at, pool.settings().max_clock_step_s));
+        let mut clock_state = self.clock_state();
+        let monotonic_us = self.time.monotonic_us();
+        clock_state.others.retain(|node, (_, asked_us)| {
+            voters.contains(node) && monotonic_us - *asked_us <= OTHERS_CLOCK_AGE_US_MAX
+        });
+        let ahead = clock_state.others.values().map(|(ahead_us, _)| *ahead_us);
+        let others_us: Vec<i64> = ahead.map(|us| us.saturating_add(monotonic_us)).collect();
+        let readings = Readings {
+            wall_us: self.time.wall_us(),
+            monotonic_us,
+            last_stamp_us: last_stamp.us(),
+            step_us_max: i64::from(step_s) * 1_000_000,
+            others_us: &others_us,
+            voters: voters.len(),
+        };
+        act(&mut clock_state.own, &readings)
+    }
+
+    /// Records a peer's wall clock as sampled at the local `monotonic_us`.
+    pub(crate) fn record_clock(&self, node: NodeId, wall_us: i64, monotonic_us: i64) {
+        let ahead_us = wall_us.saturating_sub(monotonic_us);
+        self.clock_state()
+            .others
+            .insert(node, (ahead_us, monotonic_us));
+    }
+
+    /// Records a peer's status as received at the local `monotonic_us`.
+    pub(crate) fn record_report(&self, node: NodeId, report: Report, monotonic_us: i64) {
+        let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        // Keeps removed nodes from accumulating.
+        reports.retain(|_, (_, at_us)| monotonic_us - *at_us <= REPORT_AGE_US_MAX);
+        reports.insert(node, (report, monotonic_us));
+    }
+
+    /// A peer's status, unless it has expired.
+    pub(crate) fn report(&self, node: NodeId) -> Option<Report> {
+        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let (report, at_us) = reports.get(&node)?;
+        (self.time.monotonic_us() - at_us <= REPORT_AGE_US_MAX).then(|| report.clone())
+    }
+
+    /// Whether a peer has reported within `age_us_max`.
+    pub(crate) fn has_report(&self, node: NodeId, age_us_max: i64) -> bool {
+        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let said = reports.get(&node);
+        said.is_some_and(|(_, at_us)| self.time.monotonic_us() - at_us <= age_us_max)
+    }
+
+    /// The timestamp for a new entry.
+    pub(crate) fn stamp(&self) -> Stamp {
+        clock::stamp(&self.zone, self.clock_us())
+    }
+
+    /// The current time for reads: the timestamp clock on the leader, the wall clock elsewhere.
+    /// Never earlier than the last applied entry.
+    pub(crate) fn now(&self) -> Instant {
+        if matches!(*self.leadership.borrow(), Leadership::Leader { .. }) {
+            return Instant::from_us(self.clock_us());
+        }
+        let wall = Instant::from_us(self.time.wall_us());
+        self.state.read(|pool| pool.stamp().at).max(wall)
+    }
+}
+
+/// Asks the driver for a leadership transfer.
+pub(crate) struct TransferRequest {
+    pub(crate) to: NodeId,
+    /// Receives true if this node has stepped down.
+    pub(crate) tried: oneshot::Sender<bool>,
+}

@@ -1,0 +1,278 @@
+//! The bounded proposal queue, and the batching of commands into entries.
+
+use crate::format::{ENTRY_BYTES_MAX, command_bytes};
+use crate::model::request_error::ProposeError;
+use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command};
+use fermata_pool::outcome::Outcome;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::{mpsc, oneshot};
+
+/// Maximum commands in the proposal queue.
+pub const QUEUED_COMMANDS_MAX: u64 = 50_000;
+/// Maximum bytes in the proposal queue.
+pub const QUEUED_BYTES_MAX: u64 = 64 << 20;
+/// A larger command gets an entry of its own.
+const BATCH_BYTES_MAX: u64 = 1 << 20;
+/// Upper bound on an entry's size without its commands.
+const ENTRY_OVERHEAD_BYTES: u64 = 256;
+
+pub(crate) type ProposeResult = Result<Proposed, ProposeError>;
+
+/// The part of a proposal that fits into one entry.
+#[derive(Debug)]
+pub(crate) struct Pending {
+    commands: Vec<Command>,
+    count: usize,
+    bytes: u64,
+    answer: oneshot::Sender<ProposeResult>,
+    load: Arc<Load>,
+}
+
+/// Current size of the queue.
+#[derive(Debug, Default)]
+struct Load {
+    commands: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl Pending {
+    /// Sends the result, if the proposer still waits.
+    pub(crate) fn respond(self, answered: ProposeResult) {
+        let _ = self.answer.send(answered);
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Command> {
+        std::mem::take(&mut self.commands)
+    }
+
+    fn release(&self) {
+        self.load
+            .commands
+            .fetch_sub(self.count as u64, Ordering::Relaxed);
+        self.load.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// The proposers' end of the queue.
+#[derive(Clone)]
+pub(crate) struct Queue {
+    sender: mpsc::Sender<Pending>,
+    load: Arc<Load>,
+}
+
+impl Queue {
+    pub(crate) fn new() -> (Queue, Batcher) {
+        let (sender, receiver) = mpsc::channel(QUEUED_COMMANDS_MAX as usize);
+        let queue = Queue {
+            sender,
+            load: Arc::default(),
+        };
+        let batcher = Batcher {
+            receiver,
+            ahead: VecDeque::new(),
+        };
+        (queue, batcher)
+    }
+
+    /// Enqueues commands in order, split to fit into entries. Returns one receiver per part.
+    ///
+    /// # Errors
+    /// The queue is full or a command exceeds the entry size. Nothing is enqueued then.
+    pub(crate) fn enqueue(
+        &self,
+        commands: Vec<Command>,
+    ) -> Result<Vec<oneshot::Receiver<ProposeResult>>, ProposeError> {
+        let parts = split(commands)?;
+        let (mut count, mut bytes) = (0, 0);
+        for (commands, part_bytes) in &parts {
+            count += commands.len() as u64;
+            bytes += part_bytes;
+        }
+        self.reserve(count, bytes)?;
+        let mut answers = Vec::with_capacity(parts.len());
+        for (commands, bytes) in parts {
+            let (answer, answered) = oneshot::channel();
+            let waiting = Pending {
+                count: commands.len(),
+                commands,
+                bytes,
+                answer,
+                load: Arc::clone(&self.load),
+            };
+            // The channel has a slot per reserved command, so this fails only at shutdown, which
+            // also closes the receivers.
+            if let Err(error) = self.sender.try_send(waiting) {
+                error.into_inner().release();
+            }
+            answers.push(answered);
+        }
+        Ok(answers)
+    }
+
+    fn reserve(&self, commands: u64, bytes: u64) -> Result<(), ProposeError> {
+        let load = &self.load;
+        let commands_before = load.commands.fetch_add(commands, Ordering::Relaxed);
+        let bytes_before = load.bytes.fetch_add(bytes, Ordering::Relaxed);
+        if commands_before + commands <= QUEUED_COMMANDS_MAX
+            && bytes_before + bytes <= QUEUED_BYTES_MAX
+        {
+            return Ok(());
+        }
+        load.commands.fetch_sub(commands, Ordering::Relaxed);
+        load.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        Err(ProposeError::Overloaded)
+    }
+}
+
+/// Splits commands into parts that fit into an entry, each with its size in bytes.
+fn split(commands: Vec<Command>) -> Result<Vec<(Vec<Command>, u64)>, ProposeError> {
+    let most = ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES;
+    let mut parts: Vec<(Vec<Command>, u64)> = Vec::new();
+    for command in commands {
+        let bytes = command_bytes(&command);
+        if bytes > most {
+            return Err(ProposeError::TooLarge { given: bytes, most });
+        }
+        match parts.last_mut() {
+            Some((part, part_bytes))
+                if part.len() < COMMANDS_PER_ENTRY_MAX
+                    && *part_bytes + bytes <= BATCH_BYTES_MAX =>
+            {
+                part.push(command);
+                *part_bytes += bytes;
+            }
+            _ => parts.push((vec![command], bytes)),
+        }
+    }
+    Ok(parts)
+}
+
+/// The driver's end of the queue.
+pub(crate) struct Batcher {
+    receiver: mpsc::Receiver<Pending>,
+    /// Received but not yet batched.
+    ahead: VecDeque<Pending>,
+}
+
+impl Batcher {
+    /// Waits until the queue is non-empty; `None` at shutdown. Cancel safe.
+    pub(crate) async fn ready(&mut self) -> Option<()> {
+        if self.ahead.is_empty() {
+            let waiting = self.receiver.recv().await?;
+            self.ahead.push_back(waiting);
+        }
+        Some(())
+    }
+
+    /// Dequeues the next entry's commands in order; may be empty.
+    pub(crate) fn next_batch(&mut self) -> Vec<Pending> {
+        let mut batch = Vec::new();
+        let (mut commands, mut bytes) = (0, 0);
+        while let Some(waiting) = self.take() {
+            commands += waiting.count;
+            bytes += waiting.bytes;
+            let fits = commands <= COMMANDS_PER_ENTRY_MAX && bytes <= BATCH_BYTES_MAX;
+            if !fits && !batch.is_empty() {
+                self.ahead.push_front(waiting);
+                break;
+            }
+            waiting.release();
+            batch.push(waiting);
+        }
+        batch
+    }
+
+    fn take(&mut self) -> Option<Pending> {
+        self.ahead
+            .pop_front()
+            .or_else(|| self.receiver.try_recv().ok())
+    }
+}
+
+/// The result of commands that were applied in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposed {
+    /// Log index of the last command.
+    pub index: u64,
+    /// An outcome per command.
+    pub outcomes: Vec<Outcome>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cancel(name_bytes: usize) -> Command {
+        Command::Cancel {
+            job: "j".repeat(name_bytes).into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn gathers_in_order_up_to_an_entrys_bounds() {
+        let (queue, mut batcher) = Queue::new();
+        let mut answers = Vec::new();
+        for count in [600, 400, 1] {
+            answers.extend(
+                queue
+                    .enqueue(vec![cancel(1); count])
+                    .expect("there is room"),
+            );
+        }
+        batcher.ready().await.expect("something was left");
+        let first = batcher.next_batch();
+        let counts =
+            |batch: &[Pending]| -> Vec<usize> { batch.iter().map(Pending::count).collect() };
+        assert_eq!(counts(&first), [600, 400]);
+        assert_eq!(counts(&batcher.next_batch()), [1]);
+        assert_eq!(counts(&batcher.next_batch()), [0; 0]);
+    }
+
+    #[test]
+    fn cuts_what_does_not_fit_into_one_entry() {
+        let lengths = |commands| -> Vec<usize> {
+            let parts = split(commands).expect("each fits");
+            parts.iter().map(|(part, _)| part.len()).collect()
+        };
+        assert_eq!(lengths(vec![cancel(1); 2_001]), [1_000, 1_000, 1]);
+        assert_eq!(lengths(vec![cancel(400 << 10); 5]), [2, 2, 1]);
+        assert_eq!(
+            lengths(vec![cancel(1), cancel(1_500 << 10), cancel(1)]),
+            [1, 1, 1]
+        );
+    }
+
+    #[test]
+    fn refuses_what_no_entry_can_hold() {
+        let (queue, mut batcher) = Queue::new();
+        let refused = queue.enqueue(vec![cancel(1), cancel(2 << 20)]);
+        assert!(matches!(refused, Err(ProposeError::TooLarge { .. })));
+        assert!(batcher.next_batch().is_empty(), "nothing of it was left");
+    }
+
+    #[test]
+    fn is_bounded_in_commands_and_in_bytes() {
+        let (queue, mut batcher) = Queue::new();
+        let full = queue.enqueue(vec![cancel(1); QUEUED_COMMANDS_MAX as usize]);
+        full.expect("exactly as many as may wait");
+        let beyond = queue.enqueue(vec![cancel(1)]);
+        assert_eq!(beyond.map(|_| ()), Err(ProposeError::Overloaded));
+        assert_eq!(batcher.next_batch().len(), 1);
+        queue.enqueue(vec![cancel(1)]).expect("there is room again");
+
+        let (queue, _gatherer) = Queue::new();
+        let command = cancel(1 << 20);
+        let fit = QUEUED_BYTES_MAX / command_bytes(&command);
+        for _ in 0..fit {
+            queue.enqueue(vec![command.clone()]).expect("there is room");
+        }
+        let beyond = queue.enqueue(vec![command]);
+        assert_eq!(beyond.map(|_| ()), Err(ProposeError::Overloaded));
+    }
+}

@@ -1,0 +1,97 @@
+//! Batches leadership checks into shared read index rounds (S41).
+//!
+//! Each caller waits for a round that starts after it arrived. Callers that arrive during a round
+//! share the next one, so any number of reads and renewals costs one round trip at a time.
+
+use crate::model::request_error::ProposeError;
+use tokio::sync::{mpsc, oneshot};
+
+/// Maximum callers waiting for a round.
+const WAITING_MAX: usize = 65_536;
+type Waiter = oneshot::Sender<Result<(), ProposeError>>;
+
+/// The callers' end of the queue.
+#[derive(Clone)]
+pub(crate) struct ReadIndexQueue {
+    waiters: mpsc::Sender<Waiter>,
+}
+
+impl ReadIndexQueue {
+    pub(crate) fn new() -> (ReadIndexQueue, ReadIndexRounds) {
+        let (waiters, waiting) = mpsc::channel(WAITING_MAX);
+        (ReadIndexQueue { waiters }, ReadIndexRounds { waiting })
+    }
+
+    /// Returns once a quorum has confirmed this leader after the call, and everything committed by
+    /// then is applied locally.
+    pub(crate) async fn confirm(&self) -> Result<(), ProposeError> {
+        let (waiter, answered) = oneshot::channel();
+        self.waiters.try_send(waiter).map_err(|error| match error {
+            mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
+            mpsc::error::TrySendError::Closed(_) => ProposeError::Stopping,
+        })?;
+        answered.await.unwrap_or(Err(ProposeError::Stopping))
+    }
+}
+
+pub(crate) struct ReadIndexRounds {
+    waiting: mpsc::Receiver<Waiter>,
+}
+
+impl ReadIndexRounds {
+    /// Runs rounds back to back while there are waiters.
+    pub(crate) async fn run(mut self, round: impl AsyncFn() -> Result<(), ProposeError>) {
+        let mut waiters = Vec::new();
+        while self.waiting.recv_many(&mut waiters, WAITING_MAX).await > 0 {
+            let confirmed = round().await;
+            for waiter in waiters.drain(..) {
+                // The receiver may have been dropped.
+                let _ = waiter.send(confirmed.clone());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::RefCell;
+    use std::rc::Rc;
+    use std::time::Duration;
+    use tokio::task::LocalSet;
+    use tokio::time::{Instant, sleep_until};
+
+    const ROUND: Duration = Duration::from_millis(7);
+
+    /// Advances tokio's paused clock; no real time passes.
+    async fn passes(time: Duration) {
+        sleep_until(Instant::now() + time).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_under_way_counts_for_nobody_who_comes() {
+        let all = async {
+            let (read_index, rounds) = ReadIndexQueue::new();
+            let begun = Rc::new(RefCell::new(0));
+            let counted = Rc::clone(&begun);
+            tokio::task::spawn_local(rounds.run(async move || {
+                *counted.borrow_mut() += 1;
+                passes(ROUND).await;
+                Ok(())
+            }));
+            let asked = async |after: Duration| {
+                passes(after).await;
+                let came = Instant::now();
+                assert_eq!(read_index.confirm().await, Ok(()));
+                came.elapsed()
+            };
+            let later = Duration::from_millis(2);
+            let (first, second, third) =
+                tokio::join!(asked(Duration::ZERO), asked(later), asked(later));
+            assert_eq!(first, ROUND);
+            assert_eq!((second, third), (ROUND * 2 - later, ROUND * 2 - later));
+            assert_eq!(*begun.borrow(), 2, "they shared the second");
+        };
+        LocalSet::new().run_until(all).await;
+    }
+}

@@ -1,0 +1,410 @@
+//! The leader's main loop: takeover, command batching and deadline ticks.
+//!
+//! A new leader's first entry is a takeover under its term's claim (S39). After that, commands that
+//! arrive while an entry is in flight are batched into the next one, timestamped (S36) and proposed
+//! for this term only. A pool deadline also triggers an entry, empty if necessary. An idle cluster
+//! writes nothing.
+//!
+//! When leadership ends, all waiters fail at once: queued commands were not applied, and in-flight
+//! commands have an unknown outcome. Losing the quorum does the same, but the claim resumes if the
+//! quorum returns.
+//!
+//! Invariants: one entry is in flight at a time ([`TermState::in_flight`]), in queue order. Timestamps
+//! never decrease. Nothing is proposed before the takeover is applied.
+//!
+//! `state == Leader` can be stale. The pool's claim check decides whether an entry takes effect.
+
+use super::lease_expiry::{self, Renewals};
+use crate::cluster::{membership, peer_status, upgrade};
+use crate::core::proposal_queue::{Batcher, Pending, Proposed};
+use crate::core::{Core, TransferRequest};
+use crate::format::raft::{NodeId, Proposal, Response, TypeConfig};
+use crate::model::request_error::ProposeError;
+use crate::model::status::Leadership;
+use crate::platform::time::from_us;
+use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::outcome::{Applied, Outcome};
+use openraft::async_runtime::WatchReceiver;
+use openraft::error::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use openraft::raft::ClientWriteResult;
+use openraft::type_config::alias::{OneshotReceiverOf, WatchReceiverOf};
+use openraft::{ReadPolicy, ServerState};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
+
+type ServerMetrics = WatchReceiverOf<TypeConfig, openraft::metrics::RaftServerMetrics<TypeConfig>>;
+type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
+
+pub(crate) struct Driver {
+    core: Arc<Core>,
+    metrics: ServerMetrics,
+    batcher: Batcher,
+    transfer_requests: mpsc::Receiver<TransferRequest>,
+    /// Set once Raft has stopped.
+    stopped: bool,
+}
+
+struct InFlight {
+    written: Written,
+    /// The proposers; empty once they have a response.
+    waiting: Vec<Pending>,
+    /// Recorded on apply, even if the proposers are gone.
+    renewals: Renewals,
+}
+
+impl Driver {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        batcher: Batcher,
+        transfer_requests: mpsc::Receiver<TransferRequest>,
+    ) -> Driver {
+        Driver {
+            metrics: core.raft.server_metrics(),
+            core,
+            batcher,
+            transfer_requests,
+            stopped: false,
+        }
+    }
+
+    /// Runs until Raft stops.
+    pub(crate) async fn run(mut self) {
+        while !self.stopped {
+            match self.elected() {
+                Some(term) => self.lead(term).await,
+                None => self.follow().await,
+            }
+        }
+        self.publish(Leadership::Unknown);
+        self.reject_queued();
+    }
+
+    async fn follow(&mut self) {
+        self.publish_other_leader();
+        self.reject_queued();
+        tokio::select! {
+            changed = self.metrics.changed() => self.stopped = changed.is_err(),
+            ready = self.batcher.ready() => self.stopped = ready.is_none(),
+            () = self.core.leader_is_back.notified() => {}
+            // A leader timeout raises no event, so poll for it.
+            () = tokio::time::sleep(self.core.timing.lease()) => {}
+            Some(transfer) = self.transfer_requests.recv() => {
+                // The receiver may have been dropped.
+                let _ = transfer.tried.send(false);
+            }
+        }
+    }
+
+    /// The term in which this node believes it is leader.
+    fn elected(&self) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        let vote = &metrics.vote;
+        let leads = metrics.state == ServerState::Leader
+            && vote.committed
+            && vote.leader_id.voted_for == self.core.node;
+        leads.then_some(vote.leader_id.term)
+    }
+
+    fn publish_other_leader(&self) {
+        let leadership = match self.core.other_leader() {
+            Some(leader) => Leadership::Follower { leader },
+            None => Leadership::Unknown,
+        };
+        self.publish(leadership);
+    }
+
+    fn publish(&self, leadership: Leadership) {
+        self.core.leadership.send_if_modified(|published| {
+            let changes = *published != leadership;
+            *published = leadership;
+            changes
+        });
+    }
+
+    /// Rejects all queued commands; none of them was proposed.
+    fn reject_queued(&mut self) {
+        loop {
+            let refused = self.batcher.next_batch();
+            if refused.is_empty() {
+                return;
+            }
+            reject(refused, &self.not_leader());
+        }
+    }
+
+    fn not_leader(&self) -> ProposeError {
+        ProposeError::NotLeader {
+            leader: self.core.other_leader(),
+        }
+    }
+
+    /// Runs one term, from the takeover until the claim is lost.
+    async fn lead(&mut self, term: u64) {
+        let claim = Claim(term);
+        if !self.take_over(claim).await {
+            return;
+        }
+        tracing::info!(node = self.core.node, term, "became leader");
+        self.publish(Leadership::Leader { claim });
+        let core = Arc::clone(&self.core);
+        let mut state = TermState {
+            claim,
+            in_flight: None,
+            quorum_lost: false,
+            backing_off: false,
+        };
+        tokio::select! {
+            () = self.drive(&mut state) => {}
+            () = lease_expiry::expire_leases(&core) => {}
+            () = peer_status::poll_periodically(&core) => {}
+            () = membership::finish_changes(&core) => {}
+        }
+        self.publish_other_leader();
+        state.abandon();
+        *core.leases() = None;
+    }
+
+    /// Retries the takeover until it is applied. Returns false if leadership is lost first.
+    async fn take_over(&mut self, claim: Claim) -> bool {
+        let pause = self.core.timing.heartbeat() / 4;
+        while !self.stopped && self.elected() == Some(claim.0) {
+            // Apply the previous leader's entries first, to learn its last timestamp.
+            let confirmed = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+            if confirmed.await.is_ok() {
+                peer_status::sample_clocks(&self.core).await;
+                self.core.resume_clock();
+                let mut takeover = vec![Command::Takeover];
+                takeover.extend(upgrade::raise_at_takeover(&self.core));
+                if let Some(written) = self.write(claim, takeover).await
+                    && let Ok(Ok(response)) = written.await
+                    && let Response(Some(applied)) = response.data
+                    && applied.outcomes.is_ok()
+                {
+                    lease_expiry::load_leases(&self.core, applied.at);
+                    return true;
+                }
+            }
+            if let Ok(changed) = tokio::time::timeout(pause, self.metrics.changed()).await {
+                self.stopped = changed.is_err();
+            }
+        }
+        false
+    }
+
+    /// Submits an entry for this term only. `None` if encoding fails or Raft has stopped.
+    async fn write(&self, claim: Claim, commands: Vec<Command>) -> Option<Written> {
+        let entry = Entry {
+            claim,
+            stamp: self.core.stamp(),
+            commands,
+        };
+        let proposal = Proposal::new(entry)
+            .inspect_err(|error| tracing::error!(%error, "cannot encode log entry"))
+            .ok()?;
+        let (responder, written) = ProgressResponder::complete_only();
+        let request = self.core.raft.write(proposal);
+        let request = request.with_leader(claim.0).responder(responder);
+        request.await.ok()?;
+        Some(written)
+    }
+
+    async fn drive(&mut self, state: &mut TermState) {
+        let mut ticks = tokio::time::interval(self.core.timing.heartbeat());
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !self.stopped && self.elected() == Some(state.claim.0) {
+            let may_propose = state.in_flight.is_none();
+            // An in-flight entry already advances time, and a tick needs a quorum.
+            let may_tick = may_propose && !state.quorum_lost && !state.backing_off;
+            let due = self.due_in().filter(|_| may_tick);
+            tokio::select! {
+                changed = self.metrics.changed() => self.stopped = changed.is_err(),
+                written = state.written() => self.written(state, written),
+                ready = self.batcher.ready(), if may_propose => match ready {
+                    Some(()) if state.quorum_lost => self.reject_queued(),
+                    Some(()) => self.propose(state).await,
+                    None => self.stopped = true,
+                },
+                () = sleep_for(due) => if self.due_in() == Some(Duration::ZERO) {
+                    self.propose(state).await;
+                },
+                Some(transfer) = self.transfer_requests.recv(), if may_propose => {
+                    let gone = self.transfer_leadership(state.claim, transfer.to).await;
+                    // The receiver may have been dropped.
+                    let _ = transfer.tried.send(gone);
+                }
+                _ = ticks.tick() => {
+                    // Read the clock even when idle: a step is timed from when it is first seen.
+                    self.core.clock_us();
+                    state.backing_off = false;
+                    self.check_quorum(state);
+                }
+            }
+        }
+    }
+
+    /// Time until the pool's next deadline, if it has one.
+    fn due_in(&self) -> Option<Duration> {
+        let due = self.core.state.read(fermata_pool::Pool::next_deadline)?;
+        // Recomputed each time, because the clock may have stepped.
+        Some(from_us(due.us() - self.core.clock_us()))
+    }
+
+    /// Proposes the next batch, or an empty entry that advances time.
+    async fn propose(&mut self, state: &mut TermState) {
+        let mut waiting = self.batcher.next_batch();
+        let commands: Vec<Command> = waiting.iter_mut().flat_map(Pending::take).collect();
+        let renewals = Renewals::among(&commands, self.core.time.monotonic_us());
+        match self.write(state.claim, commands).await {
+            Some(written) => {
+                state.in_flight = Some(InFlight {
+                    written,
+                    waiting,
+                    renewals,
+                });
+            }
+            None => reject(waiting, &ProposeError::Unknown),
+        }
+    }
+
+    /// Responds to the proposers of the in-flight entry.
+    fn written(&self, state: &mut TermState, written: Option<ClientWriteResult<TypeConfig>>) {
+        let Some(entry) = state.in_flight.take() else {
+            return;
+        };
+        match written {
+            Some(Ok(response)) => match response.data {
+                Response(Some(applied)) => self.applied(&applied, entry),
+                Response(None) => reject(entry.waiting, &ProposeError::Unknown),
+            },
+            // It was not appended, and never will be.
+            Some(Err(ClientWriteError::ForwardToLeader(_))) => {
+                state.backing_off = true;
+                reject(entry.waiting, &self.not_leader());
+            }
+            // Another node may have appended it before it was discarded here.
+            Some(Err(_)) | None => reject(entry.waiting, &ProposeError::Unknown),
+        }
+    }
+
+    fn applied(&self, applied: &Applied, entry: InFlight) {
+        let Ok(outcomes) = &applied.outcomes else {
+            return reject(entry.waiting, &self.not_leader());
+        };
+        lease_expiry::update_caller_leases(&self.core, outcomes, &applied.moves);
+        entry.renewals.record(&self.core, outcomes);
+        let mut outcomes = outcomes.iter().cloned();
+        for one in entry.waiting {
+            let own: Vec<Outcome> = outcomes.by_ref().take(one.count()).collect();
+            one.respond(Ok(Proposed {
+                index: applied.index,
+                outcomes: own,
+            }));
+        }
+    }
+
+    /// Fails all waiters when the quorum is lost, and resumes when it returns.
+    fn check_quorum(&mut self, state: &mut TermState) {
+        let silent = self.core.quorum_ack_age();
+        if let Some(silent) = silent {
+            self.core.record_quorum_ack(silent);
+        }
+        // openraft rejects writes once the leader lease has expired.
+        let gone = silent.is_none_or(|silent| silent >= self.core.timing.lease());
+        if gone == state.quorum_lost {
+            return;
+        }
+        state.quorum_lost = gone;
+        if !gone {
+            tracing::info!(node = self.core.node, "quorum restored");
+            self.publish(Leadership::Leader { claim: state.claim });
+        } else {
+            tracing::warn!(node = self.core.node, "quorum lost");
+            self.publish(Leadership::Unknown);
+            state.abandon();
+            self.reject_queued();
+        }
+    }
+
+    /// Requires that no entry is in flight. Returns true once this node has stepped down.
+    async fn transfer_leadership(&mut self, claim: Claim, to: NodeId) -> bool {
+        let wait = self.core.timing.lease() * 2;
+        if tokio::time::timeout(wait, self.wait_until_caught_up(to))
+            .await
+            .is_err()
+        {
+            return false;
+        }
+        if self.core.raft.trigger().transfer_leader(to).await.is_err() {
+            return false;
+        }
+        let gone = async {
+            while self.elected() == Some(claim.0) {
+                if self.metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        tokio::time::timeout(wait, gone).await.is_ok()
+    }
+
+    /// Waits until `to` has the entire log.
+    async fn wait_until_caught_up(&self, to: NodeId) {
+        let mut metrics = self.core.raft.data_metrics();
+        loop {
+            let there = {
+                let metrics = metrics.borrow_watched();
+                let matched = metrics.replication.as_ref().and_then(|all| all.get(&to));
+                matched.copied().flatten() >= metrics.last_log
+            };
+            if there || metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// The driver's state under one claim.
+struct TermState {
+    claim: Claim,
+    /// At most one entry is in flight.
+    in_flight: Option<InFlight>,
+    /// While set, proposals are rejected.
+    quorum_lost: bool,
+    /// openraft rejected an entry although the metrics still show this node as leader: it was just
+    /// deposed, or a transfer is pending. Deadlines wait for the next tick, to avoid a busy loop.
+    backing_off: bool,
+}
+
+impl TermState {
+    /// The in-flight entry's result; pending forever if there is none.
+    async fn written(&mut self) -> Option<ClientWriteResult<TypeConfig>> {
+        match &mut self.in_flight {
+            Some(entry) => (&mut entry.written).await.ok(),
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Tells in-flight proposers that their outcome is unknown.
+    fn abandon(&mut self) {
+        if let Some(entry) = &mut self.in_flight {
+            reject(std::mem::take(&mut entry.waiting), &ProposeError::Unknown);
+        }
+    }
+}
+
+fn reject(waiting: Vec<Pending>, error: &ProposeError) {
+    for one in waiting {
+        one.respond(Err(error.clone()));
+    }
+}
+
+/// Sleeps for `due`, or forever if it is `None`.
+async fn sleep_for(due: Option<Duration>) {
+    match due {
+        Some(due) => tokio::time::sleep(due).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,5 @@
+//! Leader tasks: proposing entries, expiring leases and confirming leadership.
+
+pub(crate) mod driver;
+mod lease_expiry;
+pub(crate) mod read_index;

@@ -1,0 +1,273 @@
+//! Node startup: binds the peer address, opens the store and spawns the tasks.
+
+use crate::cluster::{divergence, join, membership};
+use crate::core::proposal_queue::{Batcher, Queue};
+use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
+use crate::core::{Core, Parts, Raft, TransferRequest};
+use crate::format::raft::TypeConfig;
+use crate::leader::driver::Driver;
+use crate::leader::read_index;
+use crate::model::config::{Config, Member, Start, UpgradePolicy};
+use crate::model::error::ReplicaError;
+use crate::peer::connection::{Dialer, Identity};
+use crate::peer::forward::Forwards;
+use crate::peer::network::Network;
+use crate::platform::environment::{Accept, Environment};
+use crate::platform::runtime::random;
+use crate::platform::time::Clocks;
+use crate::rpc::listener;
+use crate::store::Disk;
+use crate::store::data_dir::Owner;
+use crate::store::state_machine::StateMachine;
+use openraft::async_runtime::WatchReceiver;
+use openraft::storage::RaftLogStorage;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime;
+use tokio::sync::mpsc;
+
+/// Maximum queued leadership transfers.
+const TRANSFER_REQUESTS_MAX: usize = 4;
+/// How often the log size is checked.
+const GROWTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A snapshot is taken when log growth exceeds both this and half the last snapshot's size.
+const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
+
+/// A running node.
+pub(crate) struct Opened {
+    pub(crate) core: Arc<Core>,
+    pub(crate) peer_address: SocketAddr,
+    pub(crate) flush: Flush,
+}
+
+/// Waits until all log writes are durable.
+pub(crate) type Flush =
+    Box<dyn Fn() -> Pin<Box<dyn Future<Output = io::Result<()>> + Send>> + Send + Sync>;
+
+/// Opens a node and spawns its tasks on the current runtime.
+pub(crate) async fn open<D: Disk>(
+    config: Config,
+    upgrade: UpgradePolicy,
+    environment: Environment,
+    disk: D,
+) -> Result<Opened, ReplicaError> {
+    let found = disk.cluster()?;
+    // Bind first, so that nothing is changed if the address is in use.
+    let failed = |cause| listen_error(config.peer_listen, cause);
+    let listening = environment.transport.listen(config.peer_listen).await;
+    let listener = listening.map_err(failed)?;
+    let peer_address = listener.address().map_err(failed)?;
+    let own = Member {
+        node: config.node,
+        peer: with_port(&config.peer_advertise, peer_address.port()),
+        client_url: config.client_url.clone(),
+    };
+    membership::check(&own).map_err(|why| ReplicaError::Invalid { why })?;
+    let dialer = Dialer {
+        own: Identity {
+            cluster: None,
+            node: config.node,
+        },
+        transport: environment.transport,
+    };
+    let cluster = match (found, &config.start) {
+        (Some(cluster), Start::Join { peers }) => {
+            ensure_same_cluster(&config, cluster, &dialer, peers).await?;
+            cluster
+        }
+        (Some(cluster), _) => cluster,
+        (None, Start::Bootstrap) => random(),
+        (None, Start::Join { peers }) => join::seek(&dialer, peers, config.format_max).await?,
+        (None, Start::Restart) => {
+            return Err(ReplicaError::NothingThere {
+                folder: config.data,
+            });
+        }
+    };
+    let owner = Owner {
+        cluster,
+        node: config.node,
+    };
+    let (log, machine) = disk.open(owner)?;
+    let bootstraps = config.start == Start::Bootstrap;
+    let peers = match &config.start {
+        Start::Join { peers } => peers.clone(),
+        Start::Bootstrap | Start::Restart => Vec::new(),
+    };
+    let kept = log.clone();
+    let context = Context {
+        dialer: dialer.of(cluster),
+        cluster,
+        time: Clocks::new(environment.wall),
+    };
+    let (core, tasks) = assemble(&config, upgrade, own, context, log, machine).await?;
+    core.raft.run();
+    if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
+        let members = BTreeMap::from([(core.node, core.own.to_node())]);
+        // Fails only for a non-empty log, which was checked above.
+        if let Err(error) = core.raft.initialize(members).await {
+            tracing::warn!(%error, "cluster is already bootstrapped");
+        }
+    }
+    tasks.spawn(&core, listener, peers);
+    Ok(Opened {
+        core,
+        peer_address,
+        flush: Box::new(move || {
+            let log = kept.clone();
+            Box::pin(async move { D::flush(&log).await })
+        }),
+    })
+}
+
+struct Context {
+    dialer: Dialer,
+    cluster: u128,
+    time: Clocks,
+}
+
+/// Rejects a data directory from a different cluster than the join peers'.
+async fn ensure_same_cluster(
+    config: &Config,
+    own: u128,
+    dialer: &Dialer,
+    peers: &[String],
+) -> Result<(), ReplicaError> {
+    match join::cluster_of(dialer, peers).await {
+        Some(theirs) if theirs != own => Err(ReplicaError::Foreign {
+            file: config.data.clone(),
+            what: "cluster",
+            found: format!("{own:032x}"),
+            wanted: format!("{theirs:032x}"),
+        }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn listen_error(address: SocketAddr, cause: std::io::Error) -> ReplicaError {
+    ReplicaError::Listen {
+        address,
+        cause: Arc::new(cause),
+    }
+}
+
+fn core_error(cause: openraft::error::Fatal<TypeConfig>) -> ReplicaError {
+    ReplicaError::Core {
+        cause: Box::new(cause),
+    }
+}
+
+/// Replaces port 0 with the bound port.
+fn with_port(address: &str, port: u16) -> String {
+    match address.strip_suffix(":0") {
+        Some(host) => format!("{host}:{port}"),
+        None => address.to_owned(),
+    }
+}
+
+/// Queue receivers for the tasks that start once [`Core`] exists.
+struct Tasks {
+    batcher: Batcher,
+    transfer_requests: mpsc::Receiver<TransferRequest>,
+    rounds: ReadIndexRounds,
+}
+
+async fn assemble(
+    config: &Config,
+    upgrade: UpgradePolicy,
+    own: Member,
+    context: Context,
+    log: impl RaftLogStorage<TypeConfig>,
+    machine: StateMachine,
+) -> Result<(Arc<Core>, Tasks), ReplicaError> {
+    let Context {
+        dialer,
+        cluster,
+        time,
+    } = context;
+    let network = Network::new(dialer.clone(), own.node, config.timing);
+    let (state, recovery) = (machine.shared(), machine.recovery());
+    state.set_format_max(config.format_max)?;
+    let raft_config = Arc::new(config.timing.raft_config(cluster));
+    let raft = Raft::build(own.node, raft_config, network.clone(), log, machine);
+    // Log replay may have halted the state machine; prefer that cause.
+    let halted = state.halted();
+    let raft = raft.await.map_err(|error| {
+        let cause = halted.borrow().clone();
+        cause.unwrap_or_else(|| core_error(error))
+    })?;
+    let (queue, batcher) = Queue::new();
+    let (transfers, transfer_requests) = mpsc::channel(TRANSFER_REQUESTS_MAX);
+    let (read_index, rounds) = ReadIndexQueue::new();
+    let core = Core::new(Parts {
+        cluster,
+        own,
+        zone: config.time_zone.clone(),
+        timing: config.timing,
+        format_max: config.format_max,
+        upgrade,
+        raft,
+        state,
+        recovery,
+        forwards: Forwards::new(dialer.clone(), runtime::Handle::current()),
+        dialer,
+        time,
+        network,
+        queue,
+        transfers,
+        read_index,
+    });
+    let tasks = Tasks {
+        batcher,
+        transfer_requests,
+        rounds,
+    };
+    Ok((Arc::new(core), tasks))
+}
+
+impl Tasks {
+    /// Spawns the tasks on the current runtime; they end with it.
+    fn spawn(self, core: &Arc<Core>, listener: Box<dyn Accept>, peers: Vec<String>) {
+        tokio::spawn(listener::listen(Arc::clone(core), listener));
+        tokio::spawn(Driver::new(Arc::clone(core), self.batcher, self.transfer_requests).run());
+        let leader = Arc::clone(core);
+        let round = async move || read_index::round(&leader).await;
+        tokio::spawn(self.rounds.run(round));
+        tokio::spawn(take_snapshots(Arc::clone(core)));
+        tokio::spawn(update_members(Arc::clone(core)));
+        tokio::spawn(divergence::watch(Arc::clone(core)));
+        let core = Arc::clone(core);
+        tokio::spawn(async move {
+            join::announce(&core, &peers).await;
+        });
+    }
+}
+
+/// Passes membership changes to the network.
+async fn update_members(core: Arc<Core>) {
+    let mut metrics = core.raft.server_metrics();
+    loop {
+        core.network.update_members(core.members().membership());
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Takes a snapshot whenever the log has outgrown the last one.
+async fn take_snapshots(core: Arc<Core>) {
+    let mut ticks = tokio::time::interval(GROWTH_CHECK_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let growth = core.state.growth();
+        if growth.log_bytes > SNAPSHOT_AFTER_BYTES.max(growth.snapshot_bytes / 2)
+            && core.raft.trigger().snapshot().await.is_err()
+        {
+            return;
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! The [`Replica`] methods that renew worker and caller leases (S41, S42, S46).
+
+use super::replica::Replica;
+use crate::core::RaftInstant;
+use crate::core::leases::{Renewal, ServerLease};
+use crate::format::raft::TypeConfig;
+use crate::model::request_error::HeardError;
+use crate::platform::time::from_us;
+use fermata_pool::Pool;
+use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Holder};
+use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::time::Instant;
+use openraft::type_config::TypeConfigExt;
+use std::time::Duration;
+
+/// A renewal's arrival time, and the worker's lease state at that time.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// On the lease clock.
+    at_us: i64,
+    /// On openraft's clock.
+    at: RaftInstant,
+    /// The lease being renewed.
+    pub lease: ServerLease,
+    /// The settings revision that defines `lease`.
+    settings_revision: u64,
+    /// The longest lease that the worker may rely on. Exceeds `lease` until the worker acknowledges
+    /// shortened settings ([`Replica::server_told`]).
+    pub longest: Duration,
+    /// Whether this incarnation is online with a renewal committed under this claim, so that at
+    /// most a quorum confirmation is needed.
+    pub is_known: bool,
+}
+
+struct RecordedRenewal {
+    lease: ServerLease,
+    /// The settings revision that defines `lease`.
+    settings_revision: u64,
+    /// How long the worker's jobs are kept after this renewal.
+    kept_us: i64,
+    /// `None` unless this node is leader.
+    renewal: Option<Renewal>,
+}
+
+impl Replica {
+    /// Records the arrival of a worker's renewal and postpones its expiry. The worker may rely on
+    /// the renewal once [`Replica::server_heard_at`] returns.
+    #[must_use]
+    pub fn server_came(&self, holder: &Holder) -> Arrival {
+        let (at_us, at) = (self.inner.core.time.monotonic_us(), TypeConfig::now());
+        let recorded = self.record_renewal(holder, at_us);
+        Arrival {
+            at_us,
+            at,
+            lease: recorded.lease,
+            settings_revision: recorded.settings_revision,
+            longest: recorded.lease.whole().max(from_us(recorded.kept_us)),
+            is_known: recorded.renewal == Some(Renewal::InMemory),
+        }
+    }
+
+    /// Records that a worker acknowledged [`Arrival::lease`]. Its jobs are kept no longer than that
+    /// from now on, also after a failover.
+    ///
+    /// # Errors
+    /// See [`HeardError`]. The longer lease then remains.
+    pub async fn server_told(&self, worker: Holder, arrival: Arrival) -> Result<(), HeardError> {
+        let core = &self.inner.core;
+        let settings_revision = arrival.settings_revision;
+        let told = Command::ServerTold {
+            worker: worker.clone(),
+            settings_revision,
+        };
+        ensure_accepted(self.propose(told).await?)?;
+        if let Some(leases) = core.leases().as_mut()
+            // Checked under the lease lock, so renewals with newer settings are ordered after this.
+            && self.read(|pool| pool.stored_settings().revision) == settings_revision
+        {
+            leases.shorten_server_lease(&worker, arrival.lease.timeouts());
+        }
+        core.leases_changed.notify_one();
+        Ok(())
+    }
+
+    /// Completes a worker's renewal (S41, S42). A quorum must have confirmed the leader since the
+    /// arrival, and a new incarnation or first renewal under this claim must be committed. Usually
+    /// both already hold, and no round trip is needed.
+    ///
+    /// # Errors
+    /// See [`HeardError`]. The lease was not renewed.
+    pub async fn server_heard_at(
+        &self,
+        holder: Holder,
+        arrival: Arrival,
+    ) -> Result<ServerLease, HeardError> {
+        self.ensure_leader()?;
+        if !self.inner.core.is_confirmed_since(arrival.at) {
+            self.confirm().await?;
+        }
+        self.server_confirmed(holder, arrival).await
+    }
+
+    /// Records and completes a renewal in one call.
+    ///
+    /// # Errors
+    /// As [`Replica::server_heard_at`].
+    pub async fn server_heard(&self, holder: Holder) -> Result<ServerLease, HeardError> {
+        let arrival = self.server_came(&holder);
+        self.server_heard_at(holder, arrival).await
+    }
+
+    /// Renews a worker's lease and applies its commands, returning their outcomes in order. For a
+    /// known worker the commit also confirms leadership, which saves a round trip. Without commands
+    /// this is [`Replica::server_heard`].
+    ///
+    /// # Errors
+    /// See [`HeardError`]. The lease was not renewed, but some commands may have been applied.
+    pub async fn server_reported(
+        &self,
+        holder: Holder,
+        commands: Vec<Command>,
+    ) -> Result<(ServerLease, Vec<Outcome>), HeardError> {
+        if commands.is_empty() {
+            return Ok((self.server_heard(holder).await?, Vec::new()));
+        }
+        let arrival = self.server_came(&holder);
+        // An unknown worker's renewal must commit before its commands.
+        if !arrival.is_known {
+            self.server_heard_at(holder.clone(), arrival).await?;
+        }
+        // One entry at a time, because a poll may exceed the proposal queue's capacity.
+        let mut outcomes = Vec::with_capacity(commands.len());
+        let mut commands = commands.into_iter().peekable();
+        while commands.peek().is_some() {
+            let some = commands.by_ref().take(COMMANDS_PER_ENTRY_MAX).collect();
+            outcomes.extend(self.propose_all(some).await?.outcomes);
+        }
+        let lease = self.server_confirmed(holder, arrival).await?;
+        Ok((lease, outcomes))
+    }
+
+    /// Requires that a quorum has confirmed the leader since the arrival.
+    async fn server_confirmed(
+        &self,
+        holder: Holder,
+        arrival: Arrival,
+    ) -> Result<ServerLease, HeardError> {
+        let RecordedRenewal { lease, renewal, .. } = self.record_renewal(&holder, arrival.at_us);
+        match renewal {
+            Some(Renewal::InMemory) => Ok(lease.or_shorter(arrival.lease)),
+            // A request sent before the worker left must not revive it.
+            Some(Renewal::Commit) if arrival.is_known => Err(HeardError::Gone),
+            Some(Renewal::Commit) => {
+                ensure_accepted(self.propose(Command::ServerSeen(holder)).await?)?;
+                Ok(lease)
+            }
+            None => Err(self.not_leader().into()),
+        }
+    }
+
+    fn record_renewal(&self, holder: &Holder, at_us: i64) -> RecordedRenewal {
+        let (mut recorded, is_online) = self.read(|pool| {
+            let recorded = RecordedRenewal {
+                lease: ServerLease::of(pool),
+                settings_revision: pool.stored_settings().revision,
+                kept_us: 0,
+                renewal: None,
+            };
+            (recorded, is_online(pool, holder))
+        });
+        if let Some(leases) = self.inner.core.leases().as_mut() {
+            // Honor the lease that the worker is given, even if the settings change later.
+            leases.set_timeouts(recorded.lease.timeouts());
+            recorded.renewal = Some(leases.renew_server(holder, at_us, is_online));
+            recorded.kept_us = leases.server_kept_us(&holder.server).unwrap_or(0);
+        }
+        recorded
+    }
+
+    /// When a server's worker last renewed. `None` once its jobs are lost, or on a non-leader.
+    #[must_use]
+    pub fn server_last_heard(&self, server: &str) -> Option<Instant> {
+        let (now, now_us) = (self.now(), self.inner.core.time.monotonic_us());
+        let leases = self.inner.core.leases();
+        let heard_us = leases.as_ref()?.server_heard_us(server)?;
+        Some(now.plus_us(heard_us.saturating_sub(now_us)))
+    }
+
+    /// Postpones a caller's lease expiry ahead of a command that will renew it.
+    pub fn caller_came(&self, job: &str) {
+        let core = &self.inner.core;
+        if let Some(leases) = core.leases().as_mut() {
+            leases.renew_caller(job, core.time.monotonic_us());
+        }
+    }
+
+    /// Renews a caller's lease, like [`Replica::server_heard`] (S46).
+    ///
+    /// # Errors
+    /// See [`HeardError`]. The lease was not renewed.
+    pub async fn caller_heard(&self, job: &str) -> Result<(), HeardError> {
+        let core = &self.inner.core;
+        let arrived_us = core.time.monotonic_us();
+        self.confirm().await?;
+        let renewal = match core.leases().as_mut() {
+            Some(leases) => leases.renew_caller(job, arrived_us),
+            None => return Err(self.not_leader().into()),
+        };
+        let ended = self.read(|pool| match pool.standing(job) {
+            None => Some(Refusal::UnknownJob),
+            Some(standing) => standing.is_final().then_some(Refusal::Final),
+        });
+        if let Some(refusal) = ended {
+            return Err(HeardError::Refused(refusal));
+        }
+        if renewal == Renewal::Commit {
+            let seen = Command::CallerSeen { job: job.into() };
+            ensure_accepted(self.propose(seen).await?)?;
+        }
+        Ok(())
+    }
+}
+
+fn is_online(pool: &Pool, holder: &Holder) -> bool {
+    pool.server(&holder.server)
+        .is_some_and(|row| row.online && row.incarnation.as_ref() == Some(&holder.incarnation))
+}
+
+fn ensure_accepted(outcome: Outcome) -> Result<(), HeardError> {
+    match outcome {
+        Outcome::Refused(refusal) => Err(HeardError::Refused(refusal)),
+        Outcome::Done | Outcome::Job(_) | Outcome::Stored { .. } => Ok(()),
+    }
+}

@@ -1,0 +1,449 @@
+//! The public handle to a node.
+//!
+//! Raft, peer connections and the driver run on dedicated threads, so request load cannot cost the
+//! node its leadership. Methods may be called from any runtime.
+//!
+//! Callers set their own timeouts. Dropping a future does not withdraw a proposal.
+//!
+//! [`Replica::read`] may be stale on a follower or a partitioned leader; call [`Replica::confirm`]
+//! first for a linearizable read. After [`Replica::shutdown`], the data directory is unlocked when
+//! the last clone is dropped.
+
+use super::open::{Flush, Opened, open};
+use super::threads::Threads;
+use crate::cluster::upgrade::{self, FormatBlocker};
+use crate::cluster::{membership, peer_status};
+use crate::core::proposal_queue::Proposed;
+use crate::core::{Core, clock};
+use crate::format::raft::NodeId;
+use crate::model::config::{Config, Member, UpgradePolicy};
+use crate::model::error::ReplicaError;
+use crate::model::request_error::{ForwardError, MembershipError, ProposeError};
+use crate::model::status::{Leadership, Status};
+use crate::peer::forward::ForwardedHandler;
+use crate::platform::environment::Environment;
+use crate::store::state_machine::CopyEvent;
+use crate::store::{Disk, Folder};
+use fermata_pool::Pool;
+use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_FIRST;
+use fermata_pool::outcome::Outcome;
+use fermata_pool::time::{Boundaries, Instant};
+use openraft::async_runtime::WatchReceiver;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::runtime;
+use tokio::sync::{broadcast, watch};
+
+/// A durable snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SnapshotTaken {
+    /// The last log index included.
+    pub index: u64,
+    /// The size in bytes.
+    pub bytes: u64,
+}
+
+/// A handle to a node. Clones share the node.
+#[derive(Clone)]
+pub struct Replica {
+    pub(super) inner: Arc<Inner>,
+}
+
+pub(super) struct Inner {
+    pub(super) core: Arc<Core>,
+    peer_address: SocketAddr,
+    flush: Flush,
+    runtime: runtime::Handle,
+    /// `None` when running on the caller's runtime.
+    _threads: Option<Threads>,
+}
+
+impl Replica {
+    /// Opens the data directory, then bootstraps, joins or resumes the cluster.
+    ///
+    /// # Errors
+    /// The directory is corrupt, locked or another node's; the address is in use; or joining fails.
+    pub async fn open(config: Config) -> Result<Replica, ReplicaError> {
+        Replica::open_with(config, UpgradePolicy::Automatic).await
+    }
+
+    /// Like [`Replica::open`], with a choice of when the cluster's format may rise.
+    ///
+    /// # Errors
+    /// As [`Replica::open`].
+    pub async fn open_with(
+        config: Config,
+        upgrade: UpgradePolicy,
+    ) -> Result<Replica, ReplicaError> {
+        let (threads, runtime) = Threads::start()?;
+        let folder = Folder(config.data.clone());
+        let opening = runtime.spawn(open(config, upgrade, Environment::machine(), folder));
+        let opened = opening.await.map_err(|_| ReplicaError::Stopped)??;
+        Ok(Replica::of(opened, runtime, Some(threads)))
+    }
+
+    /// Opens a node on the current runtime with a custom environment and disk, for simulation.
+    /// Ignores the configured data directory.
+    ///
+    /// # Errors
+    /// As [`Replica::open`].
+    pub async fn open_in(
+        config: Config,
+        environment: Environment,
+        disk: impl Disk,
+    ) -> Result<Replica, ReplicaError> {
+        let opened = open(config, UpgradePolicy::Automatic, environment, disk).await?;
+        Ok(Replica::of(opened, runtime::Handle::current(), None))
+    }
+
+    fn of(opened: Opened, runtime: runtime::Handle, threads: Option<Threads>) -> Replica {
+        Replica {
+            inner: Arc::new(Inner {
+                core: opened.core,
+                peer_address: opened.peer_address,
+                flush: opened.flush,
+                runtime,
+                _threads: threads,
+            }),
+        }
+    }
+
+    /// The bound peer address.
+    #[must_use]
+    pub fn peer_address(&self) -> SocketAddr {
+        self.inner.peer_address
+    }
+
+    /// Leader only: commits a command and applies it locally.
+    ///
+    /// Concurrent commands are batched. Dropping the future does not withdraw the command.
+    ///
+    /// # Errors
+    /// See [`ProposeError`] for which errors leave the outcome unknown.
+    pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
+        let mut proposed = self.propose_all(vec![command]).await?;
+        proposed.outcomes.pop().ok_or(ProposeError::Unknown)
+    }
+
+    /// Proposes several commands in order, in one entry if they fit.
+    ///
+    /// # Errors
+    /// As [`Replica::propose`].
+    pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
+        let core = &self.inner.core;
+        self.ensure_leader()?;
+        let mut proposed = Proposed {
+            index: *core.state.applied().borrow(),
+            outcomes: Vec::with_capacity(commands.len()),
+        };
+        // An older follower could not decode a newer command, so it must never reach the log.
+        let newest = commands.iter().max_by_key(|command| command.format());
+        if let Some(command) = newest.filter(|command| command.format() > FORMAT_FIRST)
+            && let Err(refusal) = command.check_format(self.read(Pool::format))
+        {
+            proposed.outcomes = vec![Outcome::Refused(refusal); commands.len()];
+            return Ok(proposed);
+        }
+        let mut refused = None;
+        for answer in core.queue.enqueue(commands)? {
+            // A dropped sender means that Raft stopped.
+            match answer.await.unwrap_or(Err(ProposeError::Unknown)) {
+                Ok(part) => {
+                    proposed.index = part.index;
+                    proposed.outcomes.extend(part.outcomes);
+                }
+                // An unknown outcome takes precedence over other errors.
+                Err(_) if refused == Some(ProposeError::Unknown) => {}
+                Err(error) => refused = Some(error),
+            }
+        }
+        match refused {
+            None => Ok(proposed),
+            Some(error) if proposed.outcomes.is_empty() => Err(error),
+            // Partially applied.
+            Some(_) => Err(ProposeError::Unknown),
+        }
+    }
+
+    /// Waits until a quorum has confirmed this leader after the call, and everything committed by
+    /// then is applied. A subsequent read is linearizable.
+    ///
+    /// # Errors
+    /// This node is not the leader or has no quorum.
+    pub async fn confirm(&self) -> Result<(), ProposeError> {
+        self.ensure_leader()?;
+        self.inner.core.read_index.confirm().await?;
+        self.ensure_leader()
+    }
+
+    /// Reads the local pool. Keep the closure short: it blocks applying entries.
+    pub fn read<R>(&self, read: impl FnOnce(&Pool) -> R) -> R {
+        self.inner.core.state.read(read)
+    }
+
+    /// The current time on this node's clock.
+    #[must_use]
+    pub fn now(&self) -> Instant {
+        self.inner.core.now()
+    }
+
+    /// The next local boundaries in this node's zone (S24). They match the leader's if both use the
+    /// same zone.
+    #[must_use]
+    pub fn boundaries_after(&self, at: Instant) -> Boundaries {
+        clock::stamp(&self.inner.core.zone, at.us()).boundaries
+    }
+
+    /// The index of the last entry applied here.
+    #[must_use]
+    pub fn applied(&self) -> watch::Receiver<u64> {
+        self.inner.core.state.applied()
+    }
+
+    /// Time since the local copy last held every committed entry. Stays small in an idle cluster
+    /// and grows during a partition.
+    #[must_use]
+    pub fn copy_age(&self) -> Duration {
+        self.inner.core.copy_age()
+    }
+
+    /// Subscribes to change notifications. A slow receiver misses some and must reread the state.
+    #[must_use]
+    pub fn events(&self) -> broadcast::Receiver<CopyEvent> {
+        self.inner.core.state.events()
+    }
+
+    /// Watches leadership changes.
+    #[must_use]
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.inner.core.leadership.subscribe()
+    }
+
+    /// Forwards a request to the leader's HTTP server.
+    ///
+    /// # Errors
+    /// See [`ForwardError`] for which errors leave the outcome unknown.
+    pub async fn forward(
+        &self,
+        request: Vec<u8>,
+        deadline: Duration,
+    ) -> Result<Vec<u8>, ForwardError> {
+        let core = &self.inner.core;
+        let Some(leader) = core.leader() else {
+            return Err(ForwardError::NoLeader);
+        };
+        if leader.node == core.node {
+            return Err(ForwardError::Here);
+        }
+        core.forwards.ask(&leader, request, deadline).await
+    }
+
+    /// Sets the handler for forwarded requests, once. Until then they fail as unreachable.
+    pub fn answer_forwarded(&self, answer: ForwardedHandler) {
+        if self.inner.core.forwarded.set(answer).is_err() {
+            tracing::warn!("forwarded request handler is already set; ignoring the new one");
+        }
+    }
+
+    /// The known nodes, ordered by id.
+    #[must_use]
+    pub fn members(&self) -> Vec<Member> {
+        let members = self.inner.core.members();
+        let members = members.membership().nodes();
+        members.map(|(&node, at)| Member::at(node, at)).collect()
+    }
+
+    /// Why the cluster rejected or removed this node. This is permanent, and the node has no
+    /// leader. [`Replica::leadership`] signals when it is set.
+    #[must_use]
+    pub fn kept_out(&self) -> Option<&str> {
+        self.inner.core.kept_out.get().map(String::as_str)
+    }
+
+    /// This node's status, with cached peer reports.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        Status::of(&self.inner.core)
+    }
+
+    /// Polls all peers, then returns the status once each has responded or timed out.
+    pub async fn survey(&self) -> Status {
+        let core = Arc::clone(&self.inner.core);
+        let asking = self
+            .inner
+            .runtime
+            .spawn(async move { peer_status::poll_all(&core).await });
+        if asking.await.is_err() {
+            tracing::error!("peer status poll was aborted");
+        }
+        self.status()
+    }
+
+    /// The newest format that this member supports.
+    #[must_use]
+    pub fn format_max(&self) -> u32 {
+        self.inner.core.format_max
+    }
+
+    /// Asks all members, and returns those that keep the cluster from rising to `format`. Empty if
+    /// the cluster has that format already.
+    ///
+    /// # Errors
+    /// This member is stopping.
+    pub async fn format_blockers(
+        &self,
+        format: u32,
+    ) -> Result<Vec<(NodeId, FormatBlocker)>, ProposeError> {
+        if self.read(Pool::format) >= format {
+            return Ok(Vec::new());
+        }
+        let core = Arc::clone(&self.inner.core);
+        let survey = self.inner.runtime.spawn(async move {
+            peer_status::poll_all(&core).await;
+            upgrade::blockers(&core, format).await
+        });
+        survey.await.map_err(|_| ProposeError::Stopping)
+    }
+
+    /// Triggers a snapshot, as log growth also does. Returns once a durable snapshot covers
+    /// everything applied before the call.
+    ///
+    /// # Errors
+    /// Raft has stopped.
+    pub async fn take_snapshot(&self) -> Result<SnapshotTaken, ReplicaError> {
+        let core = &self.inner.core;
+        let wanted = *core.state.applied().borrow();
+        let mut metrics = core.raft.metrics();
+        loop {
+            let taken = metrics.borrow_watched().snapshot.map(|id| id.index);
+            if let Some(index) = taken.filter(|index| *index >= wanted) {
+                let bytes = core.state.growth().snapshot_bytes;
+                return Ok(SnapshotTaken { index, bytes });
+            }
+            // The trigger is ignored during an earlier build, hence the loop.
+            let asked = core.raft.trigger().snapshot().await;
+            asked.map_err(|cause| ReplicaError::Core {
+                cause: Box::new(cause),
+            })?;
+            while metrics.borrow_watched().snapshot.map(|id| id.index) == taken {
+                metrics.changed().await.map_err(|_| ReplicaError::Stopped)?;
+            }
+        }
+    }
+
+    /// Transfers leadership to `to`, or to the most up-to-date voter. Returns the target.
+    ///
+    /// # Errors
+    /// This node is not the leader, or there is no eligible target.
+    pub async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
+        self.on_own_threads(async move |core| membership::transfer(&core, to).await)
+            .await
+    }
+
+    /// Leader only: adds a node as a learner, and promotes it once it has caught up.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn add_member(&self, member: Member) -> Result<(), MembershipError> {
+        self.on_own_threads(async move |core| membership::add(&core, &member).await)
+            .await
+    }
+
+    /// Leader only: removes a node, reachable or not.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn remove_member(&self, node: NodeId) -> Result<(), MembershipError> {
+        self.on_own_threads(async move |core| membership::remove(&core, node).await)
+            .await
+    }
+
+    /// Transfers leadership if necessary, stops Raft and syncs the log (S43).
+    ///
+    /// # Errors
+    /// The log could not be synced.
+    pub async fn shutdown(&self) -> Result<(), ReplicaError> {
+        let core = Arc::clone(&self.inner.core);
+        core.stopping.store(true, Ordering::Relaxed);
+        if core.members().voter_ids().nth(1).is_some()
+            && let Err(error) = self.transfer(None).await
+        {
+            tracing::debug!(%error, "leadership transfer failed");
+        }
+        let flushed = (self.inner.flush)();
+        let stopping = self.inner.runtime.spawn(async move {
+            // Raft has stopped either way.
+            let _ = core.raft.shutdown().await;
+            flushed.await
+        });
+        let flushed = stopping.await.map_err(|_| ReplicaError::Stopped)?;
+        flushed.map_err(|cause| ReplicaError::Flush {
+            cause: Arc::new(cause),
+        })
+    }
+
+    /// Resolves with the cause if the node fails. Never resolves after a clean shutdown.
+    pub async fn failed(&self) -> ReplicaError {
+        let core = &self.inner.core;
+        // The full metrics hold the cause but change on every heartbeat. Wait on the server metrics
+        // instead, which close when Raft stops.
+        let (running, mut changes) = (core.raft.metrics(), core.raft.server_metrics());
+        let mut halted = core.state.halted();
+        let mut has_ended = false;
+        loop {
+            // Prefer our own error to openraft's wrapper around it.
+            if let Some(cause) = halted.borrow_and_update().clone() {
+                return cause;
+            }
+            if core.stopping.load(Ordering::Relaxed) {
+                return std::future::pending().await;
+            }
+            if let Err(cause) = running.borrow_watched().running_state.clone() {
+                return ReplicaError::Core {
+                    cause: Box::new(cause),
+                };
+            }
+            if has_ended {
+                return ReplicaError::Stopped;
+            }
+            has_ended = tokio::select! {
+                halted = halted.changed() => halted.is_err(),
+                changed = changes.changed() => changed.is_err(),
+            };
+        }
+    }
+
+    pub(super) fn not_leader(&self) -> ProposeError {
+        ProposeError::NotLeader {
+            leader: self.inner.core.other_leader(),
+        }
+    }
+
+    pub(super) fn ensure_leader(&self) -> Result<(), ProposeError> {
+        let core = &self.inner.core;
+        if core.stopping.load(Ordering::Relaxed) {
+            return Err(ProposeError::Stopping);
+        }
+        match *core.leadership.borrow() {
+            Leadership::Leader { .. } => Ok(()),
+            Leadership::Follower { .. } | Leadership::Unknown => Err(self.not_leader()),
+        }
+    }
+
+    /// Runs `act` on the replica's runtime, whose timers it needs.
+    async fn on_own_threads<T: Send + 'static, F>(
+        &self,
+        act: impl FnOnce(Arc<Core>) -> F,
+    ) -> Result<T, MembershipError>
+    where
+        F: Future<Output = Result<T, MembershipError>> + Send + 'static,
+    {
+        let act = act(Arc::clone(&self.inner.core));
+        let acted = self.inner.runtime.spawn(act).await;
+        acted.unwrap_or(Err(MembershipError::Unknown))
+    }
+}

@@ -1,0 +1,41 @@
+//! The replica's dedicated runtime, which keeps HTTP load from starving Raft.
+
+use crate::model::error::ReplicaError;
+use std::sync::Arc;
+use tokio::runtime;
+use tokio::sync::oneshot;
+
+/// Threads for Raft, peers and driver.
+const THREADS: usize = 2;
+
+/// Shuts the runtime down on drop.
+///
+/// A runtime cannot be dropped in an async context, so an extra thread owns it.
+pub(crate) struct Threads {
+    _end: oneshot::Sender<()>,
+}
+
+impl Threads {
+    pub(crate) fn start() -> Result<(Threads, runtime::Handle), ReplicaError> {
+        let failed = |cause| ReplicaError::Threads {
+            cause: Arc::new(cause),
+        };
+        let runtime = runtime::Builder::new_multi_thread()
+            .worker_threads(THREADS)
+            .thread_name("replica")
+            .enable_all()
+            .build()
+            .map_err(failed)?;
+        let handle = runtime.handle().clone();
+        let (end, ended) = oneshot::channel();
+        std::thread::Builder::new()
+            .name("replica-main".to_owned())
+            .spawn(move || {
+                // Returns when the sender is dropped.
+                let _ = ended.blocking_recv();
+                drop(runtime);
+            })
+            .map_err(failed)?;
+        Ok((Threads { _end: end }, handle))
+    }
+}

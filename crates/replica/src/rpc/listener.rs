@@ -1,0 +1,226 @@
+//! Accepts peer connections and dispatches their requests.
+//!
+//! An IO or protocol error closes the connection, and the peer reconnects.
+
+use super::snapshot::receive_snapshots;
+use super::{forward, rollback};
+use crate::cluster::{divergence, join, peer_status, upgrade};
+use crate::core::Core;
+use crate::format::raft::{NodeId, TypeConfig};
+use crate::format::wire::{self, Answer, Candidacy, Greeting, Hello, Purpose, Request};
+use crate::peer::connection::{Connection, PeerError, stopped};
+use crate::platform::environment::{Accept, Stream};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+/// Several per peer, with room for dead connections that are not detected yet.
+const CONNECTIONS_MAX: usize = 256;
+/// Timeout for the handshake request.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause after a failed accept, usually a temporary lack of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Accepts and serves connections until cancelled.
+pub(crate) async fn listen(core: Arc<Core>, listener: Box<dyn Accept>) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut connections = JoinSet::new();
+    loop {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
+            return;
+        };
+        let stream = tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok(stream) => stream,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept peer connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                    continue;
+                }
+            },
+            Some(_) = connections.join_next() => continue,
+        };
+        let core = Arc::clone(&core);
+        connections.spawn(async move {
+            if let Err(error) = serve(&core, stream).await {
+                match error {
+                    PeerError::Broken(_) => tracing::debug!(%error, "peer disconnected"),
+                    _ => tracing::warn!(%error, "closed peer connection"),
+                }
+            }
+            drop(permit);
+        });
+    }
+}
+
+async fn serve(core: &Arc<Core>, stream: Stream) -> Result<(), PeerError> {
+    let mut connection = Connection::over(stream, Purpose::Votes);
+    let hello = connection.reader.next::<Hello>();
+    let (hello, _) = tokio::time::timeout(HELLO_TIMEOUT, hello)
+        .await
+        .map_err(std::io::Error::from)??;
+    if let Err(why) = check(core, &hello) {
+        tracing::warn!(peer = hello.from, why, "rejected peer connection");
+        return connection
+            .writer
+            .send(&Greeting::Refused { why }, &[])
+            .await;
+    }
+    let begun_us = core.time.monotonic_us();
+    let welcome = Greeting::Welcome { node: core.node };
+    connection.writer.send(&welcome, &[]).await?;
+    connection.set_purpose(hello.purpose);
+    match hello.purpose {
+        Purpose::Forwards => forward::serve(core, connection).await,
+        Purpose::Snapshots => receive_snapshots(core, connection).await,
+        Purpose::Votes | Purpose::Heartbeats | Purpose::Appends | Purpose::Membership => {
+            serve_sequentially(core, connection, hello.from, begun_us).await
+        }
+    }
+}
+
+/// Rejects handshakes meant for another node or cluster, so that a wrong address is harmless.
+fn check(core: &Core, hello: &Hello) -> Result<(), String> {
+    if let Some(to) = hello.to.filter(|&to| to != core.node) {
+        return Err(format!("this is node {}, not {to}", core.node));
+    }
+    if hello.from == core.node {
+        return Err(format!(
+            "duplicate node id: this is also node {}",
+            core.node
+        ));
+    }
+    match hello.cluster {
+        Some(cluster) if cluster == core.cluster => Ok(()),
+        None if hello.purpose == Purpose::Membership => Ok(()),
+        Some(cluster) => Err(format!(
+            "this node belongs to cluster {:032x}, not {cluster:032x}",
+            core.cluster
+        )),
+        None => Err("this connection type requires a cluster id".to_owned()),
+    }
+}
+
+async fn serve_sequentially(
+    core: &Arc<Core>,
+    mut connection: Connection,
+    from: NodeId,
+    begun_us: i64,
+) -> Result<(), PeerError> {
+    // If this node was paused, a request may be much older than the time it is read. The previous
+    // response gives a lower bound on when it was sent.
+    let mut asked_after_us = begun_us;
+    loop {
+        let (request, tail) = connection.reader.next::<Request>().await?;
+        let answer = dispatch(core, from, request, &tail, asked_after_us).await?;
+        asked_after_us = core.time.monotonic_us();
+        connection.writer.send(&answer, &[]).await?;
+    }
+}
+
+async fn dispatch(
+    core: &Arc<Core>,
+    from: NodeId,
+    request: Request,
+    tail: &[u8],
+    asked_after_us: i64,
+) -> Result<Answer, PeerError> {
+    match request {
+        Request::Vote(candidacy) => {
+            let response = core.raft.vote(vote_request(&candidacy)).await;
+            Ok(voted(&response.map_err(stopped)?))
+        }
+        Request::PreVote(candidacy) => {
+            let response = core.raft.pre_vote(vote_request(&candidacy)).await;
+            let mut response = response.map_err(stopped)?;
+            if response.vote_granted {
+                let tie_breaker = &core.network.tie_breaker;
+                response.vote_granted = tie_breaker.may_grant(from, candidacy.last, Instant::now());
+            }
+            Ok(voted(&response))
+        }
+        Request::Transfer { from, to, last } => {
+            let request = TransferLeaderRequest::new(from.into(), to, last.map(Into::into));
+            let response = core.raft.handle_transfer_leader(request).await;
+            Ok(match response.map_err(stopped)? {
+                Ok(()) => Answer::Transferring,
+                Err(TransferLeaderError::VoteChanged { actual, .. }) => {
+                    Answer::TransferVoteChanged {
+                        vote: (&actual).into(),
+                    }
+                }
+                Err(TransferLeaderError::LogNotFlushed { actual, .. }) => Answer::TransferBehind {
+                    last: actual.map(Into::into),
+                },
+            })
+        }
+        Request::Append {
+            vote,
+            previous,
+            committed,
+            entries,
+        } => {
+            let request = AppendEntriesRequest {
+                vote: vote.into(),
+                prev_log_id: previous.map(Into::into),
+                entries: wire::entries(&entries, tail)?,
+                leader_commit: committed.map(Into::into),
+            };
+            let response = core.raft.append_entries(request).await.map_err(stopped)?;
+            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                core.record_leader_contact(committed.map_or(0, |id| id.index), asked_after_us);
+            }
+            Ok(appended(&response))
+        }
+        Request::Standing => Ok(Answer::Stands(peer_status::local_status(core))),
+        Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
+        Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max)),
+        Request::Announce {
+            member,
+            join,
+            format_max,
+        } => Ok(join::handle_announce(core, member, join, format_max).await),
+        Request::Digest { index, digest } => Ok(divergence::handle_request(core, index, digest)),
+        Request::PutBack {
+            vote,
+            acknowledged: upto,
+            lacks,
+        } => Ok(rollback::handle(core, vote.into(), upto, lacks).await),
+        Request::SnapshotBegin { .. }
+        | Request::SnapshotResume { .. }
+        | Request::SnapshotPart
+        | Request::SnapshotEnd
+        | Request::Forward { .. } => Ok(Answer::Refused {
+            why: "request not allowed on this connection type".to_owned(),
+        }),
+    }
+}
+
+fn vote_request(candidacy: &Candidacy) -> VoteRequest<TypeConfig> {
+    let mut request = VoteRequest::new(candidacy.vote.into(), candidacy.last.map(Into::into));
+    request.leadership_transfer = candidacy.transfer;
+    request
+}
+
+fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
+    Answer::Voted {
+        vote: (&response.vote).into(),
+        last: response.last_log_id.map(Into::into),
+        granted: response.vote_granted,
+    }
+}
+
+fn appended(response: &AppendEntriesResponse<TypeConfig>) -> Answer {
+    match response {
+        AppendEntriesResponse::Success => Answer::Appended,
+        AppendEntriesResponse::PartialSuccess(last) => Answer::AppendedUpTo(last.map(Into::into)),
+        AppendEntriesResponse::Conflict => Answer::AppendConflict,
+        AppendEntriesResponse::HigherVote(vote) => Answer::AppendHigherVote(vote.into()),
+    }
+}

@@ -1,0 +1,6 @@
+//! Handlers for incoming peer requests. [`crate::peer`] is the sending side.
+
+mod forward;
+pub(crate) mod listener;
+mod rollback;
+mod snapshot;

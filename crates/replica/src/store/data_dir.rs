@@ -1,0 +1,306 @@
+//! Locks, validates, creates and opens the data directory.
+
+use super::database::{self, Database};
+use super::log::{self, LogStore};
+use super::snapshot::Recovery;
+use super::state_machine::StateMachine;
+use crate::format::raft::NodeId;
+use crate::format::snapshot::Identity;
+use crate::model::error::ReplicaError;
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+pub(super) const LOG: &str = "log";
+/// Locked while a process uses the directory.
+pub(super) const LOCK: &str = "LOCK";
+/// The identity of the data directory.
+pub(super) const IDENTITY: &str = "IDENTITY";
+
+/// The expected owner of a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner {
+    /// The cluster id, chosen at random at bootstrap.
+    pub cluster: u128,
+    /// The node id.
+    pub node: NodeId,
+}
+
+/// An open data directory.
+#[derive(Debug)]
+pub struct Store {
+    /// The identity of the data directory.
+    pub identity: Identity,
+    /// The Raft log.
+    pub log: LogStore,
+    /// The state machine at the newest snapshot. openraft replays the rest of the log.
+    pub machine: StateMachine,
+}
+
+/// Exclusive lock on the data directory, held until both the log and the snapshots are closed.
+#[derive(Debug)]
+pub(super) struct DirectoryLock {
+    _file: File,
+}
+
+impl DirectoryLock {
+    fn take(folder: &Path) -> Result<DirectoryLock, ReplicaError> {
+        let path = folder.join(LOCK);
+        let file = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(&path)
+            .map_err(ReplicaError::io("opening", &path))?;
+        lock(&file, folder)?;
+        Ok(DirectoryLock { _file: file })
+    }
+}
+
+/// Takes the lock, which lasts until `file` is closed.
+pub(super) fn lock(file: &File, folder: &Path) -> Result<(), ReplicaError> {
+    file.try_lock().map_err(|refused| match refused {
+        TryLockError::WouldBlock => ReplicaError::InUse {
+            folder: folder.to_path_buf(),
+        },
+        TryLockError::Error(cause) => ReplicaError::io("locking", &folder.join(LOCK))(cause),
+    })
+}
+
+impl Store {
+    /// Reads the identity without opening the store. `None` if the directory is empty, missing or
+    /// only partly initialized.
+    ///
+    /// # Errors
+    /// The identity file is corrupt or unreadable.
+    pub fn identity(folder: &Path) -> Result<Option<Identity>, ReplicaError> {
+        ensure_directory(folder)?;
+        let path = folder.join(LOG).join(IDENTITY);
+        match fs::read(&path) {
+            Ok(bytes) => match Identity::from_bytes(&bytes) {
+                Ok(identity) => Ok(Some(identity)),
+                Err(why) => Err(ReplicaError::Damaged {
+                    file: path,
+                    why: why.to_string(),
+                }),
+            },
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(cause) => Err(ReplicaError::io("reading", &path)(cause)),
+        }
+    }
+
+    /// Opens the log and the newest snapshot, initializing the storage if it is empty or missing.
+    ///
+    /// # Errors
+    /// It is locked, incomplete, corrupt or another node's. Nothing is changed then.
+    pub fn open(folder: &Path, owner: Owner) -> Result<Store, ReplicaError> {
+        ensure_directory(folder)?;
+        let subdirectories = Subdirectories::under(folder);
+        for folder in [folder, subdirectories.log.as_path()] {
+            fs::create_dir_all(folder).map_err(ReplicaError::io("creating", folder))?;
+        }
+        let lock = Arc::new(DirectoryLock::take(folder)?);
+        let ours = subdirectories.check(owner)?;
+        let log = match ours {
+            Some(_) => Some(LogStore::open(&subdirectories.log, &lock)?),
+            None => None,
+        };
+        let mut database = Database::open(&subdirectories.state)?;
+        let (identity, log) = match (database.identity()?, ours.zip(log)) {
+            (Some((theirs, finished)), Some((ours, log))) if theirs == ours => {
+                if !finished {
+                    database.set_identity(&ours, true)?;
+                }
+                (ours, log)
+            }
+            (None | Some((_, false)), None) => subdirectories.make(&database, owner, &lock)?,
+            (theirs, ours) => {
+                return Err(subdirectories
+                    .mismatch(theirs.map(|(theirs, _)| theirs), ours.map(|(ours, _)| ours)));
+            }
+        };
+        database.ensure_not_rolled_back()?;
+        let recovered = database.recover()?;
+        let arriving = database.arriving()?;
+        let covered = recovered.as_ref().and_then(|found| found.manifest.last);
+        if let Some(purged) = log.purged()
+            && covered.is_none_or(|last| last.index < purged.index)
+        {
+            return Err(ReplicaError::NotWhole {
+                file: subdirectories.state,
+                why: format!(
+                    "the log begins after entry {}, but no snapshot reaches that far",
+                    purged.index
+                ),
+            });
+        }
+        let machine = StateMachine::new(Recovery::serve(database, lock, arriving)?, recovered)?;
+        Ok(Store {
+            identity,
+            log,
+            machine,
+        })
+    }
+}
+
+/// The log and snapshot directories.
+struct Subdirectories {
+    log: PathBuf,
+    state: PathBuf,
+}
+
+impl Subdirectories {
+    fn under(folder: &Path) -> Subdirectories {
+        Subdirectories {
+            log: folder.join(LOG),
+            state: folder.join(database::FOLDER),
+        }
+    }
+
+    /// Validates the log's identity and files before anything is opened.
+    fn check(&self, owner: Owner) -> Result<Option<Identity>, ReplicaError> {
+        let file = self.log.join(IDENTITY);
+        let folder = self.log.parent().unwrap_or(&self.log);
+        let identity = Store::identity(folder)?;
+        if let Some(identity) = identity {
+            let differs = if identity.cluster != owner.cluster {
+                Some(("cluster", hex(identity.cluster), hex(owner.cluster)))
+            } else if identity.node != owner.node {
+                Some(("node", identity.node.to_string(), owner.node.to_string()))
+            } else {
+                None
+            };
+            if let Some((what, found, wanted)) = differs {
+                return Err(ReplicaError::Foreign {
+                    file,
+                    what,
+                    found,
+                    wanted,
+                });
+            }
+            if !database::exists(&self.state) {
+                return Err(ReplicaError::NotWhole {
+                    file: self.state.clone(),
+                    why: "the log exists, but the snapshots are missing".to_owned(),
+                });
+            }
+            match self.first_log_file()? {
+                None => {
+                    return Err(ReplicaError::NotWhole {
+                        file: self.log.clone(),
+                        why: "its files (r-*.wal) are missing".to_owned(),
+                    });
+                }
+                Some(first) => log::check_first_record(&first)?,
+            }
+        }
+        Ok(identity)
+    }
+
+    fn first_log_file(&self) -> Result<Option<PathBuf>, ReplicaError> {
+        let failed = |cause| ReplicaError::io("reading", &self.log)(cause);
+        let mut first = None;
+        for entry in fs::read_dir(&self.log).map_err(failed)? {
+            let path = entry.map_err(failed)?.path();
+            if path.extension().is_some_and(|end| end == "wal")
+                && first.as_ref().is_none_or(|first| path < *first)
+            {
+                first = Some(path);
+            }
+        }
+        Ok(first)
+    }
+
+    /// The error for a log and snapshot database that were not created together.
+    fn mismatch(&self, theirs: Option<Identity>, ours: Option<Identity>) -> ReplicaError {
+        let (file, why) = match (theirs, ours) {
+            (Some(theirs), Some(ours)) => (
+                self.log.join(IDENTITY),
+                format!(
+                    "the log belongs to store {}, but the snapshots belong to store {}",
+                    hex(ours.store),
+                    hex(theirs.store)
+                ),
+            ),
+            (Some(_), None) => (
+                self.log.join(IDENTITY),
+                "file is missing, but the snapshot database is initialized".to_owned(),
+            ),
+            (None, _) => (
+                self.state.clone(),
+                "this snapshot database does not belong to the log".to_owned(),
+            ),
+        };
+        ReplicaError::NotWhole { file, why }
+    }
+
+    /// Initializes the directory, or repeats an interrupted initialization. The log's identity is
+    /// written last; nothing is acknowledged before it exists.
+    fn make(
+        &self,
+        database: &Database,
+        owner: Owner,
+        lock: &Arc<DirectoryLock>,
+    ) -> Result<(Identity, LogStore), ReplicaError> {
+        if database.identity()?.is_none() && self.first_log_file()?.is_some() {
+            return Err(ReplicaError::NotWhole {
+                file: self.log.join(IDENTITY),
+                why: "file is missing, but a log exists".to_owned(),
+            });
+        }
+        let identity = Identity {
+            cluster: owner.cluster,
+            node: owner.node,
+            store: crate::platform::runtime::random(),
+        };
+        database.set_identity(&identity, false)?;
+        let log = LogStore::open(&self.log, lock)?;
+        write_durably(&self.log, IDENTITY, &identity.to_bytes()?)?;
+        if let Some(folder) = self.log.parent() {
+            sync(folder)?;
+        }
+        database.set_identity(&identity, true)?;
+        Ok((identity, log))
+    }
+}
+
+/// Reports a non-directory path as a configuration error instead of a disk failure.
+fn ensure_directory(path: &Path) -> Result<(), ReplicaError> {
+    if path.exists() && !path.is_dir() {
+        return Err(ReplicaError::Invalid {
+            why: format!(
+                "invalid data directory: {} is not a directory; expected a directory or a new path",
+                path.display()
+            ),
+        });
+    }
+    Ok(())
+}
+
+fn hex(id: u128) -> String {
+    format!("{id:032x}")
+}
+
+/// Writes a file atomically and durably.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the only durable rename: the file is synced before it, the directory after"
+)]
+fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), ReplicaError> {
+    let partial = folder.join(format!("{name}.partial"));
+    let path = folder.join(name);
+    let mut file = File::create(&partial).map_err(ReplicaError::io("creating", &partial))?;
+    file.write_all(bytes)
+        .and_then(|()| file.sync_all())
+        .map_err(ReplicaError::io("writing", &partial))?;
+    fs::rename(&partial, &path).map_err(ReplicaError::io("renaming", &partial))?;
+    sync(folder)
+}
+
+/// Syncs a file or directory.
+pub(super) fn sync(path: &Path) -> Result<(), ReplicaError> {
+    File::open(path)
+        .and_then(|file| file.sync_all())
+        .map_err(ReplicaError::io("syncing", path))
+}

@@ -1,0 +1,151 @@
+//! The thread that owns the database and serves snapshot requests.
+
+use super::Database;
+use crate::model::error::ReplicaError;
+use crate::store::snapshot::{Request, Responder};
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+impl Database {
+    /// Moves the database to its own thread, which ends when all handles are dropped.
+    pub(in crate::store) fn serve(
+        self,
+        requests: mpsc::Receiver<Request>,
+    ) -> Result<JoinHandle<()>, ReplicaError> {
+        let folder = self.folder.clone();
+        let removals = self.leftovers()?;
+        std::thread::Builder::new()
+            .name("snapshots".to_owned())
+            .spawn(move || self.run(&requests, removals))
+            .map_err(ReplicaError::io(
+                "starting the database thread for",
+                &folder,
+            ))
+    }
+
+    fn run(mut self, requests: &mpsc::Receiver<Request>, mut removals: Vec<u64>) {
+        // Pause for as long as the last removal took, to leave the disk to the log.
+        let mut pause = Duration::ZERO;
+        loop {
+            let request = if let Some(&generation) = removals.last() {
+                match requests.recv_timeout(pause) {
+                    Ok(request) => request,
+                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                    Err(mpsc::RecvTimeoutError::Timeout) => {
+                        let begun = Instant::now();
+                        match self.remove_step(generation) {
+                            Ok(true) => {}
+                            Ok(false) => drop(removals.pop()),
+                            Err(error) => {
+                                tracing::error!(%error, "cannot remove an old snapshot");
+                                return;
+                            }
+                        }
+                        pause = begun.elapsed();
+                        continue;
+                    }
+                }
+            } else {
+                match requests.recv() {
+                    Ok(request) => request,
+                    Err(mpsc::RecvError) => return,
+                }
+            };
+            if !self.handle(request, &mut removals) {
+                return;
+            }
+        }
+    }
+
+    /// Returns false after a disk failure.
+    fn handle(&mut self, request: Request, removals: &mut Vec<u64>) -> bool {
+        match request {
+            Request::Begin {
+                arriving,
+                responder,
+            } => respond(responder, self.begin(arriving, removals)),
+            Request::Held {
+                generation,
+                responder,
+            } => {
+                let _ = responder.send(self.held(generation));
+                true
+            }
+            Request::Write {
+                generation,
+                first,
+                stream,
+                responder,
+            } => respond(responder, self.write(generation, first, &stream)),
+            Request::Complete {
+                generation,
+                manifest,
+                responder,
+            } => respond(responder, self.complete(generation, &manifest)),
+            Request::Read {
+                generation,
+                offset,
+                bytes_max,
+                responder,
+            } => {
+                let _ = responder.send(self.read(generation, offset, bytes_max));
+                true
+            }
+            Request::Remove(generation) => {
+                let removed = self.remove(generation);
+                if let Err(error) = &removed {
+                    tracing::error!(%error, "cannot remove an old snapshot");
+                }
+                removals.extend(removed.is_ok().then_some(generation));
+                removed.is_ok()
+            }
+            Request::PutBack { found, responder } => respond(responder, self.put_back(&found)),
+        }
+    }
+}
+
+/// Sends a write's result, if the requester still waits. Returns false after a disk failure.
+fn respond<T>(responder: Responder<T>, done: Result<T, ReplicaError>) -> bool {
+    let has_failed = matches!(
+        done,
+        Err(ReplicaError::Io { .. } | ReplicaError::Sled { .. })
+    );
+    let _ = responder.send(done);
+    !has_failed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::database::SYNC_EVERY_BYTES;
+    use std::fs::File;
+    use tempfile::TempDir;
+    use tokio::sync::oneshot;
+
+    /// The kernel reports a failed sync only once, so a retry would falsely succeed.
+    #[test]
+    fn after_a_sync_that_failed_nothing_is_written_any_more() {
+        let folder = TempDir::new().expect("a folder");
+        let mut database = Database::open(folder.path()).expect("it opens");
+        // Syncing /dev/null fails.
+        database.file = File::open("/dev/null").expect("a device");
+        let (requests, received) = mpsc::sync_channel(1);
+        let thread = database.serve(received).expect("it is served");
+        let write = |first| {
+            let (responder, answered) = oneshot::channel();
+            let write = Request::Write {
+                generation: 0,
+                first,
+                stream: vec![0; SYNC_EVERY_BYTES],
+                responder,
+            };
+            // Fails once the thread has ended.
+            let _ = requests.send(write);
+            answered.blocking_recv().ok()
+        };
+        assert!(matches!(write(0), Some(Err(ReplicaError::Io { .. }))));
+        assert!(write(1).is_none());
+        thread.join().expect("no panic");
+    }
+}

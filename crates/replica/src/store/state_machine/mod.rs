@@ -1,0 +1,413 @@
+//! Adapts the [`Pool`] to openraft's state machine interface.
+//!
+//! Entries are applied one at a time, under a lock shared with readers. Each result goes to the
+//! proposer and to subscribers. Blank and membership entries only advance the applied index.
+//!
+//! Snapshots do not block applying. A builder reads a point-in-time view, [`ROWS_PER_STEP`] rows at
+//! a time, and pauses after each write for as long as it took, to leave the disk to the log.
+//!
+//! A received snapshot is restored into a new pool, made durable and swapped in atomically. Both
+//! pools are in memory meanwhile.
+
+mod digest_history;
+mod snapshot_builder;
+pub(crate) mod spans;
+
+pub use snapshot_builder::SnapshotBuilder;
+
+use self::digest_history::DigestHistory;
+use super::database::Recovered;
+use super::restore::RowRestore;
+use super::snapshot::{READ_BYTES_MAX, Recovery, SnapshotReader};
+use crate::format::FormatError;
+use crate::format::log::MembershipRecord;
+use crate::format::raft::{LogEntry, LogId, Response, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::format::snapshot::{CHUNK_BYTES, Manifest};
+use crate::model::error::ReplicaError;
+use fermata_pool::Pool;
+use fermata_pool::outcome::Applied;
+use fermata_pool::state::FORMAT_LATEST;
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard};
+use tokio::sync::{broadcast, watch};
+
+/// Rows that a snapshot reads per lock acquisition; takes well under a millisecond.
+pub const ROWS_PER_STEP: usize = 500;
+/// How many events a subscriber may lag before it must reread the state.
+pub const EVENTS_MAX: usize = 4_096;
+
+/// A change to the local state.
+#[derive(Clone, Debug)]
+pub enum CopyEvent {
+    /// An entry was applied.
+    Applied(Arc<Applied>),
+    /// A snapshot replaced the state. The individual changes are not reported.
+    Replaced,
+}
+
+/// An openraft snapshot.
+pub type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotReader>;
+
+/// The state, shared between the state machine and readers.
+#[derive(Debug)]
+pub struct Shared {
+    machine: Mutex<Machine>,
+    applied: watch::Sender<u64>,
+    events: broadcast::Sender<CopyEvent>,
+    /// The fatal error, once there is one.
+    halted: watch::Sender<Option<ReplicaError>>,
+}
+
+#[derive(Debug)]
+struct Machine {
+    pool: Pool,
+    applied: Option<LogId>,
+    membership: StoredMembership,
+    snapshot: Option<(SnapshotMeta, SnapshotReader)>,
+    /// Counts installed snapshots, so that a builder can detect a replaced pool.
+    installed: u64,
+    growth: Growth,
+    history: DigestHistory,
+    /// The newest state format that this node supports.
+    format_max: u32,
+}
+
+/// Log growth since the last snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Growth {
+    /// Entry bytes applied since the last snapshot began.
+    pub log_bytes: u64,
+    /// Size of the last snapshot, or 0 if there is none.
+    pub snapshot_bytes: u64,
+}
+
+impl Shared {
+    /// Reads the local pool. Keep the closure short: it blocks applying entries.
+    pub fn read<R>(&self, read: impl FnOnce(&Pool) -> R) -> R {
+        read(&self.lock().pool)
+    }
+
+    /// Like [`Shared::read`], but also returns the applied index.
+    pub fn read_applied<R>(&self, read: impl FnOnce(&Pool) -> R) -> (Option<u64>, R) {
+        let machine = self.lock();
+        (machine.applied.map(|id| id.index), read(&machine.pool))
+    }
+
+    /// The index of the last entry that was applied; 0 before the first.
+    #[must_use]
+    pub fn applied(&self) -> watch::Receiver<u64> {
+        self.applied.subscribe()
+    }
+
+    /// Subscribes to change notifications. A slow receiver misses some and must reread the state.
+    #[must_use]
+    pub fn events(&self) -> broadcast::Receiver<CopyEvent> {
+        self.events.subscribe()
+    }
+
+    /// The digest after entry `index`; `None` if it is too old or not applied yet.
+    pub(crate) fn digest_at(&self, index: u64) -> Option<u64> {
+        self.lock().history.at(index)
+    }
+
+    /// The last applied index and its digest.
+    pub(crate) fn last_digest(&self) -> Option<(u64, u64)> {
+        self.lock().history.last()
+    }
+
+    /// Sets the newest supported format.
+    ///
+    /// # Errors
+    /// The state already has a newer one.
+    pub(crate) fn set_format_max(&self, format_max: u32) -> Result<(), ReplicaError> {
+        let mut machine = self.lock();
+        machine.format_max = format_max;
+        machine.check_format()
+    }
+
+    /// Records a fatal error. The first one wins.
+    pub(crate) fn halt(&self, cause: ReplicaError) {
+        self.halted.send_if_modified(|halted| {
+            let is_first = halted.is_none();
+            if is_first {
+                *halted = Some(cause);
+            }
+            is_first
+        });
+    }
+
+    pub(crate) fn halted(&self) -> watch::Receiver<Option<ReplicaError>> {
+        self.halted.subscribe()
+    }
+
+    /// Log growth since the last snapshot.
+    #[must_use]
+    pub fn growth(&self) -> Growth {
+        self.lock().growth
+    }
+
+    #[expect(
+        clippy::expect_used,
+        reason = "a panic during apply leaves inconsistent state that must not be read"
+    )]
+    fn lock(&self) -> MutexGuard<'_, Machine> {
+        self.machine.lock().expect("state lock poisoned")
+    }
+}
+
+/// The openraft state machine.
+#[derive(Debug)]
+pub struct StateMachine {
+    shared: Arc<Shared>,
+    recovery: Recovery,
+}
+
+impl StateMachine {
+    /// Starts from the recovered snapshot, or empty.
+    ///
+    /// # Errors
+    /// The snapshot's membership is inconsistent.
+    pub(crate) fn new(
+        recovery: Recovery,
+        recovered: Option<Recovered>,
+    ) -> Result<StateMachine, ReplicaError> {
+        let mut machine = Machine {
+            pool: Pool::new(),
+            applied: None,
+            membership: StoredMembership::default(),
+            snapshot: None,
+            installed: 0,
+            growth: Growth::default(),
+            history: DigestHistory::default(),
+            format_max: FORMAT_LATEST,
+        };
+        let covered = recovered.as_ref().and_then(|found| found.manifest.last);
+        recovery.discard_partial_at_startup(covered);
+        if let Some(found) = recovered {
+            let meta = found.manifest.meta()?;
+            let reader = recovery.reader(found.generation, &found.manifest);
+            machine.replace(found.pool, &meta, reader);
+        }
+        let applied = watch::Sender::new(machine.applied.map_or(0, |id| id.index));
+        Ok(StateMachine {
+            shared: Arc::new(Shared {
+                machine: Mutex::new(machine),
+                applied,
+                events: broadcast::Sender::new(EVENTS_MAX),
+                halted: watch::Sender::new(None),
+            }),
+            recovery,
+        })
+    }
+
+    /// Starts from an in-memory snapshot, or empty.
+    ///
+    /// # Errors
+    /// The stream does not match the manifest.
+    pub fn recover(
+        recovery: Recovery,
+        snapshot: Option<(u64, Manifest, &[u8])>,
+    ) -> Result<StateMachine, ReplicaError> {
+        let recovered = match snapshot {
+            None => None,
+            Some((generation, manifest, stream)) => {
+                let mut rows = RowRestore::default();
+                rows.push(stream).map_err(FormatError::received)?;
+                let pool = rows.finish(&manifest).map_err(FormatError::received)?;
+                Some(Recovered {
+                    manifest,
+                    generation,
+                    pool,
+                })
+            }
+        };
+        StateMachine::new(recovery, recovered)
+    }
+
+    /// The state, shared between the state machine and readers.
+    #[must_use]
+    pub fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.shared)
+    }
+
+    /// The snapshot store.
+    #[must_use]
+    pub fn recovery(&self) -> Recovery {
+        self.recovery.clone()
+    }
+
+    /// Applies one entry. Rate limit spans are emitted only if this node proposed it (`is_own`).
+    fn apply_entry(&self, entry: &LogEntry, is_own: bool) -> Result<Response, ReplicaError> {
+        let mut machine = self.shared.lock();
+        machine.pool.record_rate_checks(is_own && spans::enabled());
+        let applied = match &entry.payload {
+            EntryPayload::Blank => None,
+            EntryPayload::Normal(proposal) => {
+                machine.growth.log_bytes += proposal.bytes().len() as u64;
+                let applied = machine
+                    .pool
+                    .apply(entry.log_id.index, &proposal.take_entry()?);
+                Some(Arc::new(applied))
+            }
+            EntryPayload::Membership(membership) => {
+                machine.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                None
+            }
+        };
+        machine.applied = Some(entry.log_id);
+        let digest = machine.pool.digest();
+        machine.history.record(entry.log_id.index, digest);
+        let known = machine.check_format();
+        drop(machine);
+        known.inspect_err(|error| self.shared.halt(error.clone()))?;
+        self.shared.applied.send_replace(entry.log_id.index);
+        if let Some(applied) = &applied {
+            spans::emit(&applied.checks);
+            // Sending fails only if there are no subscribers.
+            let event = CopyEvent::Applied(Arc::clone(applied));
+            let _ = self.shared.events.send(event);
+        }
+        Ok(Response(applied))
+    }
+}
+
+impl Machine {
+    /// Fails if the state's format is too new for this binary.
+    fn check_format(&self) -> Result<(), ReplicaError> {
+        let (format, most) = (self.pool.format(), self.format_max);
+        if format > most {
+            return Err(ReplicaError::TooNew { format, most });
+        }
+        Ok(())
+    }
+
+    fn replace(&mut self, pool: Pool, meta: &SnapshotMeta, reader: SnapshotReader) {
+        self.pool = pool;
+        self.applied = meta.last_log_id;
+        self.history = DigestHistory::default();
+        if let Some(last) = meta.last_log_id {
+            self.history.record(last.index, self.pool.digest());
+        }
+        self.membership = meta.last_membership.clone();
+        self.growth.log_bytes = 0;
+        self.keep(meta.clone(), reader);
+    }
+
+    /// Whether the current snapshot includes `last`.
+    fn covers(&self, last: Option<LogId>) -> bool {
+        let kept = self.snapshot.as_ref().map(|(meta, _)| meta.last_log_id);
+        kept.is_some_and(|kept| kept >= last)
+    }
+
+    fn keep(&mut self, meta: SnapshotMeta, reader: SnapshotReader) {
+        self.growth.snapshot_bytes = reader.bytes();
+        if let Some((_, old)) = self.snapshot.replace((meta, reader)) {
+            old.supersede();
+        }
+    }
+
+    fn current(&self) -> Option<Snapshot> {
+        self.snapshot
+            .clone()
+            .map(|(meta, snapshot)| Snapshot { meta, snapshot })
+    }
+}
+
+fn manifest(meta: &SnapshotMeta, reader: &SnapshotReader, rows: u64) -> Manifest {
+    Manifest {
+        last: meta.last_log_id.map(Into::into),
+        membership_at: meta.last_membership.log_id().map(Into::into),
+        membership: MembershipRecord::from(meta.last_membership.membership()),
+        rows,
+        bytes: reader.bytes(),
+        checksum: reader.checksum(),
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotReader;
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        let machine = self.shared.lock();
+        Ok((machine.applied, machine.membership.clone()))
+    }
+
+    async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
+    where
+        Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let response = self.apply_entry(&entry, responder.is_some())?;
+            if let Some(responder) = responder {
+                responder.send(response);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` while another build is running.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        Some(self.begin_snapshot()).filter(|builder| builder.owns_walk || force)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        self.begin_snapshot()
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotReader,
+    ) -> io::Result<()> {
+        if self.shared.lock().covers(meta.last_log_id) {
+            // A duplicate or outdated snapshot.
+            self.recovery
+                .discard_partial_up_to(meta.last_log_id.map(Into::into))
+                .await;
+            return Ok(());
+        }
+        let mut rows = RowRestore::default();
+        let mut offset = 0;
+        while offset < snapshot.bytes() {
+            let piece = snapshot.read(offset, READ_BYTES_MAX).await?;
+            offset += piece.len() as u64;
+            for part in piece.chunks(CHUNK_BYTES) {
+                rows.push(part).map_err(FormatError::received)?;
+            }
+            tokio::task::yield_now().await;
+        }
+        let manifest = manifest(meta, &snapshot, rows.rows);
+        let pool = rows.finish(&manifest).map_err(FormatError::received)?;
+        snapshot.complete(manifest).await?;
+        self.recovery
+            .discard_partial_up_to(meta.last_log_id.map(Into::into))
+            .await;
+        let mut machine = self.shared.lock();
+        if meta.last_log_id <= machine.applied {
+            // The log caught up meanwhile. Keep the snapshot anyway: the log is purged up to it.
+            machine.keep(meta.clone(), snapshot);
+            return Ok(());
+        }
+        machine.installed += 1;
+        let old = std::mem::take(&mut machine.pool);
+        machine.replace(pool, meta, snapshot);
+        let known = machine.check_format();
+        drop(machine);
+        known.inspect_err(|error| self.shared.halt(error.clone()))?;
+        drop(old);
+        self.shared
+            .applied
+            .send_replace(meta.last_log_id.map_or(0, |id| id.index));
+        // Sending fails only if there are no subscribers.
+        let _ = self.shared.events.send(CopyEvent::Replaced);
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.shared.lock().current())
+    }
+}

@@ -1,0 +1,14 @@
+//! Converts between stored types (`fermata-pool`) and HTTP types (`fermata-api`).
+//!
+//! The two sets evolve independently and meet only here. Matches are exhaustive, so a new variant
+//! on either side does not compile until it is converted.
+
+pub(crate) mod audit;
+pub(crate) mod from_api;
+pub(crate) mod rates;
+pub(crate) mod rejections;
+pub(crate) mod to_api;
+pub(crate) mod why;
+
+#[cfg(test)]
+mod tests;

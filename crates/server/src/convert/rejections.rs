@@ -1,0 +1,100 @@
+//! Converts the pool's abort reasons and rejections to error codes and problems.
+
+use fermata_api::jobs::AbortReason;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::outcome::{Reason, Refusal};
+
+use super::from_api::invalid;
+
+pub(crate) fn reason(why: Reason) -> AbortReason {
+    match why {
+        Reason::RateLimited => AbortReason::RateLimited,
+        Reason::ConcurrencyLimited => AbortReason::ConcurrencyLimited,
+        Reason::QueueFull => AbortReason::QueueFull,
+        Reason::NoServer => AbortReason::NoServer,
+        Reason::ServerLost => AbortReason::ServerLost,
+        Reason::StartTimeout => AbortReason::StartTimeout,
+        Reason::LeaseExpired => AbortReason::LeaseExpired,
+        Reason::Cancelled => AbortReason::Cancelled,
+        Reason::EventMissing => AbortReason::EventMissing,
+        Reason::TimeLimit => AbortReason::TimeLimit,
+    }
+}
+
+/// Returns the stable error code of a rejection.
+pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
+    match refusal {
+        Refusal::Invalid(_) => ErrorCode::InvalidRequest,
+        Refusal::UnknownJob => ErrorCode::UnknownJob,
+        Refusal::StaleAttempt => ErrorCode::StaleAttempt,
+        Refusal::NotActive => ErrorCode::NotActive,
+        Refusal::Final => ErrorCode::Final,
+        Refusal::IdConflict => ErrorCode::IdConflict,
+        Refusal::EventMissing { .. } => ErrorCode::EventMissing,
+        Refusal::EventDisabled { .. } => ErrorCode::EventDisabled,
+        Refusal::UnknownParent { .. } => ErrorCode::UnknownParent,
+        Refusal::UnknownNode { .. } => ErrorCode::UnknownNode,
+        Refusal::ClusterFull => ErrorCode::ClusterFull,
+        Refusal::TooMany { .. } => ErrorCode::TooMany,
+        Refusal::UnknownServer { .. } => ErrorCode::UnknownServer,
+        Refusal::Superseded => ErrorCode::Superseded,
+        Refusal::UnknownCategory { .. } => ErrorCode::UnknownCategory,
+        Refusal::RevisionConflict { .. } => ErrorCode::RevisionConflict,
+        Refusal::InUse { .. } => ErrorCode::InUse,
+    }
+}
+
+/// Builds the problem, with a message and the offending field.
+pub(crate) fn refusal(refusal: Refusal) -> Problem {
+    let code = code(&refusal);
+    let (field, detail) = match refusal {
+        Refusal::Invalid(fault) => return invalid(fault),
+        Refusal::IdConflict => {
+            let detail = "the id was already used for a different request; use a new id";
+            (Some("id"), detail.to_owned())
+        }
+        Refusal::EventMissing { event } => (Some("event"), format!("event \"{event}\" not found")),
+        Refusal::EventDisabled { event } => (
+            Some("event"),
+            format!("event \"{event}\" is disabled; enable it to launch jobs"),
+        ),
+        Refusal::UnknownParent { job } => (
+            Some("workflow.job"),
+            format!("parent job \"{job}\" not found or already ended"),
+        ),
+        Refusal::UnknownNode { node } => (
+            Some("workflow.node"),
+            format!("node \"{node}\" not found in the parent job's workflow snapshot"),
+        ),
+        Refusal::UnknownCategory { category } => (
+            Some("category"),
+            format!("category \"{category}\" not found"),
+        ),
+        Refusal::UnknownServer { server } => (None, format!("server \"{server}\" not found")),
+        Refusal::RevisionConflict { revision: 0 } => (
+            None,
+            "the definition does not exist or was never edited".to_owned(),
+        ),
+        Refusal::RevisionConflict { revision } => {
+            (None, format!("the definition is at revision {revision}"))
+        }
+        Refusal::InUse { by } => (None, format!("still in use by {by}")),
+        Refusal::TooMany { most } => (None, format!("at most {most} are allowed")),
+        Refusal::UnknownJob
+        | Refusal::StaleAttempt
+        | Refusal::NotActive
+        | Refusal::Final
+        | Refusal::ClusterFull
+        | Refusal::Superseded => (None, code.title().to_owned()),
+    };
+    let problem = Problem::new(code, detail);
+    match field {
+        Some(field) => problem.with_field(field),
+        None => problem,
+    }
+}
+
+pub(crate) fn unknown_job(id: &str) -> Problem {
+    let detail = format!("job \"{id}\" not found; its retention period may have ended");
+    Problem::new(ErrorCode::UnknownJob, detail)
+}

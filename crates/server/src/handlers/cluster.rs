@@ -1,0 +1,231 @@
+//! Cluster status, membership changes and leadership transfer.
+
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::cluster::{
+    ClusterView, MemberBody, NodeView, Role, TransferRequest, Warning, WarningCode,
+};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::query::CallQuery;
+use fermata_pool::command::{Command, MemberChange};
+use fermata_replica::{
+    self as replica, Member, MemberStatus, MembershipError, NodeId, Status, WarningKind,
+};
+use http::StatusCode;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::upgrade::hold_warnings;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Json, OptionalJson, PathNode, Query};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+/// Timeout of the quorum check. The status is returned even without a quorum.
+const QUORUM_MS_MAX: u64 = 1_000;
+/// Timeout for writing the audit record of a membership change.
+const RECORD_MS_MAX: u64 = 10_000;
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Response {
+    json(StatusCode::OK, &app.cluster().await)
+}
+
+pub(crate) async fn add_member(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<MemberBody>,
+) -> Result<Response, ApiError> {
+    let member = Member {
+        node: body.id,
+        peer: body.peer_address,
+        client_url: body.client_url,
+    };
+    let change = MemberChange::Added {
+        node: member.node,
+        peer: member.peer.as_str().into(),
+    };
+    let replica = app.replica.clone();
+    let adding = async move { replica.add_member(member).await };
+    app.change_membership(actor, deadline, change, adding)
+        .await?;
+    Ok(json(StatusCode::OK, &app.cluster().await))
+}
+
+pub(crate) async fn remove_member(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    PathNode(node): PathNode,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    let replica = app.replica.clone();
+    let removing = async move { replica.remove_member(node).await };
+    let change = MemberChange::Removed { node };
+    app.change_membership(actor, deadline, change, removing)
+        .await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn transfer(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(TransferRequest { to }): OptionalJson<TransferRequest>,
+) -> Result<Response, ApiError> {
+    let status = app.replica.status();
+    let is_voter = |node| {
+        status
+            .members
+            .iter()
+            .any(|it| it.member.node == node && it.voter)
+    };
+    if to.is_none_or(|to| to != status.node && is_voter(to)) {
+        // Audit first: this node cannot write after the transfer.
+        let from = status.node;
+        app.audit_membership(actor, deadline, MemberChange::HandedOver { from, to })
+            .await;
+    }
+    let moved = timeout_at(deadline.at, app.replica.transfer(to)).await;
+    let successor: NodeId = moved.map_err(|_| ApiError::unknown())??;
+    let mut leadership = app.replica.leadership();
+    let here = app.replica.status().node;
+    let led = leadership.wait_for(|leadership| match leadership {
+        replica::Leadership::Unknown => false,
+        replica::Leadership::Follower { leader } => leader.node == successor,
+        replica::Leadership::Leader { .. } => successor == here,
+    });
+    match timeout_at(deadline.at, led).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(_)) | Err(_) => {
+            let detail = format!("leadership transfer to node {successor} has not completed yet");
+            return Err(Problem::new(ErrorCode::UnknownOutcome, detail).into());
+        }
+    }
+    Ok(json(StatusCode::OK, &app.cluster().await))
+}
+
+impl AppState {
+    /// Applies and audits a membership change. The record distinguishes removed node ids from new
+    /// ones, so both steps continue past the request's deadline. No record is written if leadership
+    /// is lost and the outcome is unknown.
+    async fn change_membership(
+        &self,
+        actor: Actor,
+        deadline: Deadline,
+        change: MemberChange,
+        making: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
+    ) -> Result<(), ApiError> {
+        let app = self.clone();
+        let made = tokio::spawn(async move {
+            making.await?;
+            let until = Deadline {
+                at: Instant::now() + Duration::from_millis(RECORD_MS_MAX),
+                is_given: false,
+            };
+            app.audit_membership(actor, until, change).await;
+            Ok::<_, MembershipError>(())
+        });
+        match timeout_at(deadline.at, made).await {
+            Ok(Ok(made)) => Ok(made?),
+            Ok(Err(_)) | Err(_) => Err(ApiError::unknown()),
+        }
+    }
+
+    /// Audits a membership change. The change cannot be undone, so a failure is only logged.
+    async fn audit_membership(&self, actor: Actor, deadline: Deadline, change: MemberChange) {
+        let command = Command::MembersChanged(change.clone());
+        if let Err(error) = self.propose_by(actor.clone(), deadline, command).await {
+            let actor = actor.into_name();
+            let error = error.problem;
+            tracing::warn!(%error, %actor, ?change, "cannot audit the membership change");
+        }
+    }
+
+    async fn cluster(&self) -> ClusterView {
+        let (status, holds) = tokio::join!(self.replica.survey(), hold_warnings(self));
+        let has_quorum = match status.role {
+            // The leader checks its quorum. Other nodes trust it until their election timeout.
+            replica::Role::Leader => {
+                let asked = timeout(Duration::from_millis(QUORUM_MS_MAX), self.replica.confirm());
+                matches!(asked.await, Ok(Ok(())))
+            }
+            replica::Role::Learner
+            | replica::Role::Follower
+            | replica::Role::Candidate
+            | replica::Role::Stopped => status.leader.is_some(),
+        };
+        ClusterView {
+            cluster_id: status.cluster.clone(),
+            node: status.node,
+            leader: status.leader,
+            term: status.term,
+            has_quorum,
+            format: status.format,
+            nodes: status
+                .members
+                .iter()
+                .map(|member| node(&status, member))
+                .collect(),
+            warnings: status
+                .warnings()
+                .into_iter()
+                .map(warning)
+                .chain(holds)
+                .collect(),
+        }
+    }
+}
+
+fn warning(warning: replica::Warning) -> Warning {
+    Warning {
+        code: match warning.kind {
+            WarningKind::TimeZoneDiffers => WarningCode::TimeZoneDiffers,
+            WarningKind::TzdbDiffers => WarningCode::TzdbDiffers,
+            WarningKind::ClockSkew => WarningCode::ClockSkew,
+            WarningKind::FormatBehind => WarningCode::FormatBehind,
+            WarningKind::KeptOut => WarningCode::KeptOut,
+        },
+        node: warning.node,
+        detail: warning.detail,
+    }
+}
+
+fn node(status: &Status, seen: &MemberStatus) -> NodeView {
+    let member = &seen.member;
+    let is_here = member.node == status.node;
+    let is_leader = status.leader == Some(member.node);
+    let report = seen.report.as_ref();
+    let skew_us = report.map(|report| report.clock_ahead_us);
+    NodeView {
+        id: member.node,
+        role: match status.role {
+            replica::Role::Stopped if is_here => Role::Unreachable,
+            replica::Role::Candidate if is_here => Role::Candidate,
+            _ if is_leader => Role::Leader,
+            _ if report.is_none() => Role::Unreachable,
+            _ if seen.voter => Role::Follower,
+            _ => Role::Learner,
+        },
+        voter: seen.voter,
+        term: report.map(|report| report.term),
+        last_index: report.and_then(|report| report.last_log).or(seen.matched),
+        applied: report.and_then(|report| report.applied),
+        lag: seen.lag,
+        client_url: Some(member.client_url.clone()).filter(|url| !url.is_empty()),
+        peer_address: member.peer.clone(),
+        time_zone: report.map(|report| report.time_zone.clone()),
+        tzdb: report.map(|report| report.tzdb.clone()),
+        clock_skew_ms: skew_us.map(|us| us / 1_000),
+        version: report.map(|report| report.version.clone()),
+        format_max: report.map(|report| report.format_max),
+    }
+}

@@ -1,0 +1,215 @@
+//! Events, categories and settings: the definitions from which jobs are launched.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::events::{Category, Event};
+use fermata_api::headers::ETAG;
+use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::settings::Settings;
+use fermata_pool::Pool;
+use fermata_pool::command::Command;
+use fermata_pool::outcome::Refusal;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use serde::Serialize;
+
+use crate::convert::{from_api, rejections, to_api};
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{self, ExpectedRevision, Id, Json, Query};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+pub(crate) async fn put_event(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+    Json(body): Json<Event>,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, body.revision)?;
+    let if_revision = expected.revision;
+    let event = Box::new(from_api::event(body, &id)?);
+    let command = Command::PutEvent { event, if_revision };
+    app.edit(actor, deadline, expected, command).await?;
+    event_response(&app, &id)
+}
+
+pub(crate) async fn get_event(
+    State(app): State<AppState>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    event_response(&app, &id)
+}
+
+pub(crate) async fn delete_event(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(event): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, None)?;
+    let if_revision = expected.revision;
+    let command = Command::DeleteEvent { event, if_revision };
+    app.edit(actor, deadline, expected, command).await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn list_events(
+    State(app): State<AppState>,
+    Query(query): Query<PageQuery>,
+) -> Response {
+    let events = |pool: &Pool, after: &str, most| {
+        let events = pool.events(after).take(most);
+        events.map(|stored| to_api::event(&stored)).collect()
+    };
+    let page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
+    json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn put_category(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+    Json(body): Json<Category>,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, body.revision)?;
+    let if_revision = expected.revision;
+    let category = Box::new(from_api::category(body, &id)?);
+    let command = Command::PutCategory {
+        category,
+        if_revision,
+    };
+    app.edit(actor, deadline, expected, command).await?;
+    category_response(&app, &id)
+}
+
+pub(crate) async fn get_category(
+    State(app): State<AppState>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    category_response(&app, &id)
+}
+
+pub(crate) async fn delete_category(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(category): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, None)?;
+    let if_revision = expected.revision;
+    let command = Command::DeleteCategory {
+        category,
+        if_revision,
+    };
+    app.edit(actor, deadline, expected, command).await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn list_categories(
+    State(app): State<AppState>,
+    Query(query): Query<PageQuery>,
+) -> Response {
+    let categories = |pool: &Pool, after: &str, most| {
+        let categories = pool.categories(after).take(most);
+        categories.map(|stored| to_api::category(&stored)).collect()
+    };
+    let page = app.page(&query, categories, |category| {
+        category.id.clone().unwrap_or_default()
+    });
+    json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn put_settings(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+    Json(body): Json<Settings>,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, body.revision)?;
+    let if_revision = expected.revision;
+    let settings = Box::new(from_api::settings(body)?);
+    let command = Command::PutSettings {
+        settings,
+        if_revision,
+    };
+    app.edit(actor, deadline, expected, command).await?;
+    Ok(settings_response(&app))
+}
+
+pub(crate) async fn get_settings(
+    State(app): State<AppState>,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Response {
+    settings_response(&app)
+}
+
+impl AppState {
+    /// Commits an edit if the definition has the expected revision.
+    pub(crate) async fn edit(
+        &self,
+        actor: Actor,
+        deadline: Deadline,
+        expected: ExpectedRevision,
+        command: Command,
+    ) -> Result<(), ApiError> {
+        let proposed = self.propose_by(actor, deadline, command).await;
+        proposed.map_err(|error| expected.annotate(error))?;
+        Ok(())
+    }
+}
+
+fn event_response(app: &AppState, id: &str) -> Result<Response, ApiError> {
+    let event = app
+        .replica
+        .read(|pool| pool.event(id).map(|stored| to_api::event(&stored)));
+    let Some(event) = event else {
+        let missing = Refusal::EventMissing { event: id.into() };
+        return Err(rejections::refusal(missing).into());
+    };
+    Ok(with_etag(&event, event.revision))
+}
+
+fn category_response(app: &AppState, id: &str) -> Result<Response, ApiError> {
+    let category = app
+        .replica
+        .read(|pool| pool.category(id).map(|stored| to_api::category(&stored)));
+    let Some(category) = category else {
+        let unknown = Refusal::UnknownCategory {
+            category: id.into(),
+        };
+        return Err(rejections::refusal(unknown).into());
+    };
+    Ok(with_etag(&category, category.revision))
+}
+
+fn settings_response(app: &AppState) -> Response {
+    let settings = app
+        .replica
+        .read(|pool| to_api::settings(&pool.stored_settings()));
+    with_etag(&settings, settings.revision)
+}
+
+/// A definition with its revision as `ETag`.
+pub(crate) fn with_etag<T: Serialize>(definition: &T, revision: Option<u64>) -> Response {
+    let mut response = json(StatusCode::OK, definition);
+    let revision = revision.unwrap_or_default();
+    if let Ok(tag) = HeaderValue::from_str(&format!("\"{revision}\"")) {
+        response.headers_mut().insert(ETAG, tag);
+    }
+    response
+}

@@ -1,0 +1,15 @@
+//! Request handlers, one file per resource. Leader forwarding has already chosen the node.
+
+pub(crate) mod attempts;
+pub(crate) mod audit;
+pub(crate) mod cluster;
+pub(crate) mod definitions;
+pub(crate) mod dry_run;
+pub(crate) mod jobs;
+pub(crate) mod pagination;
+pub(crate) mod poll;
+pub(crate) mod pools;
+pub(crate) mod rate_headers;
+pub(crate) mod servers;
+pub(crate) mod upgrade;
+pub(crate) mod why;

@@ -1,0 +1,43 @@
+//! Cursor-based pagination.
+
+use std::str::FromStr;
+
+use fermata_api::bounds::PAGE_ITEMS_DEFAULT;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::query::{Page, PageQuery};
+use fermata_pool::Pool;
+
+use crate::state::AppState;
+
+pub(crate) fn items_max(limit: Option<u32>) -> usize {
+    limit.unwrap_or(PAGE_ITEMS_DEFAULT) as usize
+}
+
+/// Parses a numeric cursor.
+pub(crate) fn after<T: FromStr>(given: Option<&str>) -> Result<Option<T>, Problem> {
+    let number = given.map(str::parse).transpose();
+    number.map_err(|_| {
+        let given = given.unwrap_or_default();
+        let detail = format!("invalid after: got {given:?}, expected the previous page's cursor");
+        Problem::new(ErrorCode::InvalidRequest, detail).with_field("after")
+    })
+}
+
+impl AppState {
+    /// Returns one page in id order. `take` receives the cursor and the maximum number of items.
+    pub(crate) fn page<T>(
+        &self,
+        query: &PageQuery,
+        take: impl FnOnce(&Pool, &str, usize) -> Vec<T>,
+        id: impl FnOnce(&T) -> String,
+    ) -> Page<T> {
+        let items_max = items_max(query.limit);
+        let after = query.after.as_deref().unwrap_or_default();
+        // Fetch one extra item to learn whether another page follows.
+        let mut items = self.replica.read(|pool| take(pool, after, items_max + 1));
+        let has_more = items.len() > items_max;
+        items.truncate(items_max);
+        let after = items.last().filter(|_| has_more).map(id);
+        Page { items, after }
+    }
+}

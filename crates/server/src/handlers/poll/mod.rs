@@ -1,0 +1,252 @@
+//! The worker poll: heartbeat, reports and job delivery in one request (S13, S14, S41, S42).
+//!
+//! A poll renews the lease, commits its confirmations and completions ([`reports`]), and waits
+//! until there are attempts to offer or stop ([`updates`]). An idle poll renews the lease just
+//! before the response. By then a quorum has usually confirmed the leader anyway, so thousands of
+//! idle workers cause no extra round trips.
+//!
+//! Offers are not committed. A `starting` attempt is offered until it is confirmed, so a lost
+//! response is harmless and the worker discards duplicates.
+//!
+//! The leader keeps a poll history (`state::polls`) for the duration of its claim. It decides only
+//! when to respond and when an attempt is missing, that is, unlisted in two consecutive polls.
+//!
+//! Delayed polls can arrive out of order and do not list attempts confirmed since, so they must not
+//! end anything. Workers number their polls, and an out-of-order poll is not checked for missing
+//! attempts. An attempt confirmed before this leader's first poll from the worker is missing only
+//! after a full lease. By then a connected worker has listed it, and a disconnected one has stopped
+//! it, because its lease counts from the time of sending (S41, S42).
+//!
+//! # Caveats
+//!
+//! - `holds` dates from when the poll was sent, so a long poll can repeat an offer that another
+//!   poll has delivered since.
+//! - A worker that does not number its polls must have only one in flight.
+//! - Each notification scans all of the server's attempts, up to 100,000, under the replica's lock.
+
+mod reports;
+mod updates;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::query::CallQuery;
+use fermata_api::servers::{AttemptRef, Completion, PollAnswer, PollRequest};
+use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Claim, Command};
+use fermata_replica::Leadership;
+use http::StatusCode;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+use self::reports::{Renewal, Reports};
+use crate::convert::from_api;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::deferred::Deferred;
+use crate::protocol::extract::{Id, Json, Query};
+use crate::protocol::response::{ApiError, json};
+use crate::state::AppState;
+use crate::state::capacity::RequestSlot;
+use crate::state::polls::{Poll, PollWait, RESEND_MS, Registration, Updates, attempt_ref};
+
+/// Timeout of the quorum check at the end of a long poll.
+const CONFIRM_TIME_MAX: Duration = Duration::from_millis(500);
+
+pub(crate) async fn poll(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    Extension(slot): Extension<Arc<RequestSlot>>,
+    Id(server): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<PollRequest>,
+) -> Result<Deferred, ApiError> {
+    let mut leadership = app.replica.leadership();
+    let claim = claim(&leadership.borrow_and_update())
+        .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
+    let ended = body.completed.iter().map(attempt_of).collect();
+    let holder = from_api::holder(&server, body.incarnation);
+    let poll = Poll {
+        arrival: app.replica.server_came(&holder),
+        hold: PollWait::new(body.wait_ms, deadline),
+        holder,
+        incarnation: body.incarnation,
+        number: body.number,
+        claim,
+        holds: body.holds.into_iter().collect(),
+        ended,
+        lease: body.lease_ms.map(Duration::from_millis),
+        draining: body.draining,
+        server,
+    };
+    let reports = Reports::read(&poll, body.started, body.completed)?;
+    // Register before committing the reports, so that older polls are recognized as outdated.
+    let registration = app.register(&poll);
+    if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {
+        // On failure, the next poll repeats the acknowledgement.
+        let told = app.replica.server_told(poll.holder.clone(), poll.arrival);
+        let told = timeout_at(deadline.at, Box::pin(told)).await;
+        if !matches!(told, Ok(Ok(()))) {
+            tracing::debug!(?told, server = poll.server, "cannot shorten the lease");
+        }
+    }
+    // Urgent polls renew the lease now. Idle polls renew it when they respond, by which time a
+    // quorum has usually confirmed the leader anyway.
+    let is_awaited = !reports.is_empty() || poll.draining || poll.hold.is_short();
+    let reported = if is_awaited || !poll.arrival.is_known {
+        Some(Box::pin(app.commit_reports(&poll, reports)).await?)
+    } else {
+        None
+    };
+    // A new incarnation is only known after its first poll has been committed.
+    if registration.or_else(|| app.register(&poll)) == Some(Registration::First) {
+        // End the long polls of the previous incarnation.
+        app.notifications.servers.wake(&poll.server);
+    }
+    let deferred = async move {
+        let answered = app.finish_poll(&poll, reported, &slot, &mut leadership);
+        let mut response = answered.await.unwrap_or_else(ApiError::into_response);
+        app.set_leader_headers(response.headers_mut());
+        response
+    };
+    Ok(Deferred::new(deferred))
+}
+
+impl Renewal {
+    fn into_body(self, updates: Updates) -> PollAnswer {
+        PollAnswer {
+            lease_ms: millis(self.lease.whole()),
+            server_timeout_ms: millis(self.lease.server_timeout),
+            started: self.started,
+            completed: self.completed,
+            launches: updates.launches,
+            stop: updates.stop,
+            drain: updates.drain,
+        }
+    }
+}
+
+impl AppState {
+    fn register(&self, poll: &Poll) -> Option<Registration> {
+        self.replica.read(|pool| self.polls.register(poll, pool))
+    }
+
+    /// Waits for updates and builds the response.
+    async fn finish_poll(
+        &self,
+        poll: &Poll,
+        reported: Option<Renewal>,
+        slot: &RequestSlot,
+        leadership: &mut watch::Receiver<Leadership>,
+    ) -> Result<Response, ApiError> {
+        let lease = reported
+            .as_ref()
+            .map_or(poll.arrival.lease, |renewal| renewal.lease);
+        // Boxed so that waiting polls do not keep memory for finished steps.
+        Box::pin(self.end_missing(poll)).await?;
+        let until = match &reported {
+            Some(renewal) if renewal.has_results() => Instant::now(),
+            Some(_) => poll.hold.until(lease, Duration::ZERO),
+            None => self
+                .polls
+                .coalesce_timeout(poll.hold.until(lease, CONFIRM_TIME_MAX)),
+        };
+        let updates = self.wait_for_updates(poll, slot, leadership, until).await?;
+        let renewal = match reported {
+            Some(renewal) => renewal,
+            None => Box::pin(self.renew_lease(poll)).await?,
+        };
+        self.polls.record_sent(poll, &updates, Instant::now());
+        Ok(json(StatusCode::OK, &renewal.into_body(updates)))
+    }
+
+    /// Renews the worker's lease at the end of a long poll (S41).
+    async fn renew_lease(&self, poll: &Poll) -> Result<Renewal, ApiError> {
+        let renewed = self
+            .replica
+            .server_heard_at(poll.holder.clone(), poll.arrival);
+        let lease = timeout(CONFIRM_TIME_MAX, renewed).await;
+        let lease = lease.map_err(|_| ApiError::quorum_timeout())??;
+        Ok(Renewal::without_reports(lease))
+    }
+
+    /// Ends `active` attempts that are missing.
+    async fn end_missing(&self, poll: &Poll) -> Result<(), ApiError> {
+        let unlisted = self.replica.read(|pool| poll.unlisted(pool));
+        let commands: Vec<Command> = self
+            .polls
+            .missing(poll, unlisted, Instant::now())
+            .into_iter()
+            .take(COMMANDS_PER_ENTRY_MAX)
+            .map(|AttemptRef { job, attempt }| Command::AttemptMissing {
+                job: job.into(),
+                attempt,
+                from: poll.holder.clone(),
+            })
+            .collect();
+        // A rejection means that the attempt has ended in the meantime.
+        self.propose_all(poll.hold.deadline, commands).await?;
+        Ok(())
+    }
+
+    /// Waits for new updates, at most until `until`.
+    async fn wait_for_updates(
+        &self,
+        poll: &Poll,
+        slot: &RequestSlot,
+        leadership: &mut watch::Receiver<Leadership>,
+        until: Instant,
+    ) -> Result<Updates, ApiError> {
+        let listener = self.notifications.servers.listen(&poll.server);
+        let mut closing = self.closing.clone();
+        let mut is_held = false;
+        loop {
+            let notified = listener.next();
+            let updates = self
+                .replica
+                .read(|pool| poll.updates(pool, &self.start_actions))?;
+            let now = Instant::now();
+            let is_new = !updates.is_empty() && self.polls.is_new(poll, &updates, now);
+            if is_new || now >= until || *closing.borrow() {
+                return Ok(updates);
+            }
+            if !is_held {
+                slot.hold()?;
+                is_held = true;
+            }
+            let retry_at = if updates.is_empty() {
+                until
+            } else {
+                until.min(now + Duration::from_millis(RESEND_MS))
+            };
+            tokio::select! {
+                () = notified => {}
+                () = sleep_until(retry_at) => {}
+                _ = closing.changed() => {}
+                changed = leadership.changed() => {
+                    if changed.is_err() || claim(&leadership.borrow_and_update()) != Some(poll.claim) {
+                        let detail = "leadership was lost during the long poll";
+                        return Err(Problem::new(ErrorCode::NoLeader, detail).into());
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn claim(leadership: &Leadership) -> Option<Claim> {
+    match leadership {
+        Leadership::Leader { claim } => Some(*claim),
+        Leadership::Follower { .. } | Leadership::Unknown => None,
+    }
+}
+
+fn attempt_of(ended: &Completion) -> AttemptRef {
+    attempt_ref(&ended.job, ended.attempt)
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

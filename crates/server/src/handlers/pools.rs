@@ -1,0 +1,201 @@
+//! Pools, windows, overrides and counters.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::pools::{Override, OverrideView, PoolView, WindowView};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::routes;
+use fermata_pool::Pool;
+use fermata_pool::command::{Command, Launch};
+use fermata_pool::id::is_bucket_name;
+use http::StatusCode;
+
+use crate::convert::{from_api, rates};
+use crate::idempotency::job_id;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Json, Query, Scope};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    Scope(id): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let view = app.replica.read(|pool| {
+        let view = pool.pool(&id, at)?;
+        Some(rates::pool(pool, &view, (at, &app.calendar())))
+    });
+    let view = view.ok_or_else(|| unknown_pool(&app, &id))?;
+    Ok(json(StatusCode::OK, &view))
+}
+
+fn unknown_pool(app: &AppState, id: &str) -> Problem {
+    let detail = if is_bucket_name(id) {
+        let window = routes::path(routes::WINDOW, id);
+        format!("\"{id}\" is a rate bucket, not a pool; use GET {window}")
+    } else if let Some(event) = id.strip_prefix("event:")
+        && let Some(used) = pool_of_event(app, event).filter(|used| used != id)
+    {
+        format!("pool \"{id}\" not found; event \"{event}\" uses pool \"{used}\"")
+    } else {
+        format!("pool \"{id}\" not found; a pool exists while it has jobs, a window or an override")
+    };
+    Problem::new(ErrorCode::UnknownPool, detail)
+}
+
+/// Uses a dry run, because the capacity key may be inherited from a category or the settings.
+fn pool_of_event(app: &AppState, event: &str) -> Option<String> {
+    let launch = Launch {
+        id: job_id::choose(None, None, 0).into(),
+        event: Some(event.into()),
+        ..Launch::default()
+    };
+    app.dry_run(&launch).ok()?.pool
+}
+
+pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
+    let at = app.replica.now();
+    let pools = |pool: &Pool, after: &str, most| {
+        let pools = pool.pools(after, at).take(most);
+        let calendar = app.calendar();
+        pools
+            .map(|view| rates::pool(pool, &view, (at, &calendar)))
+            .collect()
+    };
+    let page = app.page(&query, pools, |pool: &PoolView| pool.id.clone());
+    json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn list_windows(
+    State(app): State<AppState>,
+    Query(query): Query<PageQuery>,
+) -> Response {
+    let at = app.replica.now();
+    let windows = |pool: &Pool, after: &str, most| {
+        let windows = pool.windows(after, at).take(most);
+        let calendar = app.calendar();
+        windows
+            .map(|view| rates::window(pool, &view, (at, &calendar)))
+            .collect()
+    };
+    let page = app.page(&query, windows, |window: &WindowView| window.id.clone());
+    json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn get_window(
+    State(app): State<AppState>,
+    Scope(id): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let view = app.replica.read(|pool| {
+        let view = pool.window(&id, at)?;
+        Some(rates::window(pool, &view, (at, &app.calendar())))
+    });
+    let view = view.ok_or_else(|| {
+        let detail = format!("window \"{id}\" not found; the next job start opens one");
+        Problem::new(ErrorCode::UnknownWindow, detail)
+    })?;
+    Ok(json(StatusCode::OK, &view))
+}
+
+pub(crate) async fn reset_window(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Scope(scope): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::Reset { scope })
+        .await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn reset_windows(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::ResetAll).await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn put_override(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Scope(scope): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<Override>,
+) -> Result<Response, ApiError> {
+    let sizes = from_api::sizes(body, &scope)?;
+    let answer = rates::named_override(&scope, &sizes);
+    app.propose_by(actor, deadline, Command::PutOverride { scope, sizes })
+        .await?;
+    Ok(json(StatusCode::OK, &answer))
+}
+
+pub(crate) async fn get_override(
+    State(app): State<AppState>,
+    Scope(id): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    let view = app.replica.read(|pool| {
+        let sizes = pool.override_of(&id)?;
+        Some(rates::named_override(&id, sizes))
+    });
+    let view = view.ok_or_else(|| {
+        let detail = format!("override \"{id}\" not found");
+        Problem::new(ErrorCode::UnknownOverride, detail)
+    })?;
+    Ok(json(StatusCode::OK, &view))
+}
+
+pub(crate) async fn delete_override(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Scope(scope): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::DeleteOverride { scope })
+        .await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn list_overrides(
+    State(app): State<AppState>,
+    Query(query): Query<PageQuery>,
+) -> Response {
+    let overrides = |pool: &Pool, after: &str, most| {
+        let overrides = pool.overrides(after).take(most);
+        overrides
+            .map(|(name, sizes)| rates::named_override(name, sizes))
+            .collect()
+    };
+    let page = app.page(&query, overrides, |view: &OverrideView| view.id.clone());
+    json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn stats(
+    State(app): State<AppState>,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Response {
+    json(StatusCode::OK, &app.replica.read(rates::stats))
+}
+
+pub(crate) async fn reset_stats(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::ResetStats).await?;
+    Ok(no_content())
+}

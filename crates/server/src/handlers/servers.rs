@@ -1,0 +1,130 @@
+//! Server definitions, drains and departures. Worker polls are in [`super::poll`].
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::problem::Problem;
+use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::servers::{LeaveRequest, ServerBody, ServerView};
+use fermata_pool::Pool;
+use fermata_pool::command::Command;
+use fermata_pool::outcome::Refusal;
+use http::{HeaderMap, StatusCode};
+
+use super::attempts::EmptyBody;
+use super::definitions::with_etag;
+use crate::convert::{from_api, rejections, to_api};
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{self, Id, Json, OptionalJson, Query};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+pub(crate) async fn put(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+    Json(body): Json<ServerBody>,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, body.revision)?;
+    let if_revision = expected.revision;
+    let server = from_api::server(body, &id)?;
+    let command = Command::PutServer {
+        server,
+        if_revision,
+    };
+    app.edit(actor, deadline, expected, command).await?;
+    respond(&app, &id)
+}
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    respond(&app, &id)
+}
+
+pub(crate) async fn delete(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(server): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let expected = extract::expected(&headers, None)?;
+    let command = Command::DeleteServer {
+        server: server.clone(),
+        if_revision: expected.revision,
+    };
+    app.edit(actor, deadline, expected, command).await?;
+    // End the worker's long poll.
+    app.notifications.servers.wake(&server);
+    Ok(no_content())
+}
+
+pub(crate) async fn drain(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(server): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
+) -> Result<Response, ApiError> {
+    let command = Command::DrainServer {
+        server: server.clone(),
+    };
+    app.propose_by(actor, deadline, command).await?;
+    // Deliver the drain request through the open long poll.
+    app.notifications.servers.wake(&server);
+    respond(&app, &server)
+}
+
+pub(crate) async fn leave(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    Id(server): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(LeaveRequest { incarnation }): Json<LeaveRequest>,
+) -> Result<Response, ApiError> {
+    let holder = from_api::holder(&server, incarnation);
+    // End the abandoned attempts now instead of waiting for the lease to expire.
+    app.propose(deadline, Command::ServerLost(holder)).await?;
+    respond(&app, &server)
+}
+
+pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
+    let servers = |pool: &Pool, after: &str, most| {
+        let servers = pool.servers(after).take(most);
+        servers.map(|server| to_api::server(pool, server)).collect()
+    };
+    let mut page = app.page(&query, servers, |server: &ServerView| server.id.clone());
+    for server in &mut page.items {
+        set_last_seen(&app, server);
+    }
+    json(StatusCode::OK, &page)
+}
+
+fn set_last_seen(app: &AppState, server: &mut ServerView) {
+    let heard = app.replica.server_last_heard(&server.id);
+    server.seen_at = heard.map(to_api::time);
+}
+
+fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
+    let view = app
+        .replica
+        .read(|pool| pool.server(id).map(|server| to_api::server(pool, server)));
+    let Some(mut view) = view else {
+        return Err(unknown(id).into());
+    };
+    set_last_seen(app, &mut view);
+    Ok(with_etag(&view, Some(view.revision)))
+}
+
+pub(crate) fn unknown(id: &str) -> Problem {
+    rejections::refusal(Refusal::UnknownServer { server: id.into() })
+}

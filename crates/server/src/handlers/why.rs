@@ -1,0 +1,27 @@
+//! `GET /v1/jobs/{id}/why`: explains why a job is waiting.
+
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::query::CallQuery;
+use http::StatusCode;
+
+use crate::convert::rejections::unknown_job;
+use crate::convert::why;
+use crate::protocol::extract::{Id, Query};
+use crate::protocol::response::{ApiError, json};
+use crate::state::AppState;
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let view = app.replica.read(|pool| {
+        let calendar = app.calendar();
+        pool.why(&id, at, &calendar)
+            .map(|found| why::why(pool, &id, &found, (at, &calendar)))
+    });
+    let view = view.ok_or_else(|| unknown_job(&id))?;
+    Ok(json(StatusCode::OK, &view))
+}

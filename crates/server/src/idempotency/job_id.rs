@@ -1,0 +1,71 @@
+//! Chooses job ids.
+//!
+//! An id derived from an idempotency key is the same on every node and across restarts, so a retry
+//! always finds its job (S40). It is a hash, because keys may contain characters that ids may not,
+//! and so that it does not reveal the key.
+
+use sha2::{Digest, Sha256};
+
+/// 128 bits rule out accidental collisions.
+const HASH_BYTES: usize = 16;
+
+/// Returns the explicit id, else one derived from the key, else a new one.
+///
+/// `ordinal` numbers the batch items without an explicit id, from 0. Item 0 gets the same id as a
+/// single launch with that key, so reusing the key for both is detected.
+pub(crate) fn choose(own: Option<&str>, key: Option<&str>, ordinal: usize) -> String {
+    match (own, key) {
+        (Some(own), _) => own.to_owned(),
+        (None, Some(key)) => from_key(key, ordinal),
+        (None, None) => uuid::Uuid::now_v7().to_string(),
+    }
+}
+
+fn from_key(key: &str, ordinal: usize) -> String {
+    let mut hash = Sha256::new();
+    // Keys cannot contain control characters, so the separator is unambiguous.
+    hash.update(key.as_bytes());
+    if ordinal > 0 {
+        hash.update(format!("\n{ordinal}").as_bytes());
+    }
+    let digits: String = hash.finalize()[..HASH_BYTES]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    format!("key-{digits}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_from_keys_stay_what_they_were() {
+        // Frozen: a different id would turn a retry into a second job.
+        let cases = [
+            ("order 7", 0, "key-0fc89f8ae19394b48debd6353bb9ad33"),
+            ("order 7", 1, "key-61694374cbcece621447b3c0663ee2b0"),
+        ];
+        for (key, ordinal, id) in cases {
+            assert_eq!(choose(None, Some(key), ordinal), id);
+        }
+    }
+
+    #[test]
+    fn an_own_id_wins_and_each_job_has_its_own() {
+        assert_eq!(choose(Some("own"), Some("key"), 1), "own");
+        let ids: std::collections::BTreeSet<String> = [
+            choose(None, Some("k"), 0),
+            choose(None, Some("k"), 1),
+            choose(None, Some("k"), 2),
+            choose(None, Some("k\u{31}"), 0),
+            choose(None, None, 0),
+            choose(None, None, 0),
+        ]
+        .into();
+        assert_eq!(ids.len(), 6);
+        for id in ids {
+            assert!(fermata_pool::id::check_id("id", &id).is_ok(), "{id}");
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Makes launches safe to retry (S40): a retry gets the same job id and the same fingerprint.
+
+pub(crate) mod fingerprint;
+pub(crate) mod job_id;

@@ -1,0 +1,145 @@
+//! Accepts a limited number of HTTP/1.1 connections and shuts them down gracefully.
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use http::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::protocol::actor::Actor;
+use crate::routes;
+
+/// A fatal error of the HTTP server.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// The listening socket failed.
+    #[error("cannot accept client connections")]
+    Accept(#[source] std::io::Error),
+}
+
+const HEADER_TIMEOUT_MS: u64 = 30_000;
+/// Maximum size of the request line and headers.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// Grace period for requests in progress at shutdown.
+const SHUTDOWN_TIMEOUT_MS: u64 = 5_000;
+/// Delay after a transient accept error.
+const ACCEPT_RETRY_MS: u64 = 50;
+
+/// Serves until `shutdown` resolves, then signals `close` and waits for open requests.
+pub(crate) async fn listen(
+    listener: TcpListener,
+    router: Router,
+    connections_max: usize,
+    shutdown: impl Future<Output = ()> + Send,
+    close: watch::Sender<bool>,
+) -> Result<(), ServeError> {
+    let slots = Arc::new(Semaphore::new(connections_max));
+    let mut connections = JoinSet::new();
+    let mut shutdown = std::pin::pin!(shutdown);
+    let served = loop {
+        let accepted = tokio::select! {
+            () = &mut shutdown => break Ok(()),
+            accepted = accept(&listener, &slots) => accepted,
+            Some(_) = connections.join_next() => continue,
+        };
+        match accepted {
+            Ok(Some((stream, from, slot))) => {
+                let actor = Actor::at(from.ip());
+                let connection = connection(stream, router.clone(), actor, close.subscribe(), slot);
+                connections.spawn(connection);
+            }
+            Ok(None) => {}
+            Err(error) => break Err(error),
+        }
+    };
+    drop(listener);
+    close.send_replace(true);
+    let last_calls = async { while connections.join_next().await.is_some() {} };
+    let ended = timeout(Duration::from_millis(SHUTDOWN_TIMEOUT_MS), last_calls).await;
+    if ended.is_err() {
+        tracing::warn!(
+            left = connections.len(),
+            "shutdown timed out with open requests"
+        );
+    }
+    served
+}
+
+/// Accepts a connection when a slot is free. Returns `None` after a transient error.
+async fn accept(
+    listener: &TcpListener,
+    slots: &Arc<Semaphore>,
+) -> Result<Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)>, ServeError> {
+    let Ok(slot) = Arc::clone(slots).acquire_owned().await else {
+        return Ok(None);
+    };
+    match listener.accept().await {
+        Ok((stream, from)) => Ok(Some((stream, from, slot))),
+        Err(error) if is_fatal(&error) => Err(ServeError::Accept(error)),
+        Err(error) => {
+            tracing::warn!(%error, "cannot accept a connection");
+            sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+            Ok(None)
+        }
+    }
+}
+
+/// Whether the socket itself is broken, as opposed to a peer error or resource exhaustion.
+fn is_fatal(error: &std::io::Error) -> bool {
+    matches!(
+        error.kind(),
+        std::io::ErrorKind::InvalidInput | std::io::ErrorKind::NotConnected
+    )
+}
+
+async fn connection(
+    stream: TcpStream,
+    router: Router,
+    actor: Actor,
+    mut closing: watch::Receiver<bool>,
+    _place: OwnedSemaphorePermit,
+) {
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "cannot set TCP_NODELAY");
+        return;
+    }
+    let mut server = http1::Builder::new();
+    server
+        .timer(TokioTimer::new())
+        .header_read_timeout(Duration::from_millis(HEADER_TIMEOUT_MS))
+        .max_buf_size(HEAD_BYTES_MAX);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(actor.clone());
+        let answered = routes::handle(router.clone(), request);
+        async { Ok::<_, Infallible>(answered.await) }
+    });
+    let mut served = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
+    let closed = async move {
+        // A dropped sender also means shutdown.
+        let _ = closing.wait_for(|closing| *closing).await.map(|_| ());
+    };
+    let result = tokio::select! {
+        result = served.as_mut() => result,
+        () = closed => {
+            served.as_mut().graceful_shutdown();
+            served.await
+        }
+    };
+    if let Err(error) = result {
+        // The client is gone, so the error can only be logged.
+        tracing::debug!(%error, "connection failed");
+    }
+}

@@ -1,0 +1,34 @@
+//! Rejects requests that need a newer format than the cluster has, and names the nodes responsible.
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use fermata_replica::FormatBlocker;
+use http::Uri;
+
+use crate::state::AppState;
+
+/// The format that a request to some route needs.
+pub(crate) type FormatNeeded = fn(&Uri) -> u32;
+
+/// Runs before leader forwarding, because an older leader would only report an unknown route or
+/// field. Every other case is left to the leader, since this node's copy may lag behind a raise.
+pub(crate) async fn reject_if_unsupported(
+    State((app, needed)): State<(AppState, FormatNeeded)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let format = needed(request.uri());
+    let blockers = app
+        .replica
+        .format_blockers(format)
+        .await
+        .unwrap_or_default();
+    if blockers
+        .iter()
+        .any(|(_, why)| matches!(why, FormatBlocker::Unsupported { .. }))
+    {
+        return app.format_conflict(format, &blockers).into_response();
+    }
+    next.run(request).await
+}

@@ -1,0 +1,80 @@
+//! Rejects requests beyond the node's capacity, before parsing them.
+//!
+//! A flood of requests must not cost the leader its leadership. Waiting is cheap, so a long poll
+//! trades its request slot for one of the more numerous long-poll slots.
+
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use fermata_api::bounds::BODY_BYTES_MAX;
+use fermata_api::problem::{ErrorCode, Problem};
+use http::header::CONTENT_LENGTH;
+use http::request::Parts;
+use http_body_util::BodyExt;
+use tokio::time::{Instant, timeout};
+
+use crate::protocol::deadline::Deadline;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+use crate::state::capacity::too_large;
+
+const BODY_TIMEOUT_MS: u64 = 30_000;
+/// Maximum bytes of a rejected body to read before responding.
+const DRAINED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
+/// Maximum time to spend reading a rejected body.
+const DRAINED_MS_MAX: u64 = 2_000;
+
+/// Assigns a slot and a deadline to the request and buffers its body, or rejects it.
+pub(crate) async fn admit(State(app): State<AppState>, request: Request, next: Next) -> Response {
+    let (mut parts, mut body) = request.into_parts();
+    let mut response = match admitted(&app, &mut parts, &mut body).await {
+        Ok(body) => next.run(Request::from_parts(parts, body.into())).await,
+        Err(error) => {
+            drain(&mut body).await;
+            error.into_response()
+        }
+    };
+    app.set_cluster_header(response.headers_mut());
+    response
+}
+
+async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<Bytes, ApiError> {
+    app.check_cluster(&parts.headers)?;
+    let deadline = Deadline::of(&parts.headers, Instant::now())?;
+    let slot = app.capacity.admit()?;
+    let announced = parts.headers.get(CONTENT_LENGTH);
+    let announced: Option<u64> = announced.and_then(|length| length.to_str().ok()?.parse().ok());
+    if announced.is_some_and(|bytes| bytes > BODY_BYTES_MAX as u64) {
+        return Err(too_large().into());
+    }
+    let read = app.capacity.read(body, &slot);
+    let body = timeout(Duration::from_millis(BODY_TIMEOUT_MS), read)
+        .await
+        .map_err(|_| {
+            let detail = format!("the request body did not arrive within {BODY_TIMEOUT_MS} ms");
+            Problem::new(ErrorCode::InvalidRequest, detail)
+        })??;
+    parts.extensions.insert(deadline);
+    parts.extensions.insert(slot);
+    Ok(body)
+}
+
+/// Discards a rejected body. A client that is still sending when its connection closes would never
+/// see the error.
+async fn drain(body: &mut Body) {
+    let read = async {
+        let mut left = DRAINED_BYTES_MAX;
+        while let Some(Ok(frame)) = body.frame().await {
+            let bytes = frame.data_ref().map_or(0, Bytes::len);
+            match left.checked_sub(bytes) {
+                Some(rest) => left = rest,
+                None => return,
+            }
+        }
+    };
+    // Larger or slower bodies are cut off.
+    let _ = timeout(Duration::from_millis(DRAINED_MS_MAX), read).await;
+}

@@ -1,0 +1,250 @@
+//! Long polls for a job: `wait=start` and `wait=end`.
+//!
+//! The leader handles the request first. The node with the client's connection then watches its own
+//! replica, starting at the log index of the leader's response. The wait therefore survives a
+//! leader change and puts no load on the leader.
+//!
+//! # Caveats
+//!
+//! - A partitioned node sees no progress. It times out with 202 and the last state that it knows.
+//! - If a job's retention ends before the node reads it, the result is lost. A `GET` then returns
+//!   404, and a launch responds as if it had timed out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use fermata_api::headers::APPLIED_INDEX;
+use fermata_api::jobs::{BatchAnswer, JobQuery, JobView, LaunchQuery, LaunchResult, Wait};
+use fermata_api::problem::Problem;
+use http::{HeaderMap, Method, StatusCode};
+use http_body_util::BodyExt;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::convert::rejections::unknown_job;
+use crate::convert::to_api::{self, Detail};
+use crate::handlers::jobs;
+use crate::middleware::leader_forwarding::Forwarded;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract;
+use crate::protocol::response::{self, ApiError};
+use crate::state::AppState;
+use crate::state::capacity::RequestSlot;
+
+const WAIT_S_DEFAULT: u64 = 30;
+
+/// The state to wait for, and the timeout.
+#[derive(Clone, Copy)]
+struct JobWait {
+    wait: Wait,
+    until: Instant,
+}
+
+/// The result of a wait, with the last known state of the job.
+enum WaitOutcome {
+    /// The job reached the requested state.
+    Reached(JobView),
+    /// The wait ended first.
+    TimedOut(JobView),
+    /// The job ended and is no longer retained.
+    Expired(JobView),
+}
+
+/// Delays the response to a launch or job read until the job reaches the requested state.
+pub(crate) async fn long_poll(
+    State(app): State<AppState>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    // The forwarding node does the waiting. A `HEAD` response has no body to wait for.
+    let is_forwarded = request.extensions().get::<Forwarded>().is_some();
+    if is_forwarded || request.method() == Method::HEAD {
+        return next.run(request).await;
+    }
+    let mut hold = match requested_wait(&mut request) {
+        Ok(Some(hold)) => hold,
+        Ok(None) => return next.run(request).await,
+        Err(problem) => return ApiError::from(problem).into_response(),
+    };
+    let slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
+    let is_get = request.method() == Method::GET;
+    let answered = next.run(request).await;
+    // The slot is kept until the response, which limits the number of long polls.
+    if let Some(slot) = &slot
+        && let Err(error) = slot.hold()
+    {
+        // The launch has already happened, so respond as if the wait had timed out.
+        tracing::debug!(problem = %error.problem, "skipping the long poll");
+        hold.until = Instant::now();
+    }
+    let (parts, body) = answered.into_parts();
+    let body = match body.collect().await {
+        Ok(body) => body.to_bytes(),
+        Err(_) => return ApiError::unknown().into_response(),
+    };
+    let mut held = match (is_get, parts.status) {
+        (true, StatusCode::OK) => app.wait_after_get(hold, &parts.headers, &body).await,
+        (false, StatusCode::CREATED) => app.wait_after_launch(hold, &parts.headers, &body).await,
+        (false, StatusCode::OK) => app.wait_after_batch(hold, &parts.headers, &body).await,
+        _ => return Response::from_parts(parts, body.into()),
+    };
+    // Keep the cluster headers. The job's own headers have been rebuilt.
+    for (name, value) in &parts.headers {
+        if name.as_str().starts_with("fermata-") {
+            held.headers_mut().insert(name.clone(), value.clone());
+        }
+    }
+    held
+}
+
+/// Parses the requested wait and limits the request's deadline to it.
+fn requested_wait(request: &mut Request) -> Result<Option<JobWait>, Problem> {
+    let (wait, timeout_s) = if request.method() == Method::GET {
+        let query: JobQuery = extract::query(request.uri())?;
+        (query.wait, query.timeout_s)
+    } else {
+        let query: LaunchQuery = extract::query(request.uri())?;
+        (query.wait, query.timeout_s)
+    };
+    let Some(wait) = wait else {
+        return Ok(None);
+    };
+    let timeout_s = timeout_s.unwrap_or(WAIT_S_DEFAULT);
+    let now = Instant::now();
+    let mut until = now + Duration::from_secs(timeout_s);
+    if let Some(deadline) = request.extensions_mut().get_mut::<Deadline>() {
+        if deadline.is_given {
+            until = until.min(deadline.at);
+        }
+        // The request needs time to run even with `timeout_s=0`.
+        let settled = now + Duration::from_secs(timeout_s.max(1));
+        deadline.at = deadline.at.min(settled);
+    }
+    Ok(Some(JobWait { wait, until }))
+}
+
+impl AppState {
+    async fn wait_after_launch(
+        &self,
+        hold: JobWait,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) -> Response {
+        let view: JobView = match parse_response(body) {
+            Ok(view) => view,
+            Err(error) => return error.into_response(),
+        };
+        match self.watch(hold, headers, view).await {
+            WaitOutcome::Reached(view) => self.launch_response(view),
+            WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => {
+                let answer = response::json(StatusCode::ACCEPTED, &view);
+                self.with_rate_headers(&[&view.id], answer)
+            }
+        }
+    }
+
+    async fn wait_after_get(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
+        let view: JobView = match parse_response(body) {
+            Ok(view) => view,
+            Err(error) => return error.into_response(),
+        };
+        match self.watch(hold, headers, view).await {
+            WaitOutcome::Reached(view) => response::json(StatusCode::OK, &view),
+            WaitOutcome::TimedOut(view) => response::json(StatusCode::ACCEPTED, &view),
+            WaitOutcome::Expired(view) => ApiError::from(unknown_job(&view.id)).into_response(),
+        }
+    }
+
+    async fn wait_after_batch(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
+        let batch: BatchAnswer = match parse_response(body) {
+            Ok(batch) => batch,
+            Err(error) => return error.into_response(),
+        };
+        let mut results = Vec::with_capacity(batch.results.len());
+        // The jobs share one timeout, so waiting for them in sequence is enough.
+        for result in batch.results {
+            let LaunchResult {
+                job: Some(view), ..
+            } = result
+            else {
+                results.push(result);
+                continue;
+            };
+            results.push(match self.watch(hold, headers, *view).await {
+                WaitOutcome::Reached(view) => jobs::result(self.launched(view)),
+                WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => LaunchResult {
+                    status: StatusCode::ACCEPTED.as_u16(),
+                    job: Some(Box::new(view)),
+                    problem: None,
+                },
+            });
+        }
+        self.batch_response(&BatchAnswer { results })
+    }
+
+    /// Waits until the job reaches the requested state or the wait ends.
+    async fn watch(&self, hold: JobWait, headers: &HeaderMap, known: JobView) -> WaitOutcome {
+        if known.state.has_come(hold.wait) {
+            return WaitOutcome::Reached(known);
+        }
+        let index = headers
+            .get(APPLIED_INDEX)
+            .and_then(|index| index.to_str().ok()?.parse().ok())
+            .unwrap_or(0);
+        if !self.applied_up_to(index, hold.until).await {
+            return WaitOutcome::TimedOut(known);
+        }
+        let listener = self.notifications.jobs.listen(&known.id);
+        loop {
+            let notified = listener.next();
+            let state = self.replica.read(|pool| {
+                pool.job(&known.id)
+                    .map(|view| to_api::state(&view.job.state))
+            });
+            let Some(state) = state else {
+                return WaitOutcome::Expired(known);
+            };
+            let has_come = state.has_come(hold.wait);
+            if has_come || self.is_detached() || Instant::now() >= hold.until {
+                let view = self.replica.read(|pool| {
+                    pool.job(&known.id)
+                        .map(|view| to_api::job(pool, &view, Detail::Full))
+                });
+                let view = view.unwrap_or(known);
+                return match has_come {
+                    true => WaitOutcome::Reached(view),
+                    false => WaitOutcome::TimedOut(view),
+                };
+            }
+            tokio::select! {
+                () = notified => {}
+                () = sleep_until(hold.until) => {}
+                () = self.detached() => {}
+            }
+        }
+    }
+
+    /// Waits until this node has applied `index`. Returns false if the wait ends first.
+    async fn applied_up_to(&self, index: u64, until: Instant) -> bool {
+        let mut applied = self.replica.applied();
+        tokio::select! {
+            biased;
+            reached = timeout_at(until, applied.wait_for(|applied| *applied >= index)) => {
+                matches!(reached, Ok(Ok(_)))
+            }
+            () = self.detached() => false,
+        }
+    }
+}
+
+/// Parses the leader's response.
+fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|error| {
+        tracing::error!(%error, "malformed leader response");
+        ApiError::unknown()
+    })
+}

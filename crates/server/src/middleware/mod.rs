@@ -1,0 +1,6 @@
+//! Layers that wrap the handlers. `routes` sets their order.
+
+pub(crate) mod format_gate;
+pub(crate) mod leader_forwarding;
+pub(crate) mod load_shedding;
+pub(crate) mod long_poll;

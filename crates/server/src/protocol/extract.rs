@@ -1,0 +1,253 @@
+//! Extractors for the path, query, headers and body. Errors name the offending field.
+
+use std::borrow::Cow;
+
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Path, Request};
+use fermata_api::decode::{decode, fault};
+use fermata_api::headers;
+use fermata_api::problem::{ErrorCode, Problem};
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Uri};
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+
+use crate::convert::from_api;
+use crate::protocol::response::ApiError;
+
+/// The id in the path, percent-decoded and checked (S11).
+pub(crate) struct Id(pub(crate) Box<str>);
+
+/// The name of a pool or bucket in the path, percent-decoded and checked.
+pub(crate) struct Scope(pub(crate) Box<str>);
+
+pub(crate) struct Query<T>(pub(crate) T);
+
+/// A required JSON body.
+pub(crate) struct Json<T>(pub(crate) T);
+
+/// An optional JSON body. An empty body yields the default.
+pub(crate) struct OptionalJson<T>(pub(crate) T);
+
+impl<S: Send + Sync> FromRequestParts<S> for Id {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts, state).await?;
+        Ok(Self(from_api::id("id", &segment)?))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Scope {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts, state).await?;
+        Ok(Self(from_api::scope("id", &segment)?))
+    }
+}
+
+async fn segment<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<String, ApiError> {
+    let Path(segment) = Path::<String>::from_request_parts(parts, state)
+        .await
+        .map_err(|rejection| {
+            let detail = format!("invalid id in the path: {}", rejection.body_text());
+            Problem::new(ErrorCode::InvalidRequest, detail).with_field("id")
+        })?;
+    Ok(segment)
+}
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        Ok(query(&parts.uri).map(Self)?)
+    }
+}
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+        let body = body(request, state).await?;
+        Ok(decode(&body).map(Self)?)
+    }
+}
+
+impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJson<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+        let said = is_json(request.headers());
+        let bytes = bytes(request, state).await?;
+        if bytes.is_empty() {
+            return Ok(Self(T::default()));
+        }
+        said?;
+        Ok(decode(&bytes).map(Self)?)
+    }
+}
+
+/// Reads the body after checking that its content type is JSON.
+pub(crate) async fn body<S: Send + Sync>(request: Request, state: &S) -> Result<Bytes, ApiError> {
+    is_json(request.headers())?;
+    bytes(request, state).await
+}
+
+async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result<Bytes, ApiError> {
+    let bytes = Bytes::from_request(request, state).await;
+    bytes.map_err(|rejection| Problem::new(ErrorCode::InvalidRequest, rejection.body_text()).into())
+}
+
+/// Renders a header value for an error message.
+pub(crate) fn header_text(value: &HeaderValue) -> Cow<'_, str> {
+    String::from_utf8_lossy(value.as_bytes())
+}
+
+fn is_json(given: &HeaderMap) -> Result<(), Problem> {
+    let given = given.get(CONTENT_TYPE);
+    let given = given.map_or(Cow::Borrowed("none"), header_text);
+    // Ignore parameters such as the charset: JSON is always UTF-8.
+    let essence = given.split(';').next().unwrap_or("").trim();
+    if essence.eq_ignore_ascii_case(headers::JSON) {
+        return Ok(());
+    }
+    let detail = format!(
+        "invalid {CONTENT_TYPE}: got {given}, expected {}",
+        headers::JSON
+    );
+    let problem = Problem::new(ErrorCode::UnsupportedMediaType, detail);
+    Err(problem.with_field(CONTENT_TYPE.as_str()))
+}
+
+pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+    let text = uri.query().unwrap_or("");
+    is_utf8(text)?;
+    let pairs = form_urlencoded::parse(text.as_bytes());
+    let deserializer = serde_urlencoded::Deserializer::new(pairs);
+    serde_path_to_error::deserialize(deserializer).map_err(|error| {
+        let path = error.path().to_string();
+        let mut problem = fault(&path, error.into_inner().to_string());
+        let given = form_urlencoded::parse(text.as_bytes()).find(|(name, _)| *name == path);
+        let given = given.map_or_else(String::new, |(name, value)| {
+            format!("{name} is {value:?}: ")
+        });
+        problem.detail = format!("invalid query: {given}{}", problem.detail);
+        problem
+    })
+}
+
+/// Rejects values that are not UTF-8, which the parser would silently alter.
+fn is_utf8(query: &str) -> Result<(), Problem> {
+    for pair in query.split('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if percent_decode_str(value).decode_utf8().is_err() {
+            let name = percent_decode_str(name).decode_utf8_lossy();
+            let detail = format!("invalid query: {name} is {value}, expected UTF-8");
+            return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(name));
+        }
+    }
+    Ok(())
+}
+
+/// The revision that an edit requires, and the field that specified it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ExpectedRevision {
+    /// 0 requires that the definition does not exist. `None` accepts any revision.
+    pub(crate) revision: Option<u64>,
+    field: &'static str,
+}
+
+impl ExpectedRevision {
+    /// Adds the expected revision to a `revision_conflict` error.
+    pub(crate) fn annotate(self, mut error: ApiError) -> ApiError {
+        let problem = &mut error.problem;
+        if let Some(expected) = self.revision
+            && problem.code == ErrorCode::RevisionConflict
+        {
+            let expected = match expected {
+                0 => "none".to_owned(),
+                revision => format!("revision {revision}"),
+            };
+            problem.detail = format!("{}; the request expects {expected}", problem.detail);
+            problem.field = Some(self.field.to_owned());
+        }
+        error
+    }
+}
+
+/// Reads the expected revision from `If-Match`, `If-None-Match` or the body.
+pub(crate) fn expected(
+    headers: &HeaderMap,
+    body: Option<u64>,
+) -> Result<ExpectedRevision, Problem> {
+    let says = |revision, field| ExpectedRevision { revision, field };
+    if let Some(given) = headers.get(headers::IF_NONE_MATCH) {
+        if given == "*" && !headers.contains_key(headers::IF_MATCH) && body.is_none() {
+            return Ok(says(Some(0), headers::IF_NONE_MATCH));
+        }
+        let given = header_text(given);
+        let detail =
+            format!("invalid If-None-Match: got {given}, expected * and no other revision");
+        let problem = Problem::new(ErrorCode::InvalidRequest, detail);
+        return Err(problem.with_field(headers::IF_NONE_MATCH));
+    }
+    let Some(given) = headers.get(headers::IF_MATCH) else {
+        return Ok(says(body, "revision"));
+    };
+    let given = header_text(given);
+    let digits = given
+        .trim()
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+    let Some(revision) = digits.and_then(|digits| digits.parse().ok()) else {
+        let detail =
+            format!("invalid If-Match: got {given}, expected a quoted revision such as \"3\"");
+        return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(headers::IF_MATCH));
+    };
+    match body {
+        Some(other) if other != revision => {
+            let detail = format!("If-Match has revision {revision}, but the body has {other}");
+            Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field("revision"))
+        }
+        _ => Ok(says(Some(revision), headers::IF_MATCH)),
+    }
+}
+
+/// The idempotency key of a launch, if it has one.
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+    let Some(given) = headers.get(headers::IDEMPOTENCY_KEY) else {
+        return Ok(None);
+    };
+    let text = std::str::from_utf8(given.as_bytes()).map_err(|_| {
+        Problem::new(
+            ErrorCode::InvalidRequest,
+            "the idempotency key is not valid UTF-8",
+        )
+        .with_field(headers::IDEMPOTENCY_KEY)
+    })?;
+    from_api::key(headers::IDEMPOTENCY_KEY, text).map(Some)
+}
+
+/// The node id in the path.
+pub(crate) struct PathNode(pub(crate) u64);
+
+impl<S: Send + Sync> FromRequestParts<S> for PathNode {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts, state).await?;
+        let node = segment.parse().map_err(|_| {
+            let detail = format!("invalid id: got {segment:?}, expected a numeric node id");
+            Problem::new(ErrorCode::InvalidRequest, detail).with_field("id")
+        })?;
+        Ok(Self(node))
+    }
+}
+
+/// Whether the query contains `name=value`. The handler validates the rest.
+pub(crate) fn flag(uri: &Uri, name: &str, value: &str) -> bool {
+    let query = uri.query().unwrap_or("").as_bytes();
+    form_urlencoded::parse(query).any(|(key, given)| key == name && given == value)
+}

@@ -1,0 +1,7 @@
+//! Request parsing and response building, shared by middleware and handlers.
+
+pub(crate) mod actor;
+pub(crate) mod deadline;
+pub(crate) mod deferred;
+pub(crate) mod extract;
+pub(crate) mod response;

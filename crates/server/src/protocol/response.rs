@@ -1,0 +1,162 @@
+//! Builds JSON responses and error responses.
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use fermata_api::headers;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_replica::{HeardError, MembershipError, ProposeError};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use serde::Serialize;
+
+use crate::convert::rejections;
+
+/// Suggested retry delay after a transient error, such as an election or a full queue.
+pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
+
+/// A failed request.
+#[derive(Debug)]
+pub(crate) struct ApiError {
+    pub(crate) problem: Box<Problem>,
+    /// The request had no effect because this node is not the leader, so it is safe to retry.
+    pub(crate) is_no_leader: bool,
+}
+
+/// A response extension that carries [`ApiError::is_no_leader`] to the middleware.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NoLeader;
+
+impl ApiError {
+    /// There is no leader, and the request had no effect.
+    pub(crate) fn no_leader(detail: &str) -> Self {
+        let mut error = Self::from(Problem::new(ErrorCode::NoLeader, detail));
+        error.is_no_leader = true;
+        error
+    }
+
+    /// A quorum did not confirm the leader in time. The request had no effect.
+    pub(crate) fn quorum_timeout() -> Self {
+        Self::no_leader("timed out waiting for a quorum to confirm the leader")
+    }
+
+    /// The request may or may not have been applied.
+    pub(crate) fn unknown() -> Self {
+        let detail = "the request timed out or the leader changed; it may have been applied or \
+                      may still be, and retrying with the same id is safe";
+        Problem::new(ErrorCode::UnknownOutcome, detail).into()
+    }
+
+    pub(crate) fn overloaded(detail: &str) -> Self {
+        Problem::new(ErrorCode::Overloaded, detail).into()
+    }
+}
+
+impl From<Problem> for ApiError {
+    fn from(mut problem: Problem) -> Self {
+        let is_transient = matches!(
+            problem.code,
+            ErrorCode::NoLeader
+                | ErrorCode::NotLeader
+                | ErrorCode::UnknownOutcome
+                | ErrorCode::Overloaded
+                | ErrorCode::StartActionPending
+        );
+        if is_transient && problem.retry_after_ms.is_none() {
+            problem.retry_after_ms = Some(RETRY_AFTER_MS);
+        }
+        Self {
+            problem: Box::new(problem),
+            is_no_leader: false,
+        }
+    }
+}
+
+impl From<ProposeError> for ApiError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::NotLeader { .. } => Self::no_leader("this node is no longer the leader"),
+            ProposeError::Stopping => Self::no_leader("this node is shutting down"),
+            ProposeError::Unknown => Self::unknown(),
+            ProposeError::Overloaded => Self::overloaded("the proposal queue is full"),
+            ProposeError::TooLarge { .. } => {
+                Problem::new(ErrorCode::BodyTooLarge, error.to_string()).into()
+            }
+        }
+    }
+}
+
+impl From<HeardError> for ApiError {
+    fn from(error: HeardError) -> Self {
+        match error {
+            HeardError::Propose(error) => error.into(),
+            HeardError::Refused(refusal) => rejections::refusal(refusal).into(),
+            HeardError::Gone => Problem::new(ErrorCode::UnknownOutcome, error.to_string()).into(),
+        }
+    }
+}
+
+impl From<MembershipError> for ApiError {
+    fn from(error: MembershipError) -> Self {
+        let detail = error.to_string();
+        match error {
+            MembershipError::NotLeader { .. } => Self::no_leader(&detail),
+            MembershipError::Unknown => Problem::new(ErrorCode::UnknownOutcome, detail).into(),
+            MembershipError::UnderWay
+            | MembershipError::NotCaughtUp { .. }
+            | MembershipError::NoSuccessor
+            | MembershipError::Needed { .. } => {
+                Problem::new(ErrorCode::MembershipConflict, detail).into()
+            }
+            MembershipError::Invalid(_) => Problem::new(ErrorCode::InvalidRequest, detail).into(),
+            MembershipError::UnknownMember { .. } => {
+                Problem::new(ErrorCode::UnknownMember, detail).into()
+            }
+        }
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let mut response = problem(&self.problem);
+        if self.is_no_leader {
+            response.extensions_mut().insert(NoLeader);
+        }
+        response
+    }
+}
+
+/// Builds a problem response. `Retry-After` is rounded up so that clients never retry too early.
+pub(crate) fn problem(problem: &Problem) -> Response {
+    let status =
+        StatusCode::from_u16(problem.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut response = serialize(status, headers::PROBLEM_JSON, problem);
+    if let Some(after_ms) = problem.retry_after_ms {
+        let seconds = HeaderValue::from(after_ms.div_ceil(1_000).max(1));
+        response.headers_mut().insert(headers::RETRY_AFTER, seconds);
+    }
+    response
+}
+
+pub(crate) fn json<T: Serialize>(status: StatusCode, body: &T) -> Response {
+    serialize(status, headers::JSON, body)
+}
+
+pub(crate) fn no_content() -> Response {
+    StatusCode::NO_CONTENT.into_response()
+}
+
+fn serialize<T: Serialize>(status: StatusCode, media_type: &'static str, body: &T) -> Response {
+    let (status, body) = match serde_json::to_vec(body) {
+        Ok(body) => (status, Body::from(body)),
+        Err(error) => {
+            tracing::error!(%error, "cannot serialize the response");
+            (StatusCode::INTERNAL_SERVER_ERROR, Body::empty())
+        }
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
+}

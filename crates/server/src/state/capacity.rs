@@ -1,0 +1,132 @@
+//! Limits on concurrent requests, long polls and buffered body bytes.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::body::{Body, Bytes};
+use fermata_api::bounds::BODY_BYTES_MAX;
+use fermata_api::problem::{ErrorCode, Problem};
+use http_body_util::BodyExt;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::config::Config;
+use crate::protocol::response::ApiError;
+
+pub(crate) struct Capacity {
+    calls_max: usize,
+    held_max: usize,
+    calls: Arc<Semaphore>,
+    held: Arc<Semaphore>,
+    body_bytes: Arc<Semaphore>,
+}
+
+/// The capacity that one request and its body use.
+#[derive(Debug)]
+pub(crate) struct RequestSlot {
+    taken: Mutex<Permits>,
+    held: Arc<Semaphore>,
+}
+
+/// Released on drop.
+#[derive(Debug, Default)]
+struct Permits {
+    #[expect(dead_code, reason = "released on drop")]
+    slot: Option<OwnedSemaphorePermit>,
+    body: Option<OwnedSemaphorePermit>,
+}
+
+impl Capacity {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            calls_max: config.calls_max,
+            held_max: config.held_max,
+            calls: Arc::new(Semaphore::new(config.calls_max)),
+            held: Arc::new(Semaphore::new(config.held_max)),
+            body_bytes: Arc::new(Semaphore::new(config.body_bytes_max)),
+        }
+    }
+
+    /// Returns the number of requests in progress and of open long polls.
+    pub(crate) fn taken(&self) -> (usize, usize) {
+        let calls = self.calls_max - self.calls.available_permits();
+        (calls, self.held_max - self.held.available_permits())
+    }
+
+    pub(crate) fn admit(&self) -> Result<Arc<RequestSlot>, ApiError> {
+        let slot = Arc::clone(&self.calls)
+            .try_acquire_owned()
+            .map_err(|_| ApiError::overloaded("too many concurrent requests on this node"))?;
+        let taken = Permits {
+            slot: Some(slot),
+            body: None,
+        };
+        Ok(Arc::new(RequestSlot {
+            taken: Mutex::new(taken),
+            held: Arc::clone(&self.held),
+        }))
+    }
+
+    /// Reads a body, reserving buffer capacity as it arrives.
+    pub(crate) async fn read(
+        &self,
+        body: &mut Body,
+        slot: &RequestSlot,
+    ) -> Result<Bytes, ApiError> {
+        let mut read = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| {
+                let detail = format!("cannot read the request body: {error}");
+                Problem::new(ErrorCode::InvalidRequest, detail)
+            })?;
+            let Ok(data) = frame.into_data() else {
+                continue;
+            };
+            if read.len() + data.len() > BODY_BYTES_MAX {
+                return Err(too_large().into());
+            }
+            let room = u32::try_from(data.len())
+                .ok()
+                .and_then(|bytes| {
+                    Arc::clone(&self.body_bytes)
+                        .try_acquire_many_owned(bytes)
+                        .ok()
+                })
+                .ok_or_else(|| {
+                    ApiError::overloaded("too many request bytes buffered on this node")
+                })?;
+            slot.add_body(room);
+            read.extend_from_slice(&data);
+        }
+        Ok(read.into())
+    }
+}
+
+impl RequestSlot {
+    /// Switches to a long-poll slot and releases the request slot and body capacity.
+    pub(crate) fn hold(&self) -> Result<(), ApiError> {
+        let held = Arc::clone(&self.held)
+            .try_acquire_owned()
+            .map_err(|_| ApiError::overloaded("too many long polls on this node"))?;
+        *self.lock() = Permits {
+            slot: Some(held),
+            body: None,
+        };
+        Ok(())
+    }
+
+    fn add_body(&self, room: OwnedSemaphorePermit) {
+        match &mut self.lock().body {
+            Some(body) => body.merge(room),
+            none => *none = Some(room),
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Permits> {
+        // Each update is a single assignment, so a poisoned lock is still consistent.
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) fn too_large() -> Problem {
+    let detail = format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes");
+    Problem::new(ErrorCode::BodyTooLarge, detail)
+}

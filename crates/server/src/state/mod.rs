@@ -1,0 +1,241 @@
+//! State shared by all requests: the replica, capacity limits and the leader's bookkeeping.
+
+pub(crate) mod capacity;
+pub(crate) mod format;
+pub(crate) mod notifications;
+pub(crate) mod polls;
+pub(crate) mod start_actions;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use fermata_api::headers::{AGE_MS, APPLIED_INDEX, CLUSTER, MEMBERS};
+use fermata_api::jobs::JobView;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::command::Command;
+use fermata_pool::outcome::Outcome;
+use fermata_pool::time::{Boundaries, Instant};
+use fermata_replica::{Proposed, Replica};
+use http::{HeaderMap, HeaderValue};
+use tokio::sync::watch;
+use tokio::time::timeout_at;
+
+use crate::config::Config;
+use crate::convert::rejections;
+use crate::convert::rejections::unknown_job;
+use crate::convert::to_api::{self, Detail};
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::header_text;
+use crate::protocol::response::ApiError;
+use crate::state::capacity::Capacity;
+use crate::state::notifications::Notifications;
+use crate::state::polls::Polls;
+use crate::state::start_actions::StartActions;
+
+/// A cheaply cloneable handle to the shared state.
+#[derive(Clone)]
+pub(crate) struct AppState(Arc<Shared>);
+
+pub(crate) struct Shared {
+    pub(crate) replica: Replica,
+    /// The cluster id, sent with every response.
+    cluster: HeaderValue,
+    pub(crate) notifications: Notifications,
+    pub(crate) capacity: Capacity,
+    pub(crate) polls: Polls,
+    pub(crate) start_actions: StartActions,
+    /// Becomes true at shutdown, which ends all long polls.
+    pub(crate) closing: watch::Receiver<bool>,
+}
+
+impl Deref for AppState {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl AppState {
+    pub(crate) fn new(replica: Replica, config: &Config, closing: watch::Receiver<bool>) -> Self {
+        // The id is hexadecimal, so it is a valid header value.
+        let cluster = HeaderValue::try_from(replica.status().cluster);
+        Self(Arc::new(Shared {
+            cluster: cluster.unwrap_or_else(|_| HeaderValue::from_static("")),
+            replica,
+            notifications: Notifications::default(),
+            capacity: Capacity::new(config),
+            polls: Polls::new(),
+            start_actions: StartActions::default(),
+            closing,
+        }))
+    }
+
+    /// Reads a job from the local replica.
+    pub(crate) fn job(&self, id: &str) -> Result<JobView, Problem> {
+        let view = self.replica.read(|pool| {
+            pool.job(id)
+                .map(|view| to_api::job(pool, &view, Detail::Full))
+        });
+        view.ok_or_else(|| unknown_job(id))
+    }
+
+    /// Whether this node gets no more updates, because it is shutting down or was removed.
+    pub(crate) fn is_detached(&self) -> bool {
+        *self.closing.borrow() || self.replica.kept_out().is_some()
+    }
+
+    /// Waits until [`Self::is_detached`] is true.
+    pub(crate) async fn detached(&self) {
+        let (mut closing, mut leadership) = (self.closing.clone(), self.replica.leadership());
+        while !self.is_detached() {
+            tokio::select! {
+                _ = closing.changed() => {}
+                _ = leadership.changed() => {}
+            }
+        }
+    }
+
+    /// Returns the local window boundaries used for forecasts.
+    pub(crate) fn calendar(&self) -> impl Fn(Instant) -> Boundaries + '_ {
+        |at| self.replica.boundaries_after(at)
+    }
+
+    /// Commits and applies a command. A rejection by the pool becomes an error.
+    pub(crate) async fn propose(
+        &self,
+        deadline: Deadline,
+        command: Command,
+    ) -> Result<Outcome, ApiError> {
+        self.require_format(command.format()).await?;
+        let proposal = timeout_at(deadline.at, self.replica.propose(command));
+        match proposal.await.map_err(|_| ApiError::unknown())?? {
+            Outcome::Refused(refusal) => Err(rejections::refusal(refusal).into()),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Like [`Self::propose`], for an operator's change that is audited.
+    pub(crate) async fn propose_by(
+        &self,
+        actor: Actor,
+        deadline: Deadline,
+        command: Command,
+    ) -> Result<Outcome, ApiError> {
+        let command = Command::By {
+            actor: actor.into_name(),
+            command: Box::new(command),
+        };
+        self.propose(deadline, command).await
+    }
+
+    /// Waits until a quorum confirms that this node is the leader.
+    pub(crate) async fn confirm(&self, deadline: Deadline) -> Result<(), ApiError> {
+        match timeout_at(deadline.at, self.replica.confirm()).await {
+            Ok(Ok(())) => Ok(()),
+            // The check changes nothing, so every failure is safe to retry.
+            Ok(Err(error)) => Err(ApiError::no_leader(&ApiError::from(error).problem.detail)),
+            Err(_) => Err(ApiError::quorum_timeout()),
+        }
+    }
+
+    /// Commits and applies commands in order, returning one outcome each.
+    pub(crate) async fn propose_all(
+        &self,
+        deadline: Deadline,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Outcome>, ApiError> {
+        let Some(format) = commands.iter().map(Command::format).max() else {
+            return Ok(Vec::new());
+        };
+        self.require_format(format).await?;
+        let proposal = timeout_at(deadline.at, self.replica.propose_all(commands));
+        let Proposed { outcomes, .. } = proposal.await.map_err(|_| ApiError::unknown())??;
+        Ok(outcomes)
+    }
+
+    /// Like [`Self::propose`], but a rejection includes the job, which saves the executor a
+    /// request.
+    pub(crate) async fn propose_for_job(
+        &self,
+        deadline: Deadline,
+        job: &str,
+        command: Command,
+    ) -> Result<(), ApiError> {
+        let proposed = self.propose(deadline, command).await;
+        proposed.map_err(|error| self.with_job(job, error))?;
+        Ok(())
+    }
+
+    /// Attaches the job's current state to an error.
+    pub(crate) fn with_job(&self, job: &str, mut error: ApiError) -> ApiError {
+        match error.problem.code {
+            ErrorCode::UnknownJob => error.problem = Box::new(unknown_job(job)),
+            ErrorCode::Final => {
+                error.problem.detail = format!("job \"{job}\" has ended");
+                error.problem.job = self.job(job).ok().map(Box::new);
+            }
+            ErrorCode::StaleAttempt | ErrorCode::NotActive => {
+                error.problem.job = self.job(job).ok().map(Box::new);
+            }
+            _ => {}
+        }
+        error
+    }
+
+    /// The error for when there is no leader or this node is not in the cluster.
+    pub(crate) fn no_leader(&self) -> ApiError {
+        let nobody = "the cluster has no leader with a quorum";
+        ApiError::no_leader(self.replica.kept_out().unwrap_or(nobody))
+    }
+
+    pub(crate) fn set_cluster_header(&self, headers: &mut HeaderMap) {
+        headers.insert(CLUSTER, self.cluster.clone());
+    }
+
+    /// Rejects a request meant for another cluster, which can happen when an address is reused or a
+    /// port is forwarded.
+    pub(crate) fn check_cluster(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        match headers.get(CLUSTER) {
+            Some(meant) if meant != self.cluster => {
+                let (meant, ours) = (header_text(meant), header_text(&self.cluster));
+                let detail = format!("the request is for cluster {meant}, but this is {ours}");
+                Err(Problem::new(ErrorCode::WrongCluster, detail))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the applied index, the cluster id and the nodes' client URLs.
+    pub(crate) fn set_leader_headers(&self, headers: &mut HeaderMap) {
+        self.set_applied_header(headers);
+        self.set_cluster_header(headers);
+        let members = self.replica.members();
+        let urls = members.iter().map(|member| &*member.client_url);
+        let urls: Vec<_> = urls.filter(|url| !url.is_empty()).collect();
+        // Valid URLs are always valid header values.
+        if let Ok(urls) = HeaderValue::try_from(urls.join(", ")) {
+            headers.insert(MEMBERS, urls);
+        }
+    }
+
+    fn set_applied_header(&self, headers: &mut HeaderMap) {
+        let applied = *self.replica.applied().borrow();
+        headers.insert(APPLIED_INDEX, HeaderValue::from(applied));
+    }
+
+    /// Adds the applied index and the staleness of the local replica.
+    pub(crate) fn set_staleness_headers(&self, headers: &mut HeaderMap) {
+        self.set_applied_header(headers);
+        let age_ms = self.replica.copy_age().as_millis();
+        let age_ms = u64::try_from(age_ms).unwrap_or(u64::MAX);
+        headers.insert(AGE_MS, HeaderValue::from(age_ms));
+    }
+}
+
+/// Reports an outcome that the command cannot produce, which is a bug.
+pub(crate) fn unexpected(outcome: &Outcome) -> ApiError {
+    tracing::error!(?outcome, "unexpected command outcome");
+    Problem::new(ErrorCode::Internal, "see the node's log").into()
+}

@@ -1,0 +1,201 @@
+//! Wakes long polls when an applied entry affects their job or server.
+//!
+//! A notification carries no data; the waiter reads the state again. Spurious wakeups are therefore
+//! harmless, and after missed entries (a slow reader or a snapshot) all waiters are woken.
+//! Otherwise only the affected ones wake, so idle polls cost nothing.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use fermata_pool::outcome::{Applied, Standing};
+use fermata_replica::{CopyEvent, Replica};
+use tokio::sync::Notify;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::futures::Notified;
+
+/// All waiters on this node.
+#[derive(Clone, Default)]
+pub(crate) struct Notifications {
+    /// Waiting for a job to change state.
+    pub(crate) jobs: Waiters,
+    /// Waiting for work for a server.
+    pub(crate) servers: Waiters,
+}
+
+/// Waiters by id. An id is removed with its last waiter.
+#[derive(Clone, Default)]
+pub(crate) struct Waiters(Arc<Mutex<HashMap<Box<str>, Arc<Notify>>>>);
+
+/// A subscription that ends on drop.
+pub(crate) struct Listener {
+    waiters: Waiters,
+    name: Box<str>,
+    notify: Arc<Notify>,
+}
+
+impl Waiters {
+    pub(crate) fn listen(&self, name: &str) -> Listener {
+        let notify = Arc::clone(self.lock().entry(name.into()).or_default());
+        Listener {
+            waiters: self.clone(),
+            name: name.into(),
+            notify,
+        }
+    }
+
+    pub(crate) fn wake(&self, name: &str) {
+        if let Some(notify) = self.lock().get(name) {
+            notify.notify_waiters();
+        }
+    }
+
+    fn wake_each<'a>(&self, names: impl Iterator<Item = &'a str>) {
+        let waiters = self.lock();
+        if waiters.is_empty() {
+            return;
+        }
+        for notify in names.filter_map(|name| waiters.get(name)) {
+            notify.notify_waiters();
+        }
+    }
+
+    fn wake_all(&self) {
+        for notify in self.lock().values() {
+            notify.notify_waiters();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Box<str>, Arc<Notify>>> {
+        // Each update is one insertion or removal, so a poisoned lock is still consistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Listener {
+    /// Returns the next notification, which is registered even before it is polled. Call this
+    /// first, then read the state, then await it if needed.
+    pub(crate) fn next(&self) -> Notified<'_> {
+        self.notify.notified()
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        let mut waiters = self.waiters.lock();
+        // Only the map and this listener remain, and the lock prevents new ones.
+        if Arc::strong_count(&self.notify) == 2 {
+            waiters.remove(&self.name);
+        }
+    }
+}
+
+impl Notifications {
+    /// Sends notifications for applied entries until the replica closes.
+    pub(crate) async fn follow(self, replica: Replica) {
+        let mut events = replica.events();
+        loop {
+            match events.recv().await {
+                Ok(CopyEvent::Applied(applied)) => self.notify_applied(&applied),
+                Ok(CopyEvent::Replaced) | Err(RecvError::Lagged(_)) => self.wake_all(),
+                Err(RecvError::Closed) => return,
+            }
+        }
+    }
+
+    fn wake_all(&self) {
+        self.jobs.wake_all();
+        self.servers.wake_all();
+    }
+
+    fn notify_applied(&self, applied: &Applied) {
+        let moves = &applied.moves;
+        self.jobs.wake_each(moves.iter().map(|moved| &*moved.job));
+        // Wake a worker when one of its attempts starts, must stop or is taken away.
+        self.servers.wake_each(moves.iter().flat_map(|moved| {
+            let holds = match &moved.standing {
+                Standing::Starting { server, .. } | Standing::Active { server, .. } => {
+                    server.as_deref()
+                }
+                Standing::Delayed
+                | Standing::Queued
+                | Standing::Complete { .. }
+                | Standing::Aborted { .. } => None,
+            };
+            holds.into_iter().chain(moved.left.as_deref())
+        }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fermata_pool::outcome::Move;
+    use fermata_pool::time::Instant;
+
+    use super::*;
+
+    fn applied(moves: &[(&str, Standing)]) -> Applied {
+        Applied {
+            index: 1,
+            at: Instant::EPOCH,
+            outcomes: Ok(Vec::new()),
+            checks: Vec::new(),
+            moves: moves
+                .iter()
+                .map(|(job, standing)| Move {
+                    job: (*job).into(),
+                    standing: standing.clone(),
+                    left: None,
+                })
+                .collect(),
+        }
+    }
+
+    fn starting(server: &str) -> Standing {
+        Standing::Starting {
+            attempt: 1,
+            server: Some(server.into()),
+        }
+    }
+
+    #[test]
+    fn a_move_wakes_its_job_and_its_server_alone() {
+        let notifications = Notifications::default();
+        let (job, other) = (
+            notifications.jobs.listen("j"),
+            notifications.jobs.listen("k"),
+        );
+        let (server, idle) = (
+            notifications.servers.listen("s"),
+            notifications.servers.listen("t"),
+        );
+        let mut job = std::pin::pin!(job.next());
+        let mut other = std::pin::pin!(other.next());
+        let mut server = std::pin::pin!(server.next());
+        let mut idle = std::pin::pin!(idle.next());
+        notifications.notify_applied(&applied(&[("j", starting("s"))]));
+        assert!(job.as_mut().enable(), "the job moved");
+        assert!(server.as_mut().enable(), "the server has work");
+        assert!(!other.as_mut().enable(), "another job did not move");
+        assert!(!idle.as_mut().enable(), "another server has nothing");
+    }
+
+    #[test]
+    fn a_hint_between_looking_and_waiting_is_not_lost() {
+        let waiters = Waiters::default();
+        let listener = waiters.listen("j");
+        let next = listener.next();
+        waiters.wake("j");
+        let mut next = std::pin::pin!(next);
+        assert!(next.as_mut().enable());
+    }
+
+    #[test]
+    fn names_are_kept_as_long_as_somebody_waits() {
+        let waiters = Waiters::default();
+        let (one, two) = (waiters.listen("j"), waiters.listen("j"));
+        drop(one);
+        assert_eq!(waiters.lock().len(), 1);
+        drop(two);
+        assert!(waiters.lock().is_empty());
+    }
+}

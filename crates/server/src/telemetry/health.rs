@@ -1,0 +1,44 @@
+//! Liveness and readiness probes.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_replica::{Leadership, ProposeError, Role};
+use tokio::time::timeout;
+
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+const LIVENESS_TIMEOUT_MS: u64 = 2_000;
+
+/// Succeeds unless the Raft core has stopped. It sends the core a request, because the published
+/// status of a failed core does not change.
+pub(crate) async fn livez(State(app): State<AppState>) -> Response {
+    let is_stopped = app.replica.status().role == Role::Stopped;
+    let asked = timeout(
+        Duration::from_millis(LIVENESS_TIMEOUT_MS),
+        app.replica.confirm(),
+    );
+    // A leader without a quorum times out and a follower rejects the request. Both are alive.
+    let is_alive = !matches!(asked.await, Ok(Err(ProposeError::Stopping)));
+    if is_alive && !is_stopped {
+        "alive\n".into_response()
+    } else {
+        ApiError::from(Problem::new(
+            ErrorCode::Internal,
+            "the Raft core has stopped",
+        ))
+        .into_response()
+    }
+}
+
+/// Succeeds if this node is the leader or knows the leader.
+pub(crate) async fn readyz(State(app): State<AppState>) -> Response {
+    let leadership = app.replica.leadership().borrow().clone();
+    match leadership {
+        Leadership::Leader { .. } | Leadership::Follower { .. } => "ready\n".into_response(),
+        Leadership::Unknown => app.no_leader().into_response(),
+    }
+}

@@ -1,0 +1,361 @@
+//! Spawns the reaper's command, forwards signals to it and kills its descendants.
+
+use std::fs::File;
+use std::io::{self, Write, stderr};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process_group, wait};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::args::{ProcessGroup, ReaperArgs, StartMode};
+use super::request::ExecRequest;
+use crate::error::Error;
+use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
+use crate::sys::signals::{ForwardedSignals, IgnoredSignals, is_termination};
+use crate::sys::status::is_resource_exhaustion;
+
+/// Makes a reaper kill its process tree. Users do not send SIGPWR, so it need not be forwarded, and
+/// its default action terminates an idle reaper.
+pub(crate) const KILL_ALL: Signal = Signal::POWER;
+
+/// Terminates a reaper that could not serve its [`ExecRequest`] because of a transient error. An
+/// exit code would be indistinguishable from the command's own.
+pub const SPAWN_FAILED: Signal = Signal::VTALARM;
+
+/// Delay before signalling descendants outside the command's process group. Usually there are none,
+/// and scanning `/proc` for each of a thousand terminating commands would take a minute.
+const DESCENDANT_SIGNAL_DELAY: Duration = Duration::from_millis(100);
+
+/// Rounds of killing direct children before each `/proc` scan. A process that forks and exits every
+/// few milliseconds would outrun the scan.
+const FAST_KILL_ROUNDS: usize = 64;
+
+/// How long to retry a spawn that fails because resources are exhausted or the binary is being
+/// written.
+const START_TIME_MAX: Duration = Duration::from_secs(5);
+const START_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct Listeners {
+    passed: ForwardedSignals,
+    kill_all: unix::Signal,
+    /// SIGCHLD.
+    ended: unix::Signal,
+}
+
+impl Listeners {
+    pub(super) fn new(ignored: IgnoredSignals) -> Result<Self, Error> {
+        let listen = |kind| unix::signal(kind).map_err(Error::cannot("listen for signals"));
+        Ok(Self {
+            passed: ForwardedSignals::except(ignored)?,
+            kill_all: listen(SignalKind::from_raw(KILL_ALL.as_raw()))?,
+            ended: listen(SignalKind::child())?,
+        })
+    }
+
+    /// Waits for a signal that cancels a command that has not started yet.
+    pub(super) async fn interruption(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.kill_all.recv() => Signal::KILL,
+            signal = self.passed.interruption() => signal,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Termination {
+    /// The command received Ctrl-C from the terminal.
+    is_interrupted: bool,
+    /// The tree was asked to terminate.
+    is_terminating: bool,
+    must_kill: bool,
+    pending: Option<PendingSignal>,
+}
+
+impl Termination {
+    /// Resolves when the pending signal is due.
+    async fn pending_due(self) -> PendingSignal {
+        match self.pending {
+            Some(pending) => {
+                sleep_until(pending.at).await;
+                pending
+            }
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// A signal still to be sent to descendants outside the command's process group.
+#[derive(Clone, Copy, Debug)]
+struct PendingSignal {
+    signal: Signal,
+    at: Instant,
+    /// Processes started at or after this clock tick are cleaning up in response to the signal, and
+    /// do not get it.
+    tick: u64,
+}
+
+impl PendingSignal {
+    fn after(time: Duration, signal: Signal) -> Self {
+        Self {
+            signal,
+            at: Instant::now() + time,
+            tick: procfs::ticks(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delivery {
+    Forwarded,
+    Terminal,
+}
+
+enum Reaped {
+    Command(WaitStatus),
+    /// Some children are still running.
+    Others,
+    /// No children remain.
+    NoChildren,
+}
+
+#[derive(Debug)]
+pub(super) struct Supervised {
+    command: Pid,
+    process_group: ProcessGroup,
+    /// The terminal's process group, if the command started in it.
+    terminal: Option<Pid>,
+}
+
+impl Supervised {
+    /// Spawns the command. Error messages become the job's output.
+    pub(super) async fn start(
+        args: &ReaperArgs<'_>,
+        request: ExecRequest,
+        group: i32,
+    ) -> Result<Self, Error> {
+        let mut command = Command::new(args.program);
+        command.args(args.arguments);
+        if args.process_group == ProcessGroup::Inherited {
+            command.process_group(group);
+        }
+        for (name, value) in request.variables {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        prepare(&mut command, args.process_group);
+        let until = Instant::now() + START_TIME_MAX;
+        let child = loop {
+            match command.spawn() {
+                Err(error) if is_transient(&error) && Instant::now() < until => {
+                    sleep(START_PAUSE).await;
+                }
+                spawned => break spawned,
+            }
+        };
+        let child = child.map_err(|source| {
+            let program = args.program.to_owned();
+            if is_transient(&source) && args.mode != StartMode::Immediate {
+                // The signal terminates this process before the caller can print the error.
+                let _ = writeln!(stderr(), "error: cannot execute {program:?}: {source}");
+                procfs::send(getpid(), SPAWN_FAILED);
+            }
+            Error::Exec { program, source }
+        })?;
+        release_input().map_err(Error::cannot("supervise the command"))?;
+        Ok(Self {
+            command: Pid::from_child(&child),
+            process_group: args.process_group,
+            terminal: Pid::from_raw(group)
+                .filter(|_| args.process_group == ProcessGroup::Inherited),
+        })
+    }
+
+    /// Forwards signals until the command exits.
+    pub(super) async fn run(&self, signals: &mut Listeners) -> (WaitStatus, Termination) {
+        let mut termination = Termination::default();
+        loop {
+            if let Reaped::Command(status) = self.reap() {
+                return (status, termination);
+            }
+            tokio::select! {
+                _ = signals.ended.recv() => {}
+                _ = signals.kill_all.recv() => {
+                    // Any other descendants are killed after the command exits.
+                    self.send(Signal::KILL);
+                    termination.must_kill = true;
+                }
+                signal = signals.passed.next() => match self.forward(signal) {
+                    Delivery::Forwarded if is_termination(signal) => {
+                        termination.is_terminating = true;
+                        termination.pending = Some(PendingSignal::after(DESCENDANT_SIGNAL_DELAY, signal));
+                    }
+                    Delivery::Forwarded => {}
+                    Delivery::Terminal => termination.is_interrupted = true,
+                },
+                pending = termination.pending_due() => {
+                    self.signal_descendants(pending);
+                    termination.pending = None;
+                }
+            }
+        }
+    }
+
+    /// Kills leftover processes. After a termination signal they get the grace period first,
+    /// because a shell exits immediately while its children are still shutting down.
+    pub(super) async fn clean_up(
+        &self,
+        mut termination: Termination,
+        grace: Duration,
+        signals: &mut Listeners,
+    ) {
+        if termination.is_interrupted && !termination.is_terminating {
+            // A shell's background jobs ignore SIGINT.
+            termination.is_terminating = true;
+            termination.pending = Some(PendingSignal::after(Duration::ZERO, Signal::TERM));
+        }
+        let until = Instant::now() + grace;
+        while termination.is_terminating
+            && !termination.must_kill
+            && !matches!(self.reap(), Reaped::NoChildren)
+        {
+            tokio::select! {
+                _ = signals.ended.recv() => {}
+                _ = signals.kill_all.recv() => termination.must_kill = true,
+                // A second termination signal escalates to SIGKILL.
+                signal = signals.passed.next() => termination.must_kill = is_termination(signal),
+                pending = termination.pending_due() => {
+                    self.signal_descendants(pending);
+                    termination.pending = None;
+                }
+                () = sleep_until(until) => termination.must_kill = true,
+            }
+        }
+        self.kill_descendants(&mut signals.ended).await;
+    }
+
+    fn reap(&self) -> Reaped {
+        loop {
+            match wait(WaitOptions::NOHANG) {
+                Ok(Some((pid, status))) if pid == self.command => return Reaped::Command(status),
+                Ok(Some(_)) | Err(Errno::INTR) => {}
+                Ok(None) => return Reaped::Others,
+                Err(_) => return Reaped::NoChildren,
+            }
+        }
+    }
+
+    /// Forwards a signal unless the terminal already delivered it.
+    fn forward(&self, signal: Signal) -> Delivery {
+        if signal == Signal::INT && self.is_in_terminal_group() {
+            return Delivery::Terminal;
+        }
+        if is_termination(signal) {
+            self.send(signal);
+        } else {
+            // Descendants might not handle this signal and would die from it.
+            procfs::send(self.command, signal);
+        }
+        Delivery::Forwarded
+    }
+
+    /// Whether the command is still in the terminal's process group. `timeout`, for example, leaves
+    /// it.
+    fn is_in_terminal_group(&self) -> bool {
+        let group = rustix::process::getpgid(Some(self.command)).ok();
+        self.terminal.is_some() && group == self.terminal
+    }
+
+    /// Signals the command, or its process group if it has its own.
+    fn send(&self, signal: Signal) {
+        // A suspended process handles the signal only after SIGCONT.
+        for signal in [signal, Signal::CONT] {
+            match self.process_group {
+                // The group may be empty.
+                ProcessGroup::New => drop(kill_process_group(self.command, signal)),
+                ProcessGroup::Inherited => procfs::send(self.command, signal),
+            }
+        }
+    }
+
+    /// Signals the other descendants. Nested reapers are signalled by their own parents.
+    fn signal_descendants(&self, PendingSignal { signal, tick, .. }: PendingSignal) {
+        let is_signalled = |process: &procfs::Process| match self.process_group {
+            ProcessGroup::New => process.group == self.command,
+            ProcessGroup::Inherited => process.pid == self.command,
+        };
+        let others = procfs::descendants([getpid()], false);
+        let others = others.iter().filter(|process| process.started < tick);
+        for process in others.filter(|process| !is_signalled(process)) {
+            procfs::send(process.pid, signal);
+            procfs::send(process.pid, Signal::CONT);
+        }
+    }
+
+    async fn kill_descendants(&self, ended: &mut unix::Signal) {
+        let until = Instant::now() + KILL_TIMEOUT;
+        loop {
+            for _ in 0..FAST_KILL_ROUNDS {
+                if matches!(self.reap(), Reaped::NoChildren) {
+                    return;
+                }
+                procfs::kill_own_children();
+            }
+            // Kill individually, since the process group id may have been reused.
+            let left = procfs::kill_descendants([getpid()]);
+            if Instant::now() >= until {
+                // Give up even if the message cannot be written.
+                let _ = writeln!(
+                    stderr(),
+                    "fermata: cannot kill {left} processes that the command started"
+                );
+                return;
+            }
+            tokio::select! {
+                _ = ended.recv() => {}
+                () = sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+}
+
+fn is_transient(error: &io::Error) -> bool {
+    is_resource_exhaustion(error) || error.kind() == io::ErrorKind::ExecutableFileBusy
+}
+
+/// Leaves the command as the only reader of stdin, so that the writer notices when it closes.
+fn release_input() -> io::Result<()> {
+    let nothing = File::open("/dev/null")?;
+    Ok(rustix::stdio::dup2_stdin(nothing)?)
+}
+
+/// Makes the kernel kill the command when the reaper exits. A command with its own process group
+/// also gets its own session: in the terminal's session, a prompt would silently suspend it
+/// forever.
+#[expect(
+    unsafe_code,
+    reason = "must run between fork and exec; a wrapper binary would add 1.5 ms to each start"
+)]
+fn prepare(command: &mut Command, process_group: ProcessGroup) {
+    let reaper = Some(getpid());
+    // SAFETY: the closure runs after fork, where it must not allocate or lock. It only makes system
+    // calls, and its errors are plain error numbers.
+    unsafe {
+        command.pre_exec(move || {
+            rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+            if process_group == ProcessGroup::New {
+                rustix::process::setsid()?;
+            }
+            if rustix::process::getppid() == reaper {
+                Ok(())
+            } else {
+                Err(Errno::SRCH.into())
+            }
+        });
+    }
+}

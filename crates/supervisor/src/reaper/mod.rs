@@ -1,0 +1,109 @@
+//! The reaper: a command's parent process, which outlives all of its descendants.
+//!
+//! A process can leave its process group (`timeout`, `setsid`, job control) and lose its parent,
+//! but it cannot escape the nearest subreaper. Each command therefore gets one. The reaper forwards
+//! signals, kills leftover processes, and only then exits with the command's code.
+//!
+//! It starts the command immediately or, if created in advance, when an [`ExecRequest`] arrives.
+//! Until then signals have their default effect. A reaper can also act as a [`fork`] server.
+//!
+//! ```text
+//! worker, exec ──► keep-command ──► command ──► …
+//!   │ SIGPWR: kill all      ▲                   │ orphaned
+//!   └─ (also sent on death) └───────────────────┘
+//! ```
+//!
+//! # Caveats
+//!
+//! - After [`KILL_TIMEOUT`](crate::sys::procfs::KILL_TIMEOUT), the reaper abandons processes that
+//!   belong to another user, are in uninterruptible sleep, or fork faster than they can be killed.
+//! - If the reaper gets SIGKILL, the kernel kills only the command. The reaper's parent kills the
+//!   rest.
+//! - The parent-death signal fires when the parent *thread* exits, so the reaper is
+//!   single-threaded.
+//! - The reaper handles no signals while the command is loading from a hung file system.
+//! - Processes that a service starts for the command (a container daemon, `at`, systemd) are not
+//!   descendants.
+
+pub(crate) mod args;
+pub(crate) mod child;
+pub(crate) mod fork;
+pub(crate) mod request;
+
+use std::fs::File;
+use std::io::{self, stdin};
+use std::os::fd::AsFd;
+use std::process::ExitCode;
+
+use rustix::process::Pid;
+
+use crate::error::Error;
+use crate::sys::prctl::{become_subreaper, die_with_parent};
+use crate::sys::runtime::block_on;
+use crate::sys::signals::IgnoredSignals;
+use crate::sys::status::shell_code;
+use args::{ProcessGroup, ReaperArgs, StartMode};
+use child::{KILL_ALL, Listeners, Supervised};
+use fork::Role;
+use request::ExecRequest;
+
+/// Runs the reaper and returns the command's exit code. Call it before starting any thread.
+///
+/// # Errors
+/// The reaper cannot be set up, or the command cannot be executed.
+pub fn run_reaper(args: &ReaperArgs<'_>) -> Result<ExitCode, Error> {
+    let group = match args.process_group {
+        ProcessGroup::New => Ok(0),
+        ProcessGroup::Inherited => group_of(args.parent),
+    };
+    let group = group.map_err(Error::cannot("find the command's process group"))?;
+    // Do as much as possible before the fork and the request, since the rest delays the job.
+    let ignored = IgnoredSignals::read();
+    if args.mode == StartMode::ForkServer
+        && fork::serve().map_err(Error::cannot("run the fork server"))? == Role::Server
+    {
+        return Ok(ExitCode::SUCCESS);
+    }
+    die_with_parent(args.parent, KILL_ALL).map_err(Error::cannot("supervise the command"))?;
+    become_subreaper().map_err(Error::cannot("supervise the command"))?;
+    block_on(async {
+        // Blocking is fine, as nothing else runs here. Signals keep their default action until
+        // there is a command to forward them to.
+        let request = match args.mode {
+            StartMode::Immediate => ExecRequest::default(),
+            StartMode::OnRequest | StartMode::ForkServer => {
+                read_request().map_err(Error::cannot("read the exec request"))?
+            }
+        };
+        let mut signals = Listeners::new(ignored)?;
+        let started = {
+            let mut starting = std::pin::pin!(Supervised::start(args, request, group));
+            tokio::select! {
+                biased;
+                signal = signals.interruption() => Err(signal),
+                started = &mut starting => Ok(started?),
+            }
+        };
+        let code = match started {
+            Ok(child) => {
+                let (status, termination) = child.run(&mut signals).await;
+                child.clean_up(termination, args.grace, &mut signals).await;
+                shell_code(status.exit_status(), status.terminating_signal())
+            }
+            // Interrupted while retrying the spawn.
+            Err(signal) => shell_code(None, Some(signal.as_raw())),
+        };
+        Ok(ExitCode::from(code))
+    })
+}
+
+fn group_of(pid: u32) -> io::Result<i32> {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    let group = rustix::process::getpgid(pid)?;
+    Ok(group.as_raw_nonzero().get())
+}
+
+/// Unbuffered, because the bytes after the request are the command's input.
+fn read_request() -> io::Result<ExecRequest> {
+    ExecRequest::read_from(File::from(stdin().as_fd().try_clone_to_owned()?))
+}

@@ -1,0 +1,24 @@
+//! Starts helper processes by re-executing the current binary.
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+/// The internal subcommand that runs a reaper.
+pub const KEEP_COMMAND: &str = "keep-command";
+
+/// The internal subcommand that runs a watchdog.
+pub const WATCH_COMMANDS: &str = "watch-commands";
+
+/// The `argv[0]` of helper processes.
+const PROGRAM: &str = "fermata";
+
+/// Runs this binary with an internal subcommand, even if the file has since been replaced.
+pub(crate) fn helper(subcommand: &str) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command
+        .arg0(PROGRAM)
+        .arg(subcommand)
+        // Shield the helper from signals to our process group, such as Ctrl-C.
+        .process_group(0);
+    command
+}

@@ -1,0 +1,71 @@
+//! Repository rules that the compiler cannot check.
+//!
+//! Each rule is a submodule that inspects the same [`Tree`]. Errors fail the check; notes do not.
+
+mod citations;
+mod imports;
+mod layers;
+mod layout;
+mod size;
+mod source;
+mod test_rules;
+mod tree;
+
+use std::path::Path;
+
+pub(crate) use imports::packages;
+use tree::Tree;
+
+use crate::{faults, field};
+
+/// Diagnostics, each as `path:line: message`.
+#[derive(Default)]
+struct Findings {
+    errors: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl Findings {
+    fn error(&mut self, path: &str, line: Option<usize>, message: &str) {
+        self.errors.push(finding(path, line, message));
+    }
+
+    fn note(&mut self, path: &str, line: Option<usize>, message: &str) {
+        self.notes.push(finding(path, line, message));
+    }
+}
+
+fn finding(path: &str, line: Option<usize>, message: &str) -> String {
+    match line {
+        Some(line) => format!("{path}:{line}: {message}"),
+        None => format!("{path}: {message}"),
+    }
+}
+
+pub(crate) fn run(root: &Path) -> bool {
+    let mut findings = Findings::default();
+    match Tree::read(root) {
+        Ok(tree) => {
+            citations::check(&tree, &mut findings);
+            imports::check(&tree, &mut findings);
+            layers::check(&tree, &mut findings);
+            layout::check(&tree, &mut findings);
+            test_rules::check(&tree, &mut findings);
+            size::check(&tree, &mut findings);
+            for (path, error) in faults::errors(root) {
+                findings.error(&path, None, &error);
+            }
+            for (path, line, error) in field::errors(root) {
+                findings.error(&path, line, &error);
+            }
+        }
+        Err(error) => findings.error(&root.display().to_string(), None, &error.to_string()),
+    }
+    for note in &findings.notes {
+        println!("note: {note}");
+    }
+    for error in &findings.errors {
+        println!("error: {error}");
+    }
+    findings.errors.is_empty()
+}
