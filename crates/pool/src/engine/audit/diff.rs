@@ -17,23 +17,21 @@ type Fields = Vec<(Field, Value)>;
 pub(super) fn values(change: &Change<'_>) -> AuditValues {
     let (before, after) = sides(change);
     let keep_unchanged = matches!(change, Change::Override(..));
-    let value_at = |side: &Option<Fields>, position: usize| {
-        let entry = side.as_ref().and_then(|fields| fields.get(position));
-        entry.map_or(Value::Unset, |(_, value)| value.clone())
-    };
     let mut budget = VALUES_BYTES_MAX;
     let mut fields = Vec::new();
     let all = before.as_ref().or(after.as_ref()).into_iter().flatten();
     for (position, &(field, _)) in all.enumerate() {
-        let (old, new) = (value_at(&before, position), value_at(&after, position));
-        if old == new && (!keep_unchanged || old == Value::Unset) {
+        let (old, new) = (
+            value_at(before.as_ref(), position),
+            value_at(after.as_ref(), position),
+        );
+        if old == new && (!keep_unchanged || *old == Value::Unset) {
             continue;
         }
-        let (old, new) = (redact(old), redact(new));
-        let (before, after) = match budget.checked_sub(size(&old) + size(&new)) {
+        let (before, after) = match budget.checked_sub(size(old) + size(new)) {
             Some(left) => {
                 budget = left;
-                (old, new)
+                (redact(old.clone()), redact(new.clone()))
             }
             None => (Value::Omitted, Value::Omitted),
         };
@@ -48,6 +46,11 @@ pub(super) fn values(change: &Change<'_>) -> AuditValues {
         has_after: after.is_some(),
         fields,
     }
+}
+
+fn value_at(side: Option<&Fields>, position: usize) -> &Value {
+    let entry = side.and_then(|fields| fields.get(position));
+    entry.map_or(&Value::Unset, |(_, value)| value)
 }
 
 /// Both sides list the same fields in the same order.
