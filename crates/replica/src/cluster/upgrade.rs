@@ -51,11 +51,11 @@ fn blocker(support: Option<FormatSupport>, format: u32) -> Option<FormatBlocker>
 
 /// Leader only: proposes the newest format that all members support, unless one holds it back.
 pub(crate) async fn raise_if_allowed(core: &Core) {
-    if raise(core, [Some(own_support(core))]).is_none() {
+    if upgrade_target(core, [Some(own_support(core))]).is_none() {
         return;
     }
     let members = survey(core).await.into_iter();
-    if let Some(to) = raise(core, members.map(|(_, support)| support)) {
+    if let Some(to) = upgrade_target(core, members.map(|(_, support)| support)) {
         tracing::info!(format = to, "all nodes support a newer format; upgrading");
         // If the queue is full, the next round tries again.
         let _ = core.queue.enqueue(vec![Command::RaiseFormat { to }]);
@@ -65,16 +65,19 @@ pub(crate) async fn raise_if_allowed(core: &Core) {
 /// A sole member raises the format in its takeover entry, so that a new cluster has the newest
 /// format from its first request on.
 pub(crate) fn raise_at_takeover(core: &Core) -> Option<Command> {
-    let to = raise(core, [Some(own_support(core))])?;
+    let to = upgrade_target(core, [Some(own_support(core))])?;
     (core.members().nodes().count() == 1).then_some(Command::RaiseFormat { to })
 }
 
-/// The format to which these members allow an automatic raise.
-fn raise(core: &Core, members: impl IntoIterator<Item = Option<FormatSupport>>) -> Option<u32> {
+/// The newest format that these members allow automatically, if it is newer than the current one.
+fn upgrade_target(
+    core: &Core,
+    members: impl IntoIterator<Item = Option<FormatSupport>>,
+) -> Option<u32> {
     let allowed = members
         .into_iter()
         .map(|support| support.filter(|it| !it.held).map(|it| it.format_max));
-    // `None` sorts first, so one silent or holding member prevents the raise.
+    // `None` sorts first, so one unreachable or holding member prevents the raise.
     allowed
         .min()?
         .filter(|to| *to > core.state.read(Pool::format))
@@ -92,7 +95,7 @@ async fn survey(core: &Core) -> Vec<(NodeId, Option<FormatSupport>)> {
     let nodes = || -> Vec<NodeId> { core.members().nodes().map(|(node, _)| *node).collect() };
     let asked = nodes();
     let responses = join_all(asked.iter().map(|node| support_of(core, *node))).await;
-    // A member that joined meanwhile counts as silent.
+    // A member that joined meanwhile counts as unreachable.
     let response = |node: NodeId| responses[asked.iter().position(|it| *it == node)?];
     nodes()
         .into_iter()

@@ -180,7 +180,7 @@ pub enum Request {
     Format,
 }
 
-/// A member's position on raising the cluster's format.
+/// The formats that a node supports, and whether it allows an automatic upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormatSupport {
     /// The newest format that its binary supports.
