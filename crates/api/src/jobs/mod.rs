@@ -221,7 +221,8 @@ pub struct JobView {
     pub event: Option<String>,
     /// The state.
     pub state: JobState,
-    /// The exit code of a `complete` job; 0 is success.
+    /// The exit code. An `aborted` job has one if it exited after it was told to stop (S54), so use
+    /// [`JobView::has_succeeded`] to test for success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
     /// Why an `aborted` job ended.

@@ -1,6 +1,7 @@
 //! Completes, aborts and retries jobs (S46–S49).
 
 use crate::engine::context::ApplyContext;
+use crate::model::format::STOPPED_EXIT_CODE;
 use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, ScopeNumber, State};
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::Reason;
@@ -39,6 +40,13 @@ impl Pool {
         }
         let attempt = self.release(number);
         let stop = attempt.as_ref().and_then(|attempt| attempt.stop);
+        if let (Some(_), Ok(code)) = (stop, result)
+            && self.header.format >= STOPPED_EXIT_CODE
+        {
+            let now = self.now();
+            self.jobs
+                .change(&number, |job| job.log(now, Note::Exited { code }));
+        }
         let result = stop.map_or(result, Err);
         let retry = interned.rules.retry.and_then(|retry| {
             let job = self.jobs.get(&number)?;

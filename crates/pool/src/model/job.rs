@@ -116,6 +116,19 @@ impl Job {
         }
     }
 
+    /// The exit code of a finished job, including one that exited after it was told to stop (S54).
+    #[must_use]
+    pub fn exit_code(&self) -> Option<i32> {
+        let State::Ended(end) = &self.state else {
+            return None;
+        };
+        // The last line is `Ended`. An earlier `Exited` belongs to an attempt that was retried.
+        match self.meta.iter().nth_back(1).map(|line| &line.note) {
+            Some(Note::Exited { code }) => Some(*code),
+            _ => end.result.ok(),
+        }
+    }
+
     /// The attempt that is starting or active.
     #[must_use]
     pub fn current(&self) -> Option<&Attempt> {
@@ -314,6 +327,11 @@ pub enum Note {
     LinesLeftOut,
     /// The job failed or could not start, and will be retried.
     Failed(Box<Failure>),
+    /// The executor reported a result after it was told to stop (S54). Since format 2.
+    Exited {
+        /// The exit code.
+        code: i32,
+    },
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands

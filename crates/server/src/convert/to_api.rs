@@ -80,10 +80,8 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobV
         State::Starting(attempt) | State::Active(attempt) => show_attempt(&mut shown, attempt),
         State::Ended(end) => {
             shown.ended_at = Some(time(end.at));
-            match end.result {
-                Ok(code) => shown.code = Some(code),
-                Err(why) => shown.reason = Some(reason(why)),
-            }
+            shown.code = job.exit_code();
+            shown.reason = end.result.err().map(reason);
             shown.description = text(&end.description);
             if let Some(last) = &end.last {
                 shown.server = last.server.as_deref().map(Into::into);
@@ -427,6 +425,7 @@ fn note(note: &Note) -> String {
         Note::Stopping(why) => format!("stop requested: {}", why.code()),
         Note::Retry { retry, due } => format!("retry {retry} is due at {due}"),
         Note::Differs(difference) => differs(difference),
+        Note::Exited { code } => format!("exited with code {code}"),
         Note::Ended => "ended".to_owned(),
         Note::LinesLeftOut => "lines omitted".to_owned(),
         Note::Failed(failure) => failed(failure),

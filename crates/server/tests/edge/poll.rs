@@ -400,3 +400,20 @@ async fn a_server_shows_when_it_was_heard_last_and_not_when_first() {
     node.put("/v1/servers/never", json!({})).await;
     assert!(node.get("/v1/servers/never").await.json()["seen_at"].is_null());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_job_shows_its_exit_code() {
+    let node = node().await;
+    for (id, code) in [("clean", 0), ("killed", 143)] {
+        launch(&node, id).await;
+        node.poll(json!({"holds": [held(id, 1)], "started": [held(id, 1)]}))
+            .await;
+        node.post(&format!("/v1/jobs/{id}/cancel"), json!({})).await;
+        node.poll(json!({"completed": [{"job": id, "attempt": 1, "code": code}]}))
+            .await;
+        let job = node.get(&format!("/v1/jobs/{id}")).await.json();
+        assert_eq!(job["state"], "aborted");
+        assert_eq!(job["reason"], "cancelled");
+        assert_eq!(job["code"], code);
+    }
+}

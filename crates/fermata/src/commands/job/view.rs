@@ -15,7 +15,7 @@ pub(super) fn row(job: &JobView) -> [Cell; 8] {
     [
         cell(&job.id),
         state(job),
-        end(job),
+        result(job).map(cell).unwrap_or_default(),
         maybe(job.pool.as_ref()),
         cell(job.priority.get()),
         cell(job.attempt),
@@ -37,8 +37,7 @@ pub(super) fn line(job: &JobView, printer: Printer) -> String {
             let stopping = if job.cancel { ", stop requested" } else { "" };
             Some(format!("attempt {} on {server}{stopping}", job.attempt))
         }
-        JobState::Complete => job.code.map(|code| format!("code {code}")),
-        JobState::Aborted => job.reason.map(|reason| json_name(&reason)),
+        JobState::Complete | JobState::Aborted => result(job),
     };
     let more = more.map_or_else(String::new, |more| format!("  {}", printable(&more)));
     let state_word = printer.paint(tone(job), &state_word);
@@ -98,11 +97,12 @@ fn state(job: &JobView) -> Cell {
     Cell::new(tone(job), json_name(&job.state))
 }
 
-fn end(job: &JobView) -> Cell {
-    match (job.code, job.reason) {
-        (Some(code), _) => cell(format!("code {code}")),
-        (None, Some(reason)) => cell(json_name(&reason)),
-        (None, None) => Cell::default(),
+fn result(job: &JobView) -> Option<String> {
+    let reason = job.reason.map(|reason| json_name(&reason));
+    match (reason, job.code) {
+        (Some(reason), Some(code)) => Some(format!("{reason}, code {code}")),
+        (None, Some(code)) => Some(format!("code {code}")),
+        (reason, None) => reason,
     }
 }
 

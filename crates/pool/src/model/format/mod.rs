@@ -20,6 +20,9 @@ pub const FORMAT_LATEST: u32 = 2;
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
 
+/// From this format on, a job that was told to stop keeps its exit code (S54).
+pub const STOPPED_EXIT_CODE: u32 = 2;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
