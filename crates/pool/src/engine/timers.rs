@@ -1,6 +1,7 @@
 //! Advances time and handles the deadlines that have passed (S36).
 
 use crate::engine::context::ApplyContext;
+use crate::model::format::MISSED_START;
 use crate::model::job::{JobNumber, PutBackCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
@@ -34,6 +35,7 @@ impl Pool {
             .copied()
             .filter(|(deadline, _)| *deadline <= now)
         {
+            self.avoid_server_of(number);
             let timeouts = self.jobs.change(&number, |job| {
                 job.timeouts += 1;
                 job.timeouts
@@ -43,6 +45,16 @@ impl Pool {
             } else {
                 self.requeue(number, PutBackCause::StartTimeout, context);
             }
+        }
+    }
+
+    /// Takes the server that missed this job's start offline (S55). Its other attempts keep their
+    /// own deadlines, because the worker may only be slow.
+    fn avoid_server_of(&mut self, number: JobNumber) {
+        if self.header.format >= MISSED_START
+            && let Some(server) = self.jobs.get(&number).and_then(|job| job.current()?.server)
+        {
+            self.change_server(server, |server| server.online = false);
         }
     }
 

@@ -21,7 +21,7 @@ pub struct Server {
     /// Fenced incarnations, oldest first (S42). An even older one would be accepted as new, but its
     /// jobs have long since ended.
     pub superseded: Vec<Box<str>>,
-    /// False before the first heartbeat and after a timeout (S42).
+    /// False before the first heartbeat and after a timeout (S42, S55).
     pub online: bool,
     /// Whether the worker is finishing its active jobs before it exits.
     pub draining: bool,

@@ -417,3 +417,30 @@ async fn a_cancelled_job_shows_its_exit_code() {
         assert_eq!(job["code"], code);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_missed_a_start_is_avoided_until_it_polls() {
+    let node = node().await;
+    node.put("/v1/servers/s2", json!({})).await;
+    node.post(
+        "/v1/servers/s2/poll",
+        json!({"incarnation": 1, "wait_ms": 0}),
+    )
+    .await;
+    node.put("/v1/settings", json!({"start_timeout_s": 1}))
+        .await;
+    launch(&node, "j").await;
+
+    // Neither worker confirms, so each gets one attempt and the job then waits.
+    let job = node
+        .until("/v1/jobs/j", |job| job["state"] != "starting")
+        .await;
+    assert_eq!(job["state"], "queued");
+    assert_eq!(job["attempt"], 2);
+    for server in ["/v1/servers/s1", "/v1/servers/s2"] {
+        assert_eq!(node.get(server).await.json()["online"], false);
+    }
+
+    node.put("/v1/settings", json!({})).await;
+    assert_eq!(offered(&node.poll(json!({})).await), ["j"]);
+}

@@ -23,6 +23,9 @@ pub const AUDIT_VALUES: u32 = 2;
 /// From this format on, a job that was told to stop keeps its exit code (S54).
 pub const STOPPED_EXIT_CODE: u32 = 2;
 
+/// From this format on, a server that misses a start is offline until it polls again (S55).
+pub const MISSED_START: u32 = 2;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

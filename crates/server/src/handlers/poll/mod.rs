@@ -191,6 +191,14 @@ impl AppState {
         Ok(())
     }
 
+    /// Only a new poll brings a server back online (S55), so its worker must not be kept waiting.
+    fn is_offline(&self, poll: &Poll) -> bool {
+        self.replica.read(|pool| {
+            pool.server(&poll.server)
+                .is_some_and(|server| !server.online)
+        })
+    }
+
     /// Waits for new updates, at most until `until`.
     async fn wait_for_updates(
         &self,
@@ -209,7 +217,7 @@ impl AppState {
                 .read(|pool| poll.updates(pool, &self.start_actions))?;
             let now = Instant::now();
             let is_new = !updates.is_empty() && self.polls.is_new(poll, &updates, now);
-            if is_new || now >= until || *closing.borrow() {
+            if is_new || self.is_offline(poll) || now >= until || *closing.borrow() {
                 return Ok(updates);
             }
             if !is_held {
