@@ -55,6 +55,10 @@ pub const RETRIES_MAX: u64 = 10_000;
 pub const BACKOFF_MAX: u64 = 10;
 /// Upper bound of the `finished_max` and `unfinished_max` settings (S47).
 pub const JOBS_KEPT_MAX: u64 = 10_000_000;
+/// The smallest memory budget (S57).
+pub const BUDGET_BYTES_MIN: u64 = 1 << 20;
+/// The largest memory budget (S57).
+pub const BUDGET_BYTES_MAX: u64 = 1 << 40;
 /// Upper bound of the `max_start_attempts` setting (S15).
 pub const START_ATTEMPTS_MAX: u64 = 1_000;
 /// Maximum page size.

@@ -14,6 +14,8 @@ pub const CATEGORY: &str = "/v1/categories/{id}";
 pub const CATEGORIES: &str = "/v1/categories";
 /// The cluster's settings: `GET`, `PUT`.
 pub const SETTINGS: &str = "/v1/settings";
+/// The memory budget and its use: `GET`, `PUT`.
+pub const MEMORY: &str = "/v1/settings/memory";
 /// Jobs: `POST` launches one or many, `GET` lists.
 pub const JOBS: &str = "/v1/jobs";
 /// One job: `GET`.

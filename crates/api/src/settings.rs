@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::bounds::{self, LIMITS_MAX};
+use crate::bounds::{self, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, LIMITS_MAX};
 use crate::limits::Limit;
 use crate::{integer, object};
 
@@ -82,4 +82,36 @@ pub struct UniversalLimits {
     /// For jobs of workflows, at most [`LIMITS_MAX`].
     #[serde(deserialize_with = "bounds::list::<_, _, LIMITS_MAX>")]
     pub workflow: Vec<Limit>,
+}
+
+/// The body of `PUT /v1/settings/memory` (S57). It is separate from [`Settings`], which older
+/// clients parse strictly and replace as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `budget_bytes`")]
+#[non_exhaustive]
+pub struct MemoryBudget {
+    /// The maximum size of all jobs.
+    #[serde(deserialize_with = "integer::number::<_, _, BUDGET_BYTES_MIN, BUDGET_BYTES_MAX>")]
+    pub budget_bytes: u64,
+}
+
+impl MemoryBudget {
+    /// A budget of this many bytes.
+    #[must_use]
+    pub fn new(budget_bytes: u64) -> Self {
+        Self { budget_bytes }
+    }
+}
+
+/// The memory budget and its use (S57).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemoryView {
+    /// The budget. Absent while the cluster is on format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub budget_bytes: Option<u64>,
+    /// The size of all jobs. Above the budget, the oldest finished jobs are evicted.
+    pub used_bytes: u64,
+    /// The size of unfinished jobs. At the budget, launches get `cluster_full`.
+    pub unfinished_bytes: u64,
 }

@@ -15,6 +15,7 @@ use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, Problem};
 use fermata_api::query::Page;
 use fermata_api::routes;
 use fermata_api::servers::{PollAnswer, ServerView};
+use fermata_api::settings::MemoryView;
 use fermata_api::stats::StatsView;
 use fermata_api::time::Timestamp;
 use fermata_api::why::{DryRunAnswer, WhyView};
@@ -44,6 +45,7 @@ fn views_are_written_as_they_were_read() {
     same::<DryRunAnswer>(&documents["dry_run"]);
     same::<ClusterView>(&documents["cluster"]);
     same::<Page<AuditRecord>>(&documents["audit"]);
+    same::<MemoryView>(&documents["memory"]);
     same::<StatsView>(&documents["stats"]);
     same::<Problem>(&documents["problem"]);
 }

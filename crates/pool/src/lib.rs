@@ -57,7 +57,7 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    audit, format, id, job, job_spec as terms, limits, outcome, scope, server, time, window,
+    audit, format, id, job, job_spec as terms, limits, memory, outcome, scope, server, time, window,
 };
 pub use state::Pool;
 

@@ -49,6 +49,11 @@ fn round_trip(row: &Row<'_>) -> Row<'static> {
         Row::AuditValues(key, it) => {
             Row::AuditValues(key, std::borrow::Cow::Owned(it.into_owned()))
         }
+        Row::SharedParams(key, it) => {
+            Row::SharedParams(key, std::borrow::Cow::Owned(it.into_owned()))
+        }
+        Row::ParamsKey(job, key) => Row::ParamsKey(job, key),
+        Row::MemoryBudget(bytes) => Row::MemoryBudget(bytes),
         Row::Audit(key, it) => Row::Audit(key, std::borrow::Cow::Owned(it.into_owned())),
     }
 }

@@ -10,12 +10,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::routes;
-use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::format::{FORMAT_LATEST, MEMORY_BUDGET};
 use tokio::time::Instant;
 use tower::Service;
 
 use crate::handlers::{
-    attempts, audit, cluster, definitions, jobs, poll, pools, servers, upgrade, why,
+    attempts, audit, cluster, definitions, jobs, memory, poll, pools, servers, upgrade, why,
 };
 use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
@@ -112,6 +112,10 @@ fn definitions(app: &AppState) -> Router<AppState> {
             with_revision(app, get(definitions::list_categories)),
         )
         .route(routes::SETTINGS, with_revision(app, settings))
+        .route(
+            routes::MEMORY,
+            gated(app, |_| MEMORY_BUDGET, get(memory::get).put(memory::put)),
+        )
 }
 
 fn jobs_and_servers(app: &AppState) -> Router<AppState> {

@@ -3,7 +3,7 @@
 use fermata_api::events::{Category, Event};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
-use fermata_api::settings::Settings;
+use fermata_api::settings::{MemoryBudget, MemoryView, Settings};
 
 use crate::error::ClientError;
 use crate::transport::Client;
@@ -100,5 +100,22 @@ impl Client {
         self.check_replace::<Settings>(routes::SETTINGS, settings.revision)
             .await?;
         self.put(routes::SETTINGS.to_owned(), settings).await
+    }
+
+    /// Returns the memory budget and its use.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn memory(&self) -> Result<MemoryView, ClientError> {
+        self.get(routes::MEMORY.to_owned()).await
+    }
+
+    /// Sets the memory budget. Lowering it may evict finished jobs.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request`, and `membership_conflict` on format 1.
+    pub async fn set_memory_budget(&self, bytes: u64) -> Result<MemoryView, ClientError> {
+        self.put(routes::MEMORY.to_owned(), &MemoryBudget::new(bytes))
+            .await
     }
 }

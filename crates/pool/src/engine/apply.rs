@@ -160,10 +160,8 @@ impl Pool {
                 };
                 Ok(Outcome::Done)
             }
-            Command::RaiseFormat { to } => {
-                self.header.format = self.header.format.max(*to);
-                Ok(Outcome::Done)
-            }
+            Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
+            Command::SetMemoryBudget { bytes } => self.set_memory_budget(*bytes),
             Command::ServerTold {
                 worker,
                 settings_revision,

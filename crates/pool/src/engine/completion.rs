@@ -111,6 +111,7 @@ impl Pool {
             description,
             last,
         });
+        self.subtract_usage(number);
         let left = self.jobs.change(&number, |job| {
             job.state = State::Ended(end);
             job.lease = None;
@@ -118,6 +119,7 @@ impl Pool {
             job.log(now, Note::Ended);
             (job.pool.take(), job.terms)
         });
+        self.add_usage(number);
         let Some((pool, terms)) = left else { return };
         if let Some(pool) = pool {
             self.index

@@ -7,6 +7,7 @@ use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Waits};
 use crate::state::Pool;
 use crate::state::index::demand::DemandIndex;
+use crate::state::index::usage::SharedRow;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -60,8 +61,21 @@ impl Pool {
             }
             self.check_head(*number)?;
         }
+        self.check_usage()?;
         self.check_classes()?;
         self.check_servers()
+    }
+
+    fn check_usage(&self) -> Result<(), String> {
+        let usage = self.recount_usage();
+        if usage != self.index.usage {
+            return Err(format!("{usage:?} in use, {:?} counted", self.index.usage));
+        }
+        let mut shared = self.shared_params.iter();
+        if shared.any(|(key, _)| !usage.all.refers_to(SharedRow::Params(*key))) {
+            return Err("shared parameters are unused".into());
+        }
+        Ok(())
     }
 
     fn check_job(&self, number: JobNumber) -> Result<(), String> {

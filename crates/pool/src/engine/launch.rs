@@ -7,7 +7,7 @@ use crate::engine::resolve::Definition;
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::job::{
-    Difference, Job, JobNumber, Lease, Note, Params, ScopeNumber, State, TermsNumber, Unresolved,
+    Difference, Job, JobNumber, Lease, Note, ScopeNumber, State, TermsNumber, Unresolved,
 };
 use crate::model::job_spec::Terms;
 use crate::model::outcome::{Reason, Refusal};
@@ -39,7 +39,6 @@ impl Pool {
             .priority
             .or(event.map(|event| event.priority))
             .unwrap_or(0);
-        let params = launch.params.clone().or_else(|| event?.params.clone());
         let unresolved = late.then(|| {
             let node = definition
                 .node
@@ -66,7 +65,9 @@ impl Pool {
         let interned = self.acquire_spec(terms);
         let mut job = self.new_job(launch, fingerprint, terms, &interned);
         (job.priority, job.unresolved) = (priority, unresolved);
-        let pool = self.create(number, job, params, &interned);
+        let pool = self.create(number, job, &interned);
+        self.store_params(number, launch, &interned.terms);
+        self.add_usage(number);
         match (launch.delay_s.unwrap_or(0), pool) {
             (0, Some(pool)) => {
                 let arrival = Arrival {
@@ -167,7 +168,6 @@ impl Pool {
         &mut self,
         number: JobNumber,
         mut job: Job,
-        params: Option<Box<[u8]>>,
         interned: &InternedSpec,
     ) -> Option<ScopeNumber> {
         if job.lease.is_some() {
@@ -181,9 +181,6 @@ impl Pool {
         let pool = job.pool;
         self.index.job_ids.insert(hash_of(&*job.id), number);
         self.jobs.insert(number, Box::new(job));
-        if let Some(params) = params {
-            self.params.insert(number, Params(params));
-        }
         self.header.unfinished += 1;
         pool
     }
@@ -238,7 +235,9 @@ impl Pool {
             return;
         }
         if job.unresolved.is_some() {
+            self.subtract_usage(number);
             self.resolve_late(number);
+            self.add_usage(number);
         }
         self.consider(number, context);
     }

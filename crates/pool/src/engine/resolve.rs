@@ -106,7 +106,7 @@ impl Pool {
         launch
             .check(settings.params_bytes_max)
             .map_err(Refusal::Invalid)?;
-        if self.header.unfinished >= u64::from(settings.unfinished_max) {
+        if self.header.unfinished >= u64::from(settings.unfinished_max) || self.is_memory_full() {
             return Err(Refusal::ClusterFull);
         }
         let definition = self.definition_of(launch, pending)?;
@@ -146,7 +146,7 @@ impl Pool {
         })
     }
 
-    fn definition_of<'a>(
+    pub(super) fn definition_of<'a>(
         &'a self,
         launch: &Launch,
         pending: Option<&'a PendingSpecs>,

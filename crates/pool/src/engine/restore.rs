@@ -102,6 +102,14 @@ impl Restore {
             Row::AuditValues(number, values) => {
                 pool.audit_values.insert(number, values.into_owned());
             }
+            Row::SharedParams(key, params) => pool.shared_params.insert(key, params.into_owned()),
+            Row::ParamsKey(number, key) => {
+                if pool.shared_params.get(&key).is_none() {
+                    return Err(RestoreError::Inconsistent("a job's parameters are missing"));
+                }
+                pool.params_keys.insert(number, key);
+            }
+            Row::MemoryBudget(bytes) => pool.memory_budget.insert((), bytes),
         }
         Ok(())
     }
@@ -118,6 +126,7 @@ impl Restore {
         if self.pool.index.interner.has_unused() {
             return Err(RestoreError::Inconsistent("a job spec is unused"));
         }
+        self.pool.index.usage = self.pool.recount_usage();
         self.pool.restore_waiting();
         Ok(self.pool)
     }

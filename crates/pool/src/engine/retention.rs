@@ -7,8 +7,8 @@ use crate::model::time::{Instant, SECOND_US};
 use crate::state::Pool;
 
 impl Pool {
-    /// Evicts finished jobs that exceed the age or count limit (S47). The work is bounded, so a
-    /// large reduction of a limit takes several entries.
+    /// Evicts finished jobs that exceed the age, count or size limit (S47, S57). The work is
+    /// bounded, so a large reduction of a limit takes several entries.
     pub(crate) fn evict_finished(&mut self) {
         let kept_us = i64::from(self.header.settings.retention_s) * SECOND_US;
         let horizon = self.now().plus_us(-kept_us);
@@ -17,11 +17,12 @@ impl Pool {
                 break;
             };
             let too_old = at <= horizon && at > Instant::EPOCH;
-            if !too_old && !self.exceeds_finished_max() {
+            if !too_old && !self.exceeds_finished_max() && !self.must_free_memory() {
                 break;
             }
             self.index.finished.remove(&(at, number));
-            self.params.remove(&number);
+            self.subtract_usage(number);
+            self.remove_params(number);
             let Some(job) = self.jobs.remove(&number) else {
                 continue;
             };

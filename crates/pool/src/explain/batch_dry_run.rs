@@ -9,18 +9,21 @@
 //! buckets. After a launch that uses `random`, servers are not named and their capacity is an
 //! estimate.
 
-use crate::engine::resolve::PendingSpecs;
+use crate::engine::params::params_key;
+use crate::engine::resolve::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::{Restore, RestoreError};
 use crate::explain::report::Why;
 use crate::model::command::{Command, Entry, Executor, Launch};
 use crate::model::definitions::Algo;
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
+use crate::model::job_spec::Terms;
 use crate::model::outcome::{Refusal, Standing};
 use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::state::Pool;
 use crate::state::index::interner::InternedSpec;
+use crate::state::index::usage::{SharedRow, Usage};
 use crate::state::snapshot::Row;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -129,6 +132,7 @@ impl Pool {
                 continue;
             };
             let interned = &prospect.interned;
+            touched.terms.extend(self.stored_spec(&prospect));
             touched.events.extend(interned.terms.event.clone());
             let pool = self.index.scope_names.get(&*prospect.pool_name).copied();
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
@@ -156,6 +160,48 @@ impl Pool {
             self.touch_buckets(&interned, &mut touched);
         }
         Ok((touched, is_uncontended))
+    }
+
+    /// The existing spec that a launch would share, and so would not add to the memory in use.
+    fn stored_spec(&self, launch: &ResolvedLaunch) -> Option<TermsNumber> {
+        let mut terms = Cow::<Terms>::Borrowed(&launch.interned.terms);
+        if launch.is_late {
+            terms.to_mut().limits.clear();
+        }
+        self.index.interner.find(&terms)
+    }
+
+    /// Gives the copy the budget and memory usage of the whole state (S57).
+    fn copy_usage(&self, touched: &WorkingSet, copy: &mut Pool) {
+        let mut rows: Vec<_> = touched.terms.iter().copied().map(SharedRow::Spec).collect();
+        for (_, stored) in copy.events.iter() {
+            rows.extend(
+                stored
+                    .event
+                    .params
+                    .as_deref()
+                    .map(params_key)
+                    .map(SharedRow::Params),
+            );
+        }
+        for number in &touched.jobs {
+            if let Some(params) = self.params_of(*number) {
+                copy.index
+                    .omitted_params
+                    .insert(*number, params.len() as u64);
+            }
+            if let Some(key) = self.params_keys.get(number) {
+                copy.params_keys.insert(*number, *key);
+                rows.push(SharedRow::Params(*key));
+            }
+        }
+        copy.index.usage = Usage {
+            all: self.index.usage.all.partial(&rows),
+            unfinished: self.index.usage.unfinished.partial(&rows),
+        };
+        if let Some(bytes) = self.budget_bytes() {
+            copy.memory_budget.insert((), bytes);
+        }
     }
 
     fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
@@ -255,6 +301,7 @@ impl Pool {
             }
         }
         let mut pool = restore.finish_partial();
+        self.copy_usage(touched, &mut pool);
         for (scope, gate) in gates {
             pool.set_gate(scope, gate);
         }

@@ -121,6 +121,7 @@ pub enum Field {
     Note,
     PeerAddress,
     Leader,
+    MemoryBudget,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

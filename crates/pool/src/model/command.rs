@@ -202,6 +202,11 @@ pub enum Command {
         /// The required current revision of the settings.
         settings_revision: u64,
     },
+    /// Sets the memory budget (S57). Since format 2.
+    SetMemoryBudget {
+        /// The budget.
+        bytes: u64,
+    },
 }
 
 /// A change of membership or leadership.

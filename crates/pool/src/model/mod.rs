@@ -8,6 +8,7 @@ pub mod id;
 pub mod job;
 pub mod job_spec;
 pub mod limits;
+pub mod memory;
 pub mod outcome;
 pub(crate) mod queue_order;
 pub mod scope;

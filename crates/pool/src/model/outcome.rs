@@ -249,7 +249,7 @@ pub enum Refusal {
         /// The node's id, as given.
         node: Box<str>,
     },
-    /// The limit on unfinished jobs was reached (S47).
+    /// The limit on the number or size of unfinished jobs was reached (S47, S57).
     ClusterFull,
     /// The limit on objects of this type was reached.
     TooMany {

@@ -29,7 +29,10 @@ impl Pool {
     /// awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        if !self.index.candidates.is_empty() || self.exceeds_finished_max() {
+        if !self.index.candidates.is_empty()
+            || self.exceeds_finished_max()
+            || self.must_free_memory()
+        {
             return Some(self.now());
         }
         let index = &self.index;

@@ -105,7 +105,7 @@ impl Pool {
     fn view_of(&self, number: JobNumber) -> Option<JobView<'_>> {
         let job = self.jobs.get(&number)?;
         let terms = self.terms.get(&job.terms)?;
-        let params = self.params.get(&number).map(|params| &*params.0);
+        let params = self.params_of(number);
         let server = job
             .current()
             .and_then(|attempt| self.servers.get(&attempt.server?));

@@ -4,7 +4,7 @@
 //! entries are applied. It covers the header and tables; `engine/restore.rs` rebuilds the indexes.
 
 use crate::model::audit::{AuditRecord, AuditValues};
-use crate::model::format::{AUDIT_VALUES, FORMAT_FIRST};
+use crate::model::format::{AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, SHARED_PARAMS};
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
 };
@@ -46,6 +46,12 @@ pub enum Row<'a> {
     Audit(u64, Cow<'a, AuditRecord>),
     /// The before and after values of the audit record with this number.
     AuditValues(u64, Cow<'a, AuditValues>),
+    /// Inherited parameters and their key.
+    SharedParams(u64, Cow<'a, Params>),
+    /// The key of the parameters that a job inherited.
+    ParamsKey(JobNumber, u64),
+    /// The memory budget in bytes.
+    MemoryBudget(u64),
 }
 
 impl Row<'_> {
@@ -65,6 +71,8 @@ impl Row<'_> {
             | Row::Stretch(..)
             | Row::Audit(..) => FORMAT_FIRST,
             Row::AuditValues(..) => AUDIT_VALUES,
+            Row::SharedParams(..) | Row::ParamsKey(..) => SHARED_PARAMS,
+            Row::MemoryBudget(_) => MEMORY_BUDGET,
         }
     }
 }
@@ -112,6 +120,9 @@ impl Pool {
         self.segments.begin_walk();
         self.audit.begin_walk();
         self.audit_values.begin_walk();
+        self.shared_params.begin_walk();
+        self.params_keys.begin_walk();
+        self.memory_budget.begin_walk();
         let tables = [
             self.events.len(),
             self.categories.len(),
@@ -124,6 +135,9 @@ impl Pool {
             self.segments.len(),
             self.audit.len(),
             self.audit_values.len(),
+            self.shared_params.len(),
+            self.params_keys.len(),
+            self.memory_budget.len(),
         ];
         let header = 1;
         Ok(header + tables.into_iter().map(|rows| rows as u64).sum::<u64>())
@@ -190,8 +204,17 @@ impl Pool {
             9 => self.audit.walk(rows_max, |number, it| {
                 emit(&Row::Audit(*number, Cow::Borrowed(it)));
             }),
-            _ => self.audit_values.walk(rows_max, |number, it| {
+            10 => self.audit_values.walk(rows_max, |number, it| {
                 emit(&Row::AuditValues(*number, Cow::Borrowed(it)));
+            }),
+            11 => self.shared_params.walk(rows_max, |key, it| {
+                emit(&Row::SharedParams(*key, Cow::Borrowed(it)));
+            }),
+            12 => self.params_keys.walk(rows_max, |number, key| {
+                emit(&Row::ParamsKey(*number, *key));
+            }),
+            _ => self.memory_budget.walk(rows_max, |(), bytes| {
+                emit(&Row::MemoryBudget(*bytes));
             }),
         }
     }
@@ -210,7 +233,10 @@ impl Pool {
         self.segments.end_walk();
         self.audit.end_walk();
         self.audit_values.end_walk();
+        self.shared_params.end_walk();
+        self.params_keys.end_walk();
+        self.memory_budget.end_walk();
     }
 }
 
-const LAST_TABLE: u8 = 10;
+const LAST_TABLE: u8 = 13;

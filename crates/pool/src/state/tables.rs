@@ -99,6 +99,12 @@ pub struct Pool {
     pub(crate) segments: Table<(KindNumber, u64), Gate>,
     pub(crate) audit: Table<u64, Box<AuditRecord>>,
     pub(crate) audit_values: Table<u64, AuditValues>,
+    /// Inherited parameters, keyed by their hash (S56).
+    pub(crate) shared_params: Table<u64, Params>,
+    /// Each job's key into `shared_params`. Such a job has no row in `params`.
+    pub(crate) params_keys: Table<JobNumber, u64>,
+    /// At most one row. Without it, the default applies (S57).
+    pub(crate) memory_budget: Table<(), u64>,
     pub(crate) index: Index,
     pub(crate) walk: Option<WalkState>,
     pub(crate) records_rate_checks: bool,
@@ -121,6 +127,9 @@ impl Pool {
             self.segments.digest(),
             self.audit.digest(),
             self.audit_values.digest(),
+            self.shared_params.digest(),
+            self.params_keys.digest(),
+            self.memory_budget.digest(),
         ]
         .into_iter()
         .fold(0, u64::wrapping_add)
@@ -139,6 +148,9 @@ impl Pool {
         self.segments.seal();
         self.audit.seal();
         self.audit_values.seal();
+        self.shared_params.seal();
+        self.params_keys.seal();
+        self.memory_budget.seal();
     }
 
     /// Creates an empty state.

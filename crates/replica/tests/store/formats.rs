@@ -146,6 +146,7 @@ fn ordinal(command: &Command) -> usize {
         Command::StartActionFailed { .. } => 27,
         Command::RaiseFormat { .. } => 28,
         Command::ServerTold { .. } => 29,
+        Command::SetMemoryBudget { .. } => 30,
     }
 }
 

@@ -183,5 +183,6 @@ fn name(field: Field) -> &'static str {
         Field::Note => "note",
         Field::PeerAddress => "peer_address",
         Field::Leader => "leader",
+        Field::MemoryBudget => "budget_bytes",
     }
 }

@@ -78,13 +78,17 @@ pub(crate) fn refusal(refusal: Refusal) -> Problem {
         Refusal::RevisionConflict { revision } => {
             (None, format!("the definition is at revision {revision}"))
         }
+        Refusal::ClusterFull => {
+            let detail = "unfinished jobs have reached unfinished_max (/v1/settings) or \
+                          budget_bytes (/v1/settings/memory); retry later or raise the limit";
+            (None, detail.to_owned())
+        }
         Refusal::InUse { by } => (None, format!("still in use by {by}")),
         Refusal::TooMany { most } => (None, format!("at most {most} are allowed")),
         Refusal::UnknownJob
         | Refusal::StaleAttempt
         | Refusal::NotActive
         | Refusal::Final
-        | Refusal::ClusterFull
         | Refusal::Superseded => (None, code.title().to_owned()),
     };
     let problem = Problem::new(code, detail);

@@ -4,6 +4,8 @@ use std::fmt::Write;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_pool::Pool;
+use fermata_pool::memory::MemoryUsage;
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::Stats;
 use fermata_replica::Role;
@@ -23,6 +25,7 @@ impl AppState {
         let mut text = Text::default();
         self.node_metrics(&mut text);
         job_metrics(&self.replica.read(|pool| pool.stats().clone()), &mut text);
+        memory_metrics(self.replica.read(Pool::memory), &mut text);
         text.0
     }
 
@@ -52,6 +55,31 @@ impl AppState {
                 index(status.applied),
             ),
         ] {
+            text.head(name, "gauge", help);
+            text.line(name, "", value);
+        }
+    }
+}
+
+fn memory_metrics(usage: MemoryUsage, text: &mut Text) {
+    for (name, help, value) in [
+        (
+            "memory_budget_bytes",
+            "Memory budget for jobs.",
+            usage.budget_bytes,
+        ),
+        (
+            "memory_used_bytes",
+            "Size of all jobs.",
+            Some(usage.used_bytes),
+        ),
+        (
+            "memory_unfinished_bytes",
+            "Size of unfinished jobs.",
+            Some(usage.unfinished_bytes),
+        ),
+    ] {
+        if let Some(value) = value {
             text.head(name, "gauge", help);
             text.line(name, "", value);
         }

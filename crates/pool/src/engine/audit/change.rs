@@ -9,6 +9,7 @@ pub(super) enum Change<'a> {
     Category(Option<&'a Category>, Option<&'a Category>),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
+    MemoryBudget(u64, u64),
     Override(Option<&'a Override>, Option<&'a Override>),
     Drain(&'a ServerDefinition),
     Members(&'a MemberChange),

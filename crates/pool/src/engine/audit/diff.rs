@@ -62,6 +62,10 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new) => (old.map(override_fields), new.map(override_fields)),
+        Change::MemoryBudget(old, new) => (
+            one(Field::MemoryBudget, number(old)),
+            one(Field::MemoryBudget, number(new)),
+        ),
         Change::Drain(server) => (
             one(Field::Enabled, Value::Bool(server.enabled)),
             one(Field::Enabled, Value::Bool(false)),

@@ -92,6 +92,10 @@ impl Pool {
                 let change = Change::Settings(&self.header.settings, settings);
                 (Action::PutSettings, "".into(), change)
             }
+            Command::SetMemoryBudget { bytes } => {
+                let change = Change::MemoryBudget(self.budget_bytes()?, *bytes);
+                (Action::PutSettings, "memory".into(), change)
+            }
             Command::PutServer { server, .. } => {
                 let old = server_of(&server.id);
                 if old == Some(server) {

@@ -26,6 +26,12 @@ pub const STOPPED_EXIT_CODE: u32 = 2;
 /// From this format on, a server that misses a start is offline until it polls again (S55).
 pub const MISSED_START: u32 = 2;
 
+/// From this format on, jobs that inherit their parameters share one copy (S56).
+pub const SHARED_PARAMS: u32 = 2;
+
+/// From this format on, jobs are limited by a memory budget (S57).
+pub const MEMORY_BUDGET: u32 = 2;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -64,6 +70,7 @@ impl Command {
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }
             | Command::ServerTold { .. } => FORMAT_FIRST,
+            Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
         }
     }
 

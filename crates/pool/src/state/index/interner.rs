@@ -3,6 +3,7 @@
 use crate::collections::sorted::SortedMap;
 use crate::model::job::TermsNumber;
 use crate::model::job_spec::{Rules, Terms};
+use crate::model::memory::spec_bytes;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
@@ -15,6 +16,8 @@ pub(crate) struct InternedSpec {
     /// `cap:KEY` or `event:ID`, or `None` if each job has its own pool. A workflow child without a
     /// key uses its node's pool instead (S9).
     pub(crate) pool_name: Option<Box<str>>,
+    /// The size that counts toward the memory budget.
+    pub(crate) bytes: u64,
 }
 
 impl InternedSpec {
@@ -26,6 +29,7 @@ impl InternedSpec {
             (None, None) => None,
         };
         InternedSpec {
+            bytes: spec_bytes(&terms),
             terms,
             rules,
             pool_name,

@@ -5,6 +5,7 @@ pub(crate) mod fleet;
 pub(crate) mod interner;
 pub(crate) mod job_ids;
 pub(crate) mod members;
+pub(crate) mod usage;
 pub(crate) mod waiter_classes;
 
 use crate::collections::ranked::Ranked;
@@ -16,6 +17,7 @@ use crate::state::index::fleet::Fleet;
 use crate::state::index::interner::Interner;
 use crate::state::index::job_ids::JobIds;
 use crate::state::index::members::Members;
+use crate::state::index::usage::Usage;
 use crate::state::index::waiter_classes::WaiterClasses;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -37,6 +39,9 @@ pub(crate) struct Index {
     pub(crate) scope_names: SortedMap<Arc<str>, ScopeNumber>,
     pub(crate) scopes: SortedMap<ScopeNumber, Box<ScopeIndex>>,
     pub(crate) interner: Interner,
+    pub(crate) usage: Usage,
+    /// In the partial copy of a dry run, the sizes of the parameters that were not copied.
+    pub(crate) omitted_params: SortedMap<JobNumber, u64>,
     /// Cached specs for launches that inherit everything, by event. Definition changes clear it.
     pub(crate) plain: SortedMap<Box<str>, TermsNumber>,
     pub(crate) members: Members,

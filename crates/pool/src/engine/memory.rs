@@ -1,0 +1,117 @@
+//! Tracks the size of jobs and enforces the memory budget (S57).
+
+use crate::model::format::MEMORY_BUDGET;
+use crate::model::job::{JobNumber, State};
+use crate::model::limits::within;
+use crate::model::memory::{
+    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, GRACE_S,
+    MemoryUsage, job_bytes,
+};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::state::Pool;
+use crate::state::index::usage::{Footprint, SharedRow, Usage};
+
+impl Pool {
+    /// The memory budget and its use.
+    #[must_use]
+    pub fn memory(&self) -> MemoryUsage {
+        MemoryUsage {
+            budget_bytes: self.budget_bytes(),
+            used_bytes: self.index.usage.all.bytes,
+            unfinished_bytes: self.index.usage.unfinished.bytes,
+        }
+    }
+
+    pub(crate) fn budget_bytes(&self) -> Option<u64> {
+        let stored = || self.memory_budget.get(&()).copied();
+        (self.header.format >= MEMORY_BUDGET).then(|| stored().unwrap_or(BUDGET_BYTES_DEFAULT))
+    }
+
+    pub(super) fn set_memory_budget(&mut self, bytes: u64) -> Result<Outcome, Refusal> {
+        within("budget_bytes", bytes, BUDGET_BYTES_MIN, BUDGET_BYTES_MAX)
+            .map_err(Refusal::Invalid)?;
+        self.memory_budget.insert((), bytes);
+        Ok(Outcome::Done)
+    }
+
+    /// Raises the format. The first budget leaves room above the existing jobs, so that an upgrade
+    /// neither evicts nor rejects any.
+    pub(super) fn raise_format(&mut self, to: u32) -> Outcome {
+        let used = self.index.usage.all.bytes;
+        let needed = used + used / 4;
+        if self.header.format < MEMORY_BUDGET
+            && to >= MEMORY_BUDGET
+            && needed > BUDGET_BYTES_DEFAULT
+        {
+            self.memory_budget.insert((), needed);
+        }
+        self.header.format = self.header.format.max(to);
+        Outcome::Done
+    }
+
+    /// Whether launches must be rejected, because eviction cannot make room.
+    pub(super) fn is_memory_full(&self) -> bool {
+        self.budget_bytes()
+            .is_some_and(|budget| self.index.usage.unfinished.bytes >= budget)
+    }
+
+    /// Whether the budget requires evicting the oldest finished job.
+    pub(crate) fn must_free_memory(&self) -> bool {
+        let Usage { all, unfinished } = &self.index.usage;
+        // A partial copy does not know which job is the oldest.
+        if self.is_partial || self.budget_bytes().is_none_or(|budget| all.bytes <= budget) {
+            return false;
+        }
+        self.index.finished.first().is_some_and(|(ended, _)| {
+            ended.plus_s(GRACE_S) <= self.now() || all.bytes > unfinished.bytes + GRACE_BYTES_MAX
+        })
+    }
+
+    /// Counts a job. Call after creating it or changing its size.
+    pub(super) fn add_usage(&mut self, number: JobNumber) {
+        if let Some(footprint) = self.footprint(number) {
+            self.index.usage.add(&footprint);
+        }
+    }
+
+    /// Stops counting a job. Call before removing it or changing its size.
+    pub(super) fn subtract_usage(&mut self, number: JobNumber) {
+        if let Some(footprint) = self.footprint(number) {
+            self.index.usage.remove(&footprint);
+        }
+    }
+
+    /// Computes the usage from the tables.
+    pub(super) fn recount_usage(&self) -> Usage {
+        let mut usage = Usage::default();
+        for footprint in self
+            .jobs
+            .iter()
+            .filter_map(|(number, _)| self.footprint(*number))
+        {
+            usage.add(&footprint);
+        }
+        usage
+    }
+
+    fn footprint(&self, number: JobNumber) -> Option<Footprint> {
+        let job = self.jobs.get(&number)?;
+        let spec = self.index.interner.get(job.terms)?;
+        let params_bytes = match self.params_of(number) {
+            Some(params) => params.len() as u64,
+            None => self.index.omitted_params.get(&number).copied().unwrap_or(0),
+        };
+        let (own_params, shared_params) = match self.params_keys.get(&number) {
+            Some(key) => (0, Some((SharedRow::Params(*key), params_bytes))),
+            None => (params_bytes, None),
+        };
+        Some(Footprint {
+            own_bytes: job_bytes(job, &spec.terms, &spec.rules) + own_params,
+            shared: [
+                Some((SharedRow::Spec(job.terms), spec.bytes)),
+                shared_params,
+            ],
+            is_finished: matches!(job.state, State::Ended(_)),
+        })
+    }
+}
