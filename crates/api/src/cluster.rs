@@ -30,6 +30,55 @@ pub struct ClusterView {
     pub warnings: Vec<Warning>,
 }
 
+/// The full response to `GET /v1/cluster`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClusterStatus {
+    /// The nodes and the leader.
+    #[serde(flatten)]
+    pub cluster: ClusterView,
+    /// Absent if the responding node runs release 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<NetworkView>,
+}
+
+impl ClusterStatus {
+    /// Combines the parts of the response.
+    #[must_use]
+    pub fn new(cluster: ClusterView, network: Option<NetworkView>) -> Self {
+        Self { cluster, network }
+    }
+}
+
+/// The responding node's timers and its round trips to the other nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NetworkView {
+    /// The heartbeat interval.
+    pub heartbeat_ms: u64,
+    /// The upper end of the random election timeout.
+    pub election_timeout_ms: u64,
+    /// The time allowed for connecting to a peer.
+    pub connect_timeout_ms: u64,
+    /// The longest round trip that fits these timers.
+    pub round_trip_us_max: u64,
+    /// The peers that responded in the last ten seconds, by id.
+    pub peers: Vec<PeerRoundTrip>,
+}
+
+/// The round trip from the responding node to a peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PeerRoundTrip {
+    /// The peer's id.
+    pub node: u64,
+    /// The median of up to five recent measurements.
+    pub round_trip_us: u64,
+    /// A human-readable message, if the round trip does not fit the timers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
 /// A warning about a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {

@@ -1,7 +1,7 @@
 //! Cluster membership, leadership transfer and the audit log.
 
 use fermata_api::audit::AuditRecord;
-use fermata_api::cluster::{ClusterView, MemberBody, TransferRequest};
+use fermata_api::cluster::{ClusterStatus, ClusterView, MemberBody, NetworkView, TransferRequest};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use http::Method;
@@ -26,6 +26,23 @@ impl Client {
     /// See [`ClientError`].
     pub async fn cluster(&self) -> Result<ClusterView, ClientError> {
         self.get(routes::CLUSTER.to_owned()).await
+    }
+
+    /// Like [`Client::cluster`], with the responding node's timers and round trips.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn cluster_status(&self) -> Result<ClusterStatus, ClientError> {
+        #[derive(serde::Deserialize)]
+        struct Additions {
+            network: Option<NetworkView>,
+        }
+
+        // Decoded in two parts, because `flatten` would bypass the fallbacks for unknown values.
+        let request = ApiRequest::new(Method::GET, routes::CLUSTER);
+        let response = self.send(&request).await?;
+        let Additions { network } = response.value()?;
+        Ok(ClusterStatus::new(response.value()?, network))
     }
 
     /// Adds a node.

@@ -1,7 +1,7 @@
 //! `fermata cluster`: cluster status and membership changes.
 
 use clap::Subcommand;
-use fermata_api::cluster::{ClusterView, MemberBody, NodeView, Role};
+use fermata_api::cluster::{ClusterView, MemberBody, NodeView, PeerRoundTrip, Role};
 
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -20,7 +20,7 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterAction {
-    /// Show the nodes, the leader and replication progress
+    /// Show the nodes, the leader, replication progress and round trips
     Status,
     /// Add a node (`fermata serve --join` does this automatically)
     #[command(after_help = "\
@@ -60,7 +60,11 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
     let client = args.remote.client()?;
     block_on(async {
         let view = match &args.action {
-            ClusterAction::Status => client.cluster().await?,
+            ClusterAction::Status => {
+                let status = client.cluster_status().await?;
+                let peers = status.network.as_ref().map_or(&[][..], |it| &it.peers);
+                return printer.show(&status, |printer| details(&status.cluster, peers, printer));
+            }
             ClusterAction::Add {
                 id,
                 peer,
@@ -85,11 +89,11 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
                 });
             }
         };
-        printer.show(&view, |printer| details(&view, printer))
+        printer.show(&view, |printer| details(&view, &[], printer))
     })
 }
 
-fn details(view: &ClusterView, printer: Printer) -> String {
+fn details(view: &ClusterView, peers: &[PeerRoundTrip], printer: Printer) -> String {
     let leader = match view.leader {
         Some(leader) => printer.paint(Tone::Good, &format!("node {leader} is the leader")),
         None => printer.paint(Tone::Bad, "no leader"),
@@ -103,24 +107,27 @@ fn details(view: &ClusterView, printer: Printer) -> String {
         "cluster {}, term {}, format {}: {leader}, {quorum} (reported by node {})\n\n",
         view.cluster_id, view.term, view.format, view.node
     );
-    let rows: Vec<_> = view.nodes.iter().map(row).collect();
+    let rows: Vec<_> = view.nodes.iter().map(|node| row(node, peers)).collect();
     let heading = [
         "NODE", "ROLE", "VOTER", "TERM", "LOG", "APPLIED", "LAG", "CLIENTS", "PEERS", "ZONE",
-        "TZDB", "SKEW", "VERSION",
+        "TZDB", "SKEW", "VERSION", "RTT",
     ];
     let warnings: String = view
         .warnings
         .iter()
-        .map(|warning| {
+        .map(|warning| &warning.detail)
+        .chain(peers.iter().filter_map(|peer| peer.warning.as_ref()))
+        .map(|detail| {
             let label = printer.paint(Tone::Bad, "warning");
-            format!("\n{label}: {}", printable(&warning.detail))
+            format!("\n{label}: {}", printable(detail))
         })
         .collect();
     let end = if warnings.is_empty() { "" } else { "\n" };
     head + &table(printer, heading, &rows) + &warnings + end
 }
 
-fn row(node: &NodeView) -> [Cell; 13] {
+fn row(node: &NodeView, peers: &[PeerRoundTrip]) -> [Cell; 14] {
+    let peer = peers.iter().find(|peer| peer.node == node.id);
     let tone = match node.role {
         Role::Leader => Tone::Good,
         Role::Follower => Tone::Plain,
@@ -141,5 +148,6 @@ fn row(node: &NodeView) -> [Cell; 13] {
         maybe(node.tzdb.as_ref()),
         maybe(node.clock_skew_ms.map(|skew_ms| format!("{skew_ms} ms"))),
         maybe(node.version.as_ref()),
+        maybe(peer.map(|peer| format!("{:.1} ms", peer.round_trip_us as f64 / 1e3))),
     ]
 }

@@ -5,10 +5,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use fermata_client::Client;
-use fermata_server::member::{Start, Timing, UpgradePolicy, Zone};
+use fermata_server::member::{Options, Start, Timer, Timers, UpgradePolicy, Zone};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CommandError;
@@ -65,6 +66,17 @@ pub(crate) struct PartialSettings {
     /// Failover timing; use the same on every node [default: fast on loopback, otherwise standard]
     #[arg(long, env = "FERMATA_PROFILE", value_enum)]
     pub(crate) profile: Option<Profile>,
+    /// Heartbeat interval, 10 to 1000; must exceed the round trip between nodes [default: from
+    /// --profile]
+    #[arg(long, env = "FERMATA_HEARTBEAT_MS", value_name = "MS")]
+    pub(crate) heartbeat_ms: Option<u64>,
+    /// Election timeout, four heartbeats to 10000; a failover takes about twice as long [default:
+    /// from --profile]
+    #[arg(long, env = "FERMATA_ELECTION_TIMEOUT_MS", value_name = "MS")]
+    pub(crate) election_timeout_ms: Option<u64>,
+    /// Timeout for connecting to a peer, two heartbeats to 30000 [default: from --profile]
+    #[arg(long, env = "FERMATA_CONNECT_TIMEOUT_MS", value_name = "MS")]
+    pub(crate) connect_timeout_ms: Option<u64>,
     /// Allow non-loopback addresses; anyone who can reach the ports has full access
     #[arg(long, env = "FERMATA_INSECURE", value_parser = BoolishValueParser::new())]
     pub(crate) insecure: bool,
@@ -92,13 +104,16 @@ pub(crate) enum Profile {
     Fast,
     /// 100 ms heartbeats, 300 to 400 ms election timeout
     Standard,
+    /// 400 ms heartbeats, 1.6 to 2 s election timeout; for nodes in several regions
+    Wan,
 }
 
 impl Profile {
-    pub(crate) fn timing(self) -> Timing {
+    fn timers(self) -> Timers {
         match self {
-            Self::Fast => Timing::Fast,
-            Self::Standard => Timing::Normal,
+            Self::Fast => Timers::FAST,
+            Self::Standard => Timers::STANDARD,
+            Self::Wan => Timers::WAN,
         }
     }
 }
@@ -118,7 +133,13 @@ pub(crate) struct Settings {
     join: Vec<String>,
     #[serde(serialize_with = "zone_name")]
     pub(crate) time_zone: Zone,
-    pub(crate) profile: Profile,
+    profile: Profile,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    heartbeat_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    election_timeout_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connect_timeout_ms: Option<u64>,
     insecure: bool,
     /// Omitted when off, so that the previous release can still read the printed file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -176,6 +197,9 @@ impl PartialSettings {
             join,
             time_zone: self.time_zone.or(other.time_zone),
             profile: self.profile.or(other.profile),
+            heartbeat_ms: self.heartbeat_ms.or(other.heartbeat_ms),
+            election_timeout_ms: self.election_timeout_ms.or(other.election_timeout_ms),
+            connect_timeout_ms: self.connect_timeout_ms.or(other.connect_timeout_ms),
             insecure: self.insecure || other.insecure,
             hold_format: self.hold_format || other.hold_format,
             ready_file: self.ready_file.or(other.ready_file),
@@ -225,6 +249,9 @@ impl PartialSettings {
             join: self.join,
             time_zone: zone(self.time_zone.as_deref())?,
             profile: self.profile.unwrap_or(by_distance),
+            heartbeat_ms: self.heartbeat_ms,
+            election_timeout_ms: self.election_timeout_ms,
+            connect_timeout_ms: self.connect_timeout_ms,
             insecure: self.insecure,
             hold_format: self.hold_format,
             ready_file: self.ready_file,
@@ -232,6 +259,7 @@ impl PartialSettings {
             log_format: log.log_format.unwrap_or_default(),
         };
         settings.check()?;
+        settings.timers()?;
         Ok(settings)
     }
 }
@@ -256,7 +284,34 @@ impl Settings {
         }
     }
 
-    pub(crate) fn upgrade_policy(&self) -> UpgradePolicy {
+    pub(crate) fn options(&self) -> Result<Options, CommandError> {
+        let options = Options::default().with_timers(self.timers()?);
+        Ok(options.with_upgrade_policy(self.upgrade_policy()))
+    }
+
+    fn timers(&self) -> Result<Timers, CommandError> {
+        let profile = self.profile.timers();
+        let or = |ms: Option<u64>, default| ms.map_or(default, Duration::from_millis);
+        let heartbeat = or(self.heartbeat_ms, profile.heartbeat());
+        let election = or(self.election_timeout_ms, profile.election_timeout());
+        let connect = or(self.connect_timeout_ms, profile.connect_timeout());
+        Timers::new(heartbeat, election, connect).map_err(|error| {
+            let condition = format!(" with a heartbeat of {} ms", heartbeat.as_millis());
+            let (name, condition) = match error.timer {
+                Timer::Election => ("--election-timeout-ms", condition.as_str()),
+                Timer::Connect => ("--connect-timeout-ms", condition.as_str()),
+                _ => ("--heartbeat-ms", ""),
+            };
+            let (min, max) = error.allowed_ms.into_inner();
+            CommandError::Setting {
+                name,
+                given: error.given_ms.to_string(),
+                allowed: format!("expected {min} to {max}{condition}"),
+            }
+        })
+    }
+
+    fn upgrade_policy(&self) -> UpgradePolicy {
         if self.hold_format {
             UpgradePolicy::Hold
         } else {

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fermata_server::ServeError;
-use fermata_server::member::{Config, FORMAT_LATEST, Replica};
+use fermata_server::member::{Config, FORMAT_LATEST, Replica, Timing};
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -31,7 +31,7 @@ use crate::config::settings::Settings;
 use crate::error::CommandError;
 use crate::text::error_chain;
 
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The contents of the ready file.
 #[derive(Clone, Debug, Serialize)]
@@ -112,11 +112,12 @@ impl Node {
             peer_advertise: settings.peer_advertise.clone(),
             client_url: client_url.clone(),
             time_zone: settings.time_zone.clone(),
-            timing: settings.profile.timing(),
+            // The options override it.
+            timing: Timing::default(),
             start: settings.start(),
             format_max: FORMAT_LATEST,
         };
-        let replica = Replica::open_with(member, settings.upgrade_policy())
+        let replica = Replica::open_with(member, settings.options()?)
             .await
             .map_err(CommandError::replica)?;
         let (close_http, closing) = oneshot::channel();
@@ -185,7 +186,8 @@ impl Node {
     }
 
     async fn shutdown(self) -> Result<(), CommandError> {
-        match timeout(TRANSFER_TIMEOUT, self.replica.transfer(None)).await {
+        let limit = TRANSFER_TIMEOUT_MIN.max(self.replica.timers().election_timeout() * 2);
+        match timeout(limit, self.replica.transfer(None)).await {
             Ok(Ok(leader)) => info!(leader, "leadership transferred"),
             // Expected on a follower or in a single-node cluster.
             Ok(Err(error)) => debug!(%error, "leadership not transferred"),

@@ -24,7 +24,6 @@ use tokio::time::Instant;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to poll about one index before moving to a later one.
 const PER_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node's conclusion about its own state.
@@ -172,9 +171,7 @@ async fn fetch_voter_digests(
 /// `None` if the peer does not respond or has no digest for `index`.
 async fn fetch_digest(core: &Core, node: NodeId, index: u64, own: u64) -> Option<u64> {
     let at = core.member(node)?.to_node();
-    let asking = core.network.digest(node, &at, index, own);
-    let answered = tokio::time::timeout(RESPONSE_TIMEOUT, asking).await;
-    answered.ok()?.ok()?
+    core.network.digest(node, &at, index, own).await.ok()?
 }
 
 #[cfg(test)]

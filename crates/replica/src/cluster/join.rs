@@ -11,8 +11,7 @@
 //! announces itself. Until then it campaigns and gets no votes.
 
 use super::membership::{
-    CHANGE_TIMEOUT, PROBE_TIMEOUT, admit, change, check, has_caught_up, id_reuse_error, is_leader,
-    promote,
+    CHANGE_TIMEOUT, admit, change, check, has_caught_up, id_reuse_error, is_leader, promote,
 };
 use crate::core::Core;
 use crate::format::log::MemberRecord;
@@ -21,9 +20,11 @@ use crate::format::wire::{Answer, Purpose, Request};
 use crate::model::config::Member;
 use crate::model::error::ReplicaError;
 use crate::model::request_error::MembershipError;
-use crate::peer::connection::{Dialer, PeerError};
+use crate::peer::connection::{Connection, Dialer, PeerError};
 use fermata_pool::command::{Command, MemberChange};
 use fermata_pool::state::FORMAT_LATEST;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, ReadPolicy};
 use std::collections::BTreeMap;
@@ -70,12 +71,18 @@ pub(crate) async fn seek(
 pub(crate) async fn cluster_of(dialer: &Dialer, peers: &[String]) -> Option<u128> {
     // Id 0 is never in use. Another cluster may have a node with our id, and would refuse it.
     let nobody = dialer.without_cluster(0);
+    let mut probes = FuturesUnordered::new();
     for peer in peers {
         let seek = Request::Seek {
             format_max: FORMAT_LATEST,
         };
-        let question = ask(&nobody, peer, None, seek);
-        if let Ok(Ok(Answer::Cluster { cluster, .. })) = timeout(PROBE_TIMEOUT, question).await {
+        probes.push(timeout(
+            dialer.timers.connect_timeout(),
+            ask(&nobody, peer, seek),
+        ));
+    }
+    while let Some(probed) = probes.next().await {
+        if let Ok(Ok(Answer::Cluster { cluster, .. })) = probed {
             return Some(cluster);
         }
     }
@@ -91,7 +98,7 @@ async fn seek_at(
     let mut at = peer.to_owned();
     // Follows redirects: two requests, unless the leader changes.
     for _ in 0..3 {
-        let question = ask(dialer, &at, None, Request::Seek { format_max });
+        let question = ask(dialer, &at, Request::Seek { format_max });
         let Answer::Cluster {
             cluster,
             leader,
@@ -117,20 +124,19 @@ async fn seek_at(
     ))
 }
 
-async fn ask(
+async fn ask(dialer: &Dialer, address: &str, request: Request) -> Result<Answer, PeerError> {
+    let connection = dialer.open(address, None, Purpose::Membership).await?;
+    exchange(dialer, connection, &request).await
+}
+
+async fn exchange(
     dialer: &Dialer,
-    address: &str,
-    to: Option<NodeId>,
-    request: Request,
+    mut connection: Connection,
+    request: &Request,
 ) -> Result<Answer, PeerError> {
-    let asking = async {
-        let mut connection = dialer.open(address, to, Purpose::Membership).await?;
-        connection.ask(&request, &[]).await
-    };
-    let Ok(answer) = timeout(CHANGE_TIMEOUT + RETRY_DELAY, asking).await else {
-        return Err(PeerError::Broken(std::io::ErrorKind::TimedOut.into()));
-    };
-    answer
+    let limit = CHANGE_TIMEOUT + dialer.timers.request_timeout();
+    let answer = timeout(limit, connection.ask(request, &[])).await;
+    answer.map_err(std::io::Error::from)?
 }
 
 /// Announces this node until it is a voter with current addresses, and again after a period without
@@ -167,7 +173,7 @@ pub(crate) async fn announce(core: &Core, peers: &[String]) {
                     join,
                     format_max: core.format_max,
                 };
-                match ask(&core.dialer, &address, None, request).await {
+                match ask(&core.dialer, &address, request).await {
                     Ok(Answer::AskLeader { leader }) => hint = leader.map(Into::into),
                     Ok(Answer::Refused { why }) => {
                         tracing::error!(why, "the cluster rejected this node");

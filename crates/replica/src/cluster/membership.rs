@@ -27,8 +27,6 @@ pub const ADDRESS_BYTES_MAX: usize = 256;
 const CAUGHT_UP_ENTRIES: u64 = 100;
 /// Timeout for a change to commit, or for a learner to catch up.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for checking a peer's cluster id, or which voters are reachable.
-pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the leader checks for an interrupted change.
 const JOINT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -56,7 +54,7 @@ where
             ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))
                 if Instant::now() < until =>
             {
-                sleep(core.timing.heartbeat()).await;
+                sleep(core.timers.heartbeat()).await;
             }
             error => return Err(to_membership_error(core, &error)),
         }
@@ -129,7 +127,7 @@ pub(crate) async fn add(core: &Core, member: &Member) -> Result<(), MembershipEr
     let node = member.node;
     let caught_up = async {
         while !has_caught_up(core, node) {
-            sleep(core.timing.heartbeat()).await;
+            sleep(core.timers.heartbeat()).await;
         }
     };
     timeout(CHANGE_TIMEOUT, caught_up)
@@ -218,10 +216,10 @@ async fn ensure_quorum_without(core: &Core, node: NodeId) -> Result<(), Membersh
         if others.is_empty() || 2 * silent.len() < others.len() {
             return Ok(());
         }
-        if asked.elapsed() >= PROBE_TIMEOUT {
+        if asked.elapsed() >= core.timers.request_timeout() {
             return Err(MembershipError::Needed { node, silent });
         }
-        sleep(core.timing.heartbeat() / 2).await;
+        sleep(core.timers.heartbeat() / 2).await;
     }
 }
 
@@ -288,7 +286,7 @@ pub(crate) async fn transfer(core: &Core, to: Option<NodeId>) -> Result<NodeId, 
 /// The most up-to-date other voter. Responsive nodes come first, because in an idle cluster a dead
 /// node has the full log too.
 fn least_behind(core: &Core) -> Option<NodeId> {
-    let heard = responsive_within(core, core.timing.lease());
+    let heard = responsive_within(core, core.timers.lease());
     let metrics = core.raft.data_metrics();
     let replication = metrics.borrow_watched().replication.clone()?;
     let others = core.members();

@@ -3,7 +3,7 @@
 //! The leader polls periodically, and any node polls on demand. Reports are cached briefly, so that
 //! many status requests share one poll.
 //!
-//! A clock offset is accurate to half the round trip, which is at most [`RESPONSE_TIMEOUT`].
+//! A clock offset is accurate to half the round trip.
 
 use super::warnings::Warning;
 use super::{divergence, upgrade};
@@ -11,7 +11,8 @@ use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::Standing;
 use crate::model::config::Member;
-use crate::model::status::{MemberStatus, Report, Role, Status};
+use crate::model::status::{MemberStatus, Report, Role, RoundTrip, Status};
+use crate::platform::time::to_us;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeSet;
@@ -20,7 +21,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A new leader's attempts to sample a quorum of clocks.
 const CLOCK_ROUNDS_MAX: u32 = 4;
 /// A report this recent is reused without polling.
@@ -83,13 +83,10 @@ async fn poll(core: Arc<Core>, node: NodeId) {
     let Some(member) = core.member(node) else {
         return;
     };
-    let before_us = core.time.monotonic_us();
-    let at = member.to_node();
-    let asked = core.network.standing(node, &at);
-    if let Ok(Ok(standing)) = tokio::time::timeout(RESPONSE_TIMEOUT, asked).await {
+    if let Ok((standing, round_trip)) = core.network.standing(node, &member.to_node()).await {
         let after_us = core.time.monotonic_us();
-        let half_us = (after_us - before_us) / 2;
-        core.record_clock(node, standing.wall_us, before_us + half_us);
+        let half_us = to_us(round_trip) / 2;
+        core.record_clock(node, standing.wall_us, after_us - half_us);
         if let Some(applied) = standing.applied {
             divergence::compare(&core, node, applied, standing.digest).await;
         }
@@ -108,14 +105,43 @@ pub(crate) async fn poll_periodically(core: &Arc<Core>) {
         poll_all(core).await;
         upgrade::raise_if_allowed(core).await;
         let mut now = BTreeSet::new();
-        for Warning { kind, node, detail } in Status::of(core).warnings() {
-            now.insert((kind, node));
-            if !logged.contains(&(kind, node)) {
-                tracing::warn!(node, warning = kind.word(), "{detail}");
+        let warnings = Status::of(core).warnings().into_iter();
+        let warnings = warnings.map(|Warning { kind, node, detail }| (kind.word(), node, detail));
+        let slow = round_trips(core).into_iter();
+        let slow = slow.filter_map(|peer| Some(("slow_network", peer.node, peer.warning?)));
+        for (warning, node, detail) in warnings.chain(slow) {
+            now.insert((warning, node));
+            if !logged.contains(&(warning, node)) {
+                tracing::warn!(node, warning, "{detail}");
             }
         }
         logged = now;
     }
+}
+
+/// The round trips to the peers that responded recently.
+pub(crate) fn round_trips(core: &Core) -> Vec<RoundTrip> {
+    let limit = core.timers.round_trip_max();
+    let measure =
+        |node| {
+            let time = core.network.round_trip(node)?;
+            let warning = (time > limit).then(|| {
+            format!(
+                "the round trip from node {} to node {node} is {} ms, but the timers allow {} ms: \
+                 use a slower --profile or a longer --heartbeat-ms on every node",
+                core.node, time.as_millis(), limit.as_millis()
+            )
+        });
+            Some(RoundTrip {
+                node,
+                time,
+                warning,
+            })
+        };
+    core.members()
+        .nodes()
+        .filter_map(|(&node, _)| measure(node))
+        .collect()
 }
 
 impl Status {

@@ -11,11 +11,9 @@ use crate::model::config::UpgradePolicy;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use futures_util::future::join_all;
-use std::time::Duration;
 
 /// The first format whose binaries understand `Request::Format`.
 const FORMAT_REQUEST_SINCE: u32 = 2;
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a member keeps the cluster from rising to a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,9 +113,5 @@ async fn support_of(core: &Core, node: NodeId) -> Option<FormatSupport> {
         });
     }
     let address = core.member(node)?.to_node();
-    let request = core.network.format_support(node, &address);
-    tokio::time::timeout(RESPONSE_TIMEOUT, request)
-        .await
-        .ok()?
-        .ok()
+    core.network.format_support(node, &address).await.ok()
 }

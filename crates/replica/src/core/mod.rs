@@ -15,8 +15,9 @@ use self::proposal_queue::Queue;
 use self::read_index::ReadIndexQueue;
 use self::staleness::Staleness;
 use crate::format::raft::{NodeId, StoredMembership, TypeConfig};
-use crate::model::config::{Member, Timing, UpgradePolicy};
+use crate::model::config::{Member, UpgradePolicy};
 use crate::model::status::{Leadership, Report};
+use crate::model::timers::Timers;
 use crate::peer::connection::Dialer;
 use crate::peer::forward::{ForwardedHandler, Forwards};
 use crate::peer::network::Network;
@@ -52,7 +53,7 @@ pub(crate) struct Core {
     /// This node's advertised addresses.
     pub(crate) own: Member,
     pub(crate) zone: Zone,
-    pub(crate) timing: Timing,
+    pub(crate) timers: Timers,
     /// The newest state format that this node supports.
     pub(crate) format_max: u32,
     pub(crate) upgrade: UpgradePolicy,
@@ -104,7 +105,7 @@ pub(crate) struct Parts {
     pub(crate) cluster: u128,
     pub(crate) own: Member,
     pub(crate) zone: Zone,
-    pub(crate) timing: Timing,
+    pub(crate) timers: Timers,
     pub(crate) format_max: u32,
     pub(crate) upgrade: UpgradePolicy,
     pub(crate) raft: Raft,
@@ -126,7 +127,7 @@ impl Core {
             cluster: parts.cluster,
             own: parts.own,
             zone: parts.zone,
-            timing: parts.timing,
+            timers: parts.timers,
             format_max: parts.format_max,
             upgrade: parts.upgrade,
             raft: parts.raft,
@@ -238,7 +239,7 @@ impl Core {
     }
 
     fn is_leader_timed_out(&self, silent_us: i64) -> bool {
-        from_us(silent_us) > self.timing.lease() * LEADER_SILENT_LEASES_MAX
+        from_us(silent_us) > self.timers.lease() * LEADER_SILENT_LEASES_MAX
     }
 
     pub(crate) fn leases(&self) -> MutexGuard<'_, Option<Leases>> {

@@ -15,6 +15,7 @@
 //! `state == Leader` can be stale. The pool's claim check decides whether an entry takes effect.
 
 use super::lease_expiry::{self, Renewals};
+use super::quorum_loss;
 use crate::cluster::{membership, peer_status, upgrade};
 use crate::core::proposal_queue::{Batcher, Pending, Proposed};
 use crate::core::{Core, TransferRequest};
@@ -74,7 +75,14 @@ impl Driver {
     pub(crate) async fn run(mut self) {
         while !self.stopped {
             match self.elected() {
-                Some(term) => self.lead(term).await,
+                Some(term) => {
+                    let core = Arc::clone(&self.core);
+                    tokio::select! {
+                        () = self.lead(term) => {}
+                        () = quorum_loss::pause_heartbeats(&core) => {}
+                    }
+                    core.network.pause_heartbeats(false);
+                }
                 None => self.follow().await,
             }
         }
@@ -90,7 +98,7 @@ impl Driver {
             ready = self.batcher.ready() => self.stopped = ready.is_none(),
             () = self.core.leader_is_back.notified() => {}
             // A leader timeout raises no event, so poll for it.
-            () = tokio::time::sleep(self.core.timing.lease()) => {}
+            () = tokio::time::sleep(self.core.timers.lease()) => {}
             Some(transfer) = self.transfer_requests.recv() => {
                 // The receiver may have been dropped.
                 let _ = transfer.tried.send(false);
@@ -169,7 +177,7 @@ impl Driver {
 
     /// Retries the takeover until it is applied. Returns false if leadership is lost first.
     async fn take_over(&mut self, claim: Claim) -> bool {
-        let pause = self.core.timing.heartbeat() / 4;
+        let pause = self.core.timers.heartbeat() / 4;
         while !self.stopped && self.elected() == Some(claim.0) {
             // Apply the previous leader's entries first, to learn its last timestamp.
             let confirmed = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex);
@@ -212,7 +220,7 @@ impl Driver {
     }
 
     async fn drive(&mut self, state: &mut TermState) {
-        let mut ticks = tokio::time::interval(self.core.timing.heartbeat());
+        let mut ticks = tokio::time::interval(self.core.timers.heartbeat());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.stopped && self.elected() == Some(state.claim.0) {
             let may_propose = state.in_flight.is_none();
@@ -312,7 +320,7 @@ impl Driver {
             self.core.record_quorum_ack(silent);
         }
         // openraft rejects writes once the leader lease has expired.
-        let gone = silent.is_none_or(|silent| silent >= self.core.timing.lease());
+        let gone = silent.is_none_or(|silent| silent >= self.core.timers.lease());
         if gone == state.quorum_lost {
             return;
         }
@@ -330,7 +338,7 @@ impl Driver {
 
     /// Requires that no entry is in flight. Returns true once this node has stepped down.
     async fn transfer_leadership(&mut self, claim: Claim, to: NodeId) -> bool {
-        let wait = self.core.timing.lease() * 2;
+        let wait = self.core.timers.lease() * 2;
         if tokio::time::timeout(wait, self.wait_until_caught_up(to))
             .await
             .is_err()

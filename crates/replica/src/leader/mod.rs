@@ -2,4 +2,5 @@
 
 pub(crate) mod driver;
 mod lease_expiry;
+mod quorum_loss;
 pub(crate) mod read_index;

@@ -1,15 +1,11 @@
 //! Node configuration and addresses.
 
+use super::timers::Timers;
 use crate::format::log::MemberRecord;
 use crate::format::raft::{Node, NodeId};
-use crate::format::wire::APPEND_ENTRIES_MAX;
 use fermata_calendar::Zone;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
-
-/// Entries retained behind a snapshot for lagging followers; at most 128 MiB of full entries.
-const LOG_ENTRIES_TO_KEEP: u64 = 128;
 
 /// Settings for opening a node.
 #[derive(Clone, Debug)]
@@ -26,7 +22,7 @@ pub struct Config {
     pub client_url: String,
     /// The zone of window boundaries while this node is leader (S24).
     pub time_zone: Zone,
-    /// Heartbeat and election timing.
+    /// Heartbeat and election timing, unless [`Options::with_timers`] overrides it.
     pub timing: Timing,
     /// Whether to bootstrap, join or restart.
     pub start: Start,
@@ -46,47 +42,45 @@ pub enum Timing {
 }
 
 impl Timing {
-    /// The heartbeat interval, which is also the heartbeat timeout.
-    pub(crate) const fn heartbeat(self) -> Duration {
-        match self {
-            Timing::Normal => Duration::from_millis(100),
-            Timing::Fast => Duration::from_millis(50),
-        }
-    }
-
-    /// Minimum and maximum election timeout, on top of the leader lease.
-    const fn election_ms(self) -> (u64, u64) {
-        match self {
-            Timing::Normal => (300, 400),
-            Timing::Fast => (200, 250),
-        }
-    }
-
-    /// How long a leader is trusted after a quorum acknowledged it.
-    pub(crate) const fn lease(self) -> Duration {
-        Duration::from_millis(self.election_ms().1)
-    }
-
-    /// The openraft configuration. The bare openraft benchmark uses it too.
+    /// The configuration for running openraft alone with these timers, as its benchmark does.
     #[must_use]
     pub fn raft_config(self, cluster: u128) -> openraft::Config {
-        let (min_ms, max_ms) = self.election_ms();
         openraft::Config {
-            cluster_name: format!("{cluster:032x}"),
-            heartbeat_interval: self.heartbeat().as_millis() as u64,
-            election_timeout_min: min_ms,
-            election_timeout_max: max_ms,
-            enable_pre_vote: Some(true),
-            // A restarted leader has lost its leases and needs a new takeover.
-            enable_leader_restore: Some(false),
             quorum_loss_probe_interval: Some(1_000),
-            install_snapshot_timeout: 60_000,
-            // Log size triggers snapshots: see `take_snapshots` in node/open.rs.
-            snapshot_policy: openraft::SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: LOG_ENTRIES_TO_KEEP,
-            max_append_entries: Some(APPEND_ENTRIES_MAX),
-            ..openraft::Config::default()
+            ..Timers::from(self).raft_config(cluster)
         }
+    }
+}
+
+impl From<Timing> for Timers {
+    fn from(timing: Timing) -> Self {
+        match timing {
+            Timing::Normal => Timers::STANDARD,
+            Timing::Fast => Timers::FAST,
+        }
+    }
+}
+
+/// Optional settings for opening a node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    pub(crate) timers: Option<Timers>,
+    pub(crate) upgrade: UpgradePolicy,
+}
+
+impl Options {
+    /// Overrides [`Config::timing`].
+    #[must_use]
+    pub const fn with_timers(mut self, timers: Timers) -> Self {
+        self.timers = Some(timers);
+        self
+    }
+
+    /// Sets when the cluster's format may rise.
+    #[must_use]
+    pub const fn with_upgrade_policy(mut self, policy: UpgradePolicy) -> Self {
+        self.upgrade = policy;
+        self
     }
 }
 

@@ -4,6 +4,7 @@ use super::config::Member;
 use crate::format::raft::NodeId;
 use crate::format::wire::Standing;
 use fermata_pool::command::Claim;
+use std::time::Duration;
 
 /// This node's view of leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -108,6 +109,18 @@ pub struct MemberStatus {
     pub lag: Option<u64>,
     /// Its recent status report; always current for the local node.
     pub report: Option<Report>,
+}
+
+/// The measured round trip to a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoundTrip {
+    /// The peer.
+    pub node: NodeId,
+    /// The median of recent status requests.
+    pub time: Duration,
+    /// An operator warning, if the time does not fit this node's timers.
+    pub warning: Option<String>,
 }
 
 /// A node's recent self-reported status.

@@ -7,7 +7,7 @@ use crate::core::{Core, Parts, Raft, TransferRequest};
 use crate::format::raft::TypeConfig;
 use crate::leader::driver::Driver;
 use crate::leader::read_index;
-use crate::model::config::{Config, Member, Start, UpgradePolicy};
+use crate::model::config::{Config, Member, Options, Start, UpgradePolicy};
 use crate::model::error::ReplicaError;
 use crate::peer::connection::{Dialer, Identity};
 use crate::peer::forward::Forwards;
@@ -51,7 +51,7 @@ pub(crate) type Flush =
 /// Opens a node and spawns its tasks on the current runtime.
 pub(crate) async fn open<D: Disk>(
     config: Config,
-    upgrade: UpgradePolicy,
+    options: Options,
     environment: Environment,
     disk: D,
 ) -> Result<Opened, ReplicaError> {
@@ -73,6 +73,7 @@ pub(crate) async fn open<D: Disk>(
             node: config.node,
         },
         transport: environment.transport,
+        timers: options.timers.unwrap_or(config.timing.into()),
     };
     let cluster = match (found, &config.start) {
         (Some(cluster), Start::Join { peers }) => {
@@ -104,7 +105,7 @@ pub(crate) async fn open<D: Disk>(
         cluster,
         time: Clocks::new(environment.wall),
     };
-    let (core, tasks) = assemble(&config, upgrade, own, context, log, machine).await?;
+    let (core, tasks) = assemble(&config, options.upgrade, own, context, log, machine).await?;
     core.raft.run();
     if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
         let members = BTreeMap::from([(core.node, core.own.to_node())]);
@@ -189,10 +190,10 @@ async fn assemble(
         cluster,
         time,
     } = context;
-    let network = Network::new(dialer.clone(), own.node, config.timing);
+    let network = Network::new(dialer.clone());
     let (state, recovery) = (machine.shared(), machine.recovery());
     state.set_format_max(config.format_max)?;
-    let raft_config = Arc::new(config.timing.raft_config(cluster));
+    let raft_config = Arc::new(dialer.timers.raft_config(cluster));
     let raft = Raft::build(own.node, raft_config, network.clone(), log, machine);
     // Log replay may have halted the state machine; prefer that cause.
     let halted = state.halted();
@@ -207,7 +208,7 @@ async fn assemble(
         cluster,
         own,
         zone: config.time_zone.clone(),
-        timing: config.timing,
+        timers: dialer.timers,
         format_max: config.format_max,
         upgrade,
         raft,

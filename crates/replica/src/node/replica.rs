@@ -16,10 +16,11 @@ use crate::cluster::{membership, peer_status};
 use crate::core::proposal_queue::Proposed;
 use crate::core::{Core, clock};
 use crate::format::raft::NodeId;
-use crate::model::config::{Config, Member, UpgradePolicy};
+use crate::model::config::{Config, Member, Options};
 use crate::model::error::ReplicaError;
 use crate::model::request_error::{ForwardError, MembershipError, ProposeError};
-use crate::model::status::{Leadership, Status};
+use crate::model::status::{Leadership, RoundTrip, Status};
+use crate::model::timers::Timers;
 use crate::peer::forward::ForwardedHandler;
 use crate::platform::environment::Environment;
 use crate::store::state_machine::CopyEvent;
@@ -68,20 +69,17 @@ impl Replica {
     /// # Errors
     /// The directory is corrupt, locked or another node's; the address is in use; or joining fails.
     pub async fn open(config: Config) -> Result<Replica, ReplicaError> {
-        Replica::open_with(config, UpgradePolicy::Automatic).await
+        Replica::open_with(config, Options::default()).await
     }
 
-    /// Like [`Replica::open`], with a choice of when the cluster's format may rise.
+    /// Like [`Replica::open`], with optional settings.
     ///
     /// # Errors
     /// As [`Replica::open`].
-    pub async fn open_with(
-        config: Config,
-        upgrade: UpgradePolicy,
-    ) -> Result<Replica, ReplicaError> {
+    pub async fn open_with(config: Config, options: Options) -> Result<Replica, ReplicaError> {
         let (threads, runtime) = Threads::start()?;
         let folder = Folder(config.data.clone());
-        let opening = runtime.spawn(open(config, upgrade, Environment::machine(), folder));
+        let opening = runtime.spawn(open(config, options, Environment::machine(), folder));
         let opened = opening.await.map_err(|_| ReplicaError::Stopped)??;
         Ok(Replica::of(opened, runtime, Some(threads)))
     }
@@ -96,7 +94,20 @@ impl Replica {
         environment: Environment,
         disk: impl Disk,
     ) -> Result<Replica, ReplicaError> {
-        let opened = open(config, UpgradePolicy::Automatic, environment, disk).await?;
+        Replica::open_in_with(config, Options::default(), environment, disk).await
+    }
+
+    /// Like [`Replica::open_in`], with optional settings.
+    ///
+    /// # Errors
+    /// As [`Replica::open`].
+    pub async fn open_in_with(
+        config: Config,
+        options: Options,
+        environment: Environment,
+        disk: impl Disk,
+    ) -> Result<Replica, ReplicaError> {
+        let opened = open(config, options, environment, disk).await?;
         Ok(Replica::of(opened, runtime::Handle::current(), None))
     }
 
@@ -281,6 +292,18 @@ impl Replica {
             tracing::error!("peer status poll was aborted");
         }
         self.status()
+    }
+
+    /// The timers in use.
+    #[must_use]
+    pub fn timers(&self) -> Timers {
+        self.inner.core.timers
+    }
+
+    /// The round trips to the peers that responded recently. [`Replica::survey`] measures them.
+    #[must_use]
+    pub fn round_trips(&self) -> Vec<RoundTrip> {
+        peer_status::round_trips(&self.inner.core)
     }
 
     /// The newest format that this member supports.

@@ -3,16 +3,13 @@
 use crate::format::FormatError;
 use crate::format::raft::NodeId;
 use crate::format::wire::{self, Answer, FRAME_HEADER_BYTES, Greeting, Hello, Purpose, Request};
+use crate::model::timers::Timers;
 use crate::platform::environment::{Stream, Transport};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-
-/// Timeout for connecting, including the handshake.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 /// This node's identity in the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +86,11 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
+    /// Resolves when an idle connection ends or receives unrequested data. Cancel safe.
+    pub(crate) async fn closed(&mut self) {
+        let _ = self.half.fill_buf().await;
+    }
+
     /// Reads the next message and its tail. Not cancel safe.
     pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<(T, Vec<u8>), PeerError> {
         read(&mut self.half, self.tail_bytes_max).await
@@ -100,6 +102,7 @@ impl Reader {
 pub(crate) struct Dialer {
     pub(crate) own: Identity,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) timers: Timers,
 }
 
 impl Dialer {
@@ -110,7 +113,7 @@ impl Dialer {
                 cluster: Some(cluster),
                 ..self.own
             },
-            transport: Arc::clone(&self.transport),
+            ..self.clone()
         }
     }
 
@@ -121,7 +124,7 @@ impl Dialer {
                 cluster: None,
                 node,
             },
-            transport: Arc::clone(&self.transport),
+            ..self.clone()
         }
     }
 
@@ -149,8 +152,9 @@ impl Dialer {
             let (greeting, _) = connection.reader.next::<Greeting>().await?;
             Ok((connection, greeting))
         };
+        let timeout = self.timers.connect_timeout();
         // No request was sent yet, so a failed handshake counts as unreachable.
-        let (connection, greeting) = match tokio::time::timeout(CONNECT_TIMEOUT, greeting).await {
+        let (connection, greeting) = match tokio::time::timeout(timeout, greeting).await {
             Ok(Ok(greeted)) => greeted,
             Ok(Err(PeerError::Unreachable { address, cause })) => {
                 return Err(PeerError::Unreachable { address, cause });

@@ -4,14 +4,15 @@
 //! The handshake checks node and cluster ids, which makes a wrong address harmless. Host names are
 //! resolved on every connect.
 //!
-//! A request takes the connection out of its slot and returns it only after reading the full
-//! response. Cancellation or failure thus drops the connection, and never leaves a stale response
-//! for the next request.
+//! Every node keeps its vote, heartbeat and append connections open to every peer, because a new
+//! leader's lease can be shorter than the time to connect.
 //!
 //! There is no authentication or encryption, so the peer address must be on a private network. TLS
 //! would go between the stream and the framing (`Connection::over`).
 
 pub(crate) mod acknowledged;
+mod addresses;
+mod channel;
 pub(crate) mod connection;
 pub(crate) mod forward;
 pub(crate) mod network;

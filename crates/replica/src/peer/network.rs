@@ -1,7 +1,9 @@
 //! Implements openraft's network traits.
 
 use super::acknowledged::Acknowledged;
-use super::connection::{Connection, Dialer, PeerError};
+use super::addresses::Addresses;
+use super::channel::{Channel, Endpoint, Reply};
+use super::connection::{Dialer, PeerError};
 use super::pre_vote::PreVoteTieBreaker;
 use crate::format::log::MembershipRecord;
 use crate::format::raft::{Membership, Node, NodeId, TypeConfig, Vote};
@@ -9,7 +11,6 @@ use crate::format::wire::{
     Answer, Candidacy, FormatSupport, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
     Standing,
 };
-use crate::model::config::Timing;
 use crate::store::snapshot::SnapshotReader;
 use crate::store::state_machine::Snapshot;
 use openraft::error::{
@@ -24,18 +25,17 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, StorageError};
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Base timeout for a durable append, before adding transfer time.
+/// Base timeout for a durable append, before adding the round trip and transfer time.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum leadership transfer timeout, however short the heartbeat interval.
 const TRANSFER_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// The slowest supported link: 1 MiB per second.
 const BYTES_PER_MS_MIN: u64 = 1_049;
-/// Timeout for a rollback notification.
-const NOTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for a peer to verify its partial snapshot.
 const SNAPSHOT_RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a peer to store one snapshot part.
@@ -45,70 +45,109 @@ const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
-/// Holds an idle connection; empty while it is in use.
-type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Connection>>>;
+type Channels = BTreeMap<(NodeId, Purpose), Arc<Channel>>;
 
 /// Makes a [`PeerClient`] per peer and purpose.
 #[derive(Clone)]
 pub(crate) struct Network {
     dialer: Dialer,
-    /// Current peer addresses. openraft keeps its client when an address changes.
-    addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
-    /// Kept here because openraft creates a new client for every election round.
-    votes: Arc<Mutex<BTreeMap<NodeId, ConnectionSlot>>>,
+    pub(crate) addresses: Addresses,
+    /// Kept here because openraft creates new clients for every election and term.
+    channels: Arc<Mutex<Channels>>,
+    heartbeats_paused: Arc<AtomicBool>,
     acknowledged: Acknowledged,
     pub(crate) tie_breaker: PreVoteTieBreaker,
 }
 
 impl Network {
-    pub(crate) fn new(dialer: Dialer, own: NodeId, timing: Timing) -> Network {
+    pub(crate) fn new(dialer: Dialer) -> Network {
         Network {
-            tie_breaker: PreVoteTieBreaker::new(own, timing.heartbeat()),
+            tie_breaker: PreVoteTieBreaker::new(dialer.own.node, dialer.timers.heartbeat()),
             dialer,
-            addresses: Arc::default(),
-            votes: Arc::default(),
+            addresses: Addresses::default(),
+            channels: Arc::default(),
+            heartbeats_paused: Arc::default(),
             acknowledged: Acknowledged::default(),
         }
     }
 
-    /// Updates peer addresses and drops the state of removed nodes.
+    /// Updates peer addresses, connects to new members and drops the state of removed ones.
     pub(crate) fn update_members(&self, membership: &Membership) {
-        let nodes = membership.nodes();
-        let addresses = nodes.map(|(&node, at)| (node, at.peer.clone()));
-        let addresses: BTreeMap<NodeId, String> = addresses.collect();
-        lock(&self.votes).retain(|node, _| addresses.contains_key(node));
-        self.acknowledged
-            .retain(|node| addresses.contains_key(&node));
-        *lock(&self.addresses) = addresses;
+        let is_member = |node: NodeId| membership.get_node(&node).is_some();
+        self.addresses.update(membership);
+        self.channels().retain(|(node, _), _| is_member(*node));
+        self.acknowledged.retain(is_member);
+        let own = self.dialer.own.node;
+        for (&to, node) in membership.nodes().filter(|(to, _)| **to != own) {
+            for purpose in [Purpose::Votes, Purpose::Heartbeats, Purpose::Appends] {
+                self.channel(to, node, purpose);
+            }
+        }
+    }
+
+    pub(crate) fn pause_heartbeats(&self, paused: bool) {
+        self.heartbeats_paused.store(paused, Ordering::Relaxed);
+    }
+
+    /// The recent round trip to a peer, if it has responded to status requests.
+    pub(crate) fn round_trip(&self, to: NodeId) -> Option<Duration> {
+        self.channels().get(&(to, Purpose::Votes))?.round_trip()
+    }
+
+    fn channels(&self) -> MutexGuard<'_, Channels> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn channel(&self, to: NodeId, node: &Node, purpose: Purpose) -> Arc<Channel> {
+        let open = || {
+            Arc::new(Channel::open(Endpoint {
+                dialer: self.dialer.clone(),
+                to,
+                purpose,
+                addresses: self.addresses.clone(),
+                fallback: node.peer.clone(),
+            }))
+        };
+        match purpose {
+            // The receiver ties a transfer to its connection.
+            Purpose::Snapshots => open(),
+            _ => Arc::clone(self.channels().entry((to, purpose)).or_insert_with(open)),
+        }
     }
 
     fn client(&self, to: NodeId, node: &Node, purpose: Purpose) -> PeerClient {
-        let channel = |purpose, slot| Channel {
-            dialer: self.dialer.clone(),
+        let route = |purpose| Route {
+            from: self.dialer.own.node,
             to,
-            address: node.peer.clone(),
-            addresses: Arc::clone(&self.addresses),
-            purpose,
-            slot,
+            channel: self.channel(to, node, purpose),
         };
         PeerClient {
-            votes: channel(Purpose::Votes, self.vote_slot(to)),
-            bulk: channel(purpose, ConnectionSlot::default()),
-            acknowledged: self.acknowledged.clone(),
-            tie_breaker: self.tie_breaker.clone(),
+            votes: route(Purpose::Votes),
+            bulk: route(purpose),
+            purpose,
+            network: self.clone(),
         }
     }
 
-    fn vote_slot(&self, to: NodeId) -> ConnectionSlot {
-        Arc::clone(lock(&self.votes).entry(to).or_default())
-    }
-
-    pub(crate) async fn standing(&self, to: NodeId, node: &Node) -> Result<Standing, PeerError> {
-        let client = self.client(to, node, Purpose::Votes);
-        match client.votes.ask(&Request::Standing, &[]).await? {
-            Answer::Stands(standing) => Ok(standing),
+    /// A peer's status, and the round trip of the request.
+    pub(crate) async fn standing(
+        &self,
+        to: NodeId,
+        node: &Node,
+    ) -> Result<(Standing, Duration), PeerError> {
+        let reply = self.query(to, node, Request::Standing).await?;
+        match reply.answer {
+            Answer::Stands(standing) => Ok((standing, reply.round_trip)),
             other => Err(PeerError::unexpected(&other)),
         }
+    }
+
+    /// Sends a request that is not part of Raft, with a timeout.
+    async fn query(&self, to: NodeId, node: &Node, request: Request) -> Result<Reply, PeerError> {
+        let channel = self.channel(to, node, Purpose::Votes);
+        let timeout = self.dialer.timers.request_timeout();
+        let reply = tokio::time::timeout(timeout, channel.ask(request, Vec::new())).await;
+        reply.map_err(std::io::Error::from)?
     }
 
     /// Whether a peer allows a newer format.
@@ -117,8 +156,7 @@ impl Network {
         to: NodeId,
         node: &Node,
     ) -> Result<FormatSupport, PeerError> {
-        let client = self.client(to, node, Purpose::Votes);
-        match client.votes.ask(&Request::Format, &[]).await? {
+        match self.query(to, node, Request::Format).await?.answer {
             Answer::Format(support) => Ok(support),
             other => Err(PeerError::unexpected(&other)),
         }
@@ -132,9 +170,8 @@ impl Network {
         index: u64,
         digest: u64,
     ) -> Result<Option<u64>, PeerError> {
-        let client = self.client(to, node, Purpose::Votes);
         let request = Request::Digest { index, digest };
-        match client.votes.ask(&request, &[]).await? {
+        match self.query(to, node, request).await?.answer {
             Answer::Digested { digest } => Ok(digest),
             other => Err(PeerError::unexpected(&other)),
         }
@@ -157,55 +194,28 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// A lazily connected channel to one peer, for one purpose.
-struct Channel {
-    dialer: Dialer,
+/// A channel, with the node ids that openraft's errors name.
+struct Route {
+    from: NodeId,
     to: NodeId,
-    /// The address at creation, used as a fallback.
-    address: String,
-    /// Current peer addresses.
-    addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
-    purpose: Purpose,
-    slot: ConnectionSlot,
+    channel: Arc<Channel>,
 }
 
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Channel {
-    async fn connection(&self, kept: Option<Connection>) -> Result<Connection, PeerError> {
-        if let Some(connection) = kept {
-            return Ok(connection);
-        }
-        let address = lock(&self.addresses).get(&self.to).cloned();
-        let address = address.as_ref().unwrap_or(&self.address);
-        let to = Some(self.to);
-        self.dialer.open(address, to, self.purpose).await
-    }
-
-    async fn ask(&self, request: &Request, tail: &[u8]) -> Result<Answer, PeerError> {
-        let mut slot = self.slot.lock().await;
-        let mut connection = self.connection(slot.take()).await?;
-        let answer = connection.ask(request, tail).await?;
-        *slot = Some(connection);
-        Ok(answer)
-    }
-
+impl Route {
     /// Sends a request with a timeout, and converts errors for openraft.
     async fn rpc(
         &self,
         action: RPCTypes,
-        request: &Request,
-        tail: &[u8],
+        request: Request,
+        tail: Vec<u8>,
         timeout: Duration,
     ) -> Rpc<Answer> {
-        match tokio::time::timeout(timeout, self.ask(request, tail)).await {
-            Ok(Ok(answer)) => Ok(answer),
+        match tokio::time::timeout(timeout, self.channel.ask(request, tail)).await {
+            Ok(Ok(reply)) => Ok(reply.answer),
             Ok(Err(error)) => Err(to_rpc(&error)),
             Err(_) => Err(RPCError::Timeout(Timeout {
                 action,
-                id: self.dialer.own.node,
+                id: self.from,
                 target: self.to,
                 timeout,
             })),
@@ -231,10 +241,10 @@ fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
 
 /// openraft's client for one peer and purpose. Votes and transfers always use their own connection.
 pub(crate) struct PeerClient {
-    votes: Channel,
-    bulk: Channel,
-    acknowledged: Acknowledged,
-    tie_breaker: PreVoteTieBreaker,
+    votes: Route,
+    bulk: Route,
+    purpose: Purpose,
+    network: Network,
 }
 
 impl PeerClient {
@@ -249,10 +259,10 @@ impl PeerClient {
             last: rpc.last_log_id.map(Into::into),
             transfer: rpc.leadership_transfer,
         });
-        let timeout = option.soft_ttl();
+        let timeout = option.hard_ttl();
         match self
             .votes
-            .rpc(RPCTypes::Vote, &request, &[], timeout)
+            .rpc(RPCTypes::Vote, request, Vec::new(), timeout)
             .await?
         {
             Answer::Voted {
@@ -281,8 +291,9 @@ impl PeerClient {
                 acknowledged,
                 lacks,
             };
-            let asking = self.votes.ask(&request, &[]);
-            let _ = tokio::time::timeout(NOTIFY_TIMEOUT, asking).await;
+            let asking = self.votes.channel.ask(request, Vec::new());
+            let timeout = self.network.dialer.timers.request_timeout();
+            let _ = tokio::time::timeout(timeout, asking).await;
         }
     }
 
@@ -295,14 +306,14 @@ impl PeerClient {
             outline: outline.clone(),
         };
         let timeout = SNAPSHOT_RESUME_TIMEOUT;
-        match self.bulk.rpc(action, &resume, &[], timeout).await {
+        match self.bulk.rpc(action, resume, Vec::new(), timeout).await {
             Ok(Answer::SnapshotHeld { bytes }) if bytes <= outline.bytes => Ok(bytes),
             Ok(other) => Err(unexpected(&other)),
             // A peer without resume support closes the connection.
             Err(RPCError::Network(_)) => {
                 let begin = Request::SnapshotBegin { vote, outline };
                 let timeout = SNAPSHOT_PART_TIMEOUT;
-                expect_continue(&self.bulk.rpc(action, &begin, &[], timeout).await?)?;
+                expect_continue(&self.bulk.rpc(action, begin, Vec::new(), timeout).await?)?;
                 Ok(0)
             }
             Err(error) => Err(error),
@@ -314,7 +325,7 @@ impl PeerClient {
         vote: &Vote,
         snapshot: &Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let rpc = async |request: &Request, tail: &[u8], timeout| {
+        let rpc = async |request: Request, tail: Vec<u8>, timeout| {
             self.bulk
                 .rpc(RPCTypes::InstallSnapshot, request, tail, timeout)
                 .await
@@ -323,13 +334,13 @@ impl PeerClient {
         let mut offset = self.resume_snapshot(vote, snapshot).await?;
         while offset < stream.bytes() {
             let part = read_part(stream, offset).await?;
-            expect_continue(&rpc(&Request::SnapshotPart, &part, SNAPSHOT_PART_TIMEOUT).await?)?;
             offset += part.len() as u64;
+            expect_continue(&rpc(Request::SnapshotPart, part, SNAPSHOT_PART_TIMEOUT).await?)?;
         }
-        match rpc(&Request::SnapshotEnd, &[], SNAPSHOT_INSTALL_TIMEOUT).await? {
+        match rpc(Request::SnapshotEnd, Vec::new(), SNAPSHOT_INSTALL_TIMEOUT).await? {
             Answer::SnapshotInstalled { vote: theirs } => {
                 let last = snapshot.meta.last_log_id;
-                self.acknowledged.record(self.bulk.to, vote, last);
+                self.network.acknowledged.record(self.bulk.to, vote, last);
                 Ok(SnapshotResponse::new(theirs.into()))
             }
             other => Err(unexpected(&other).into()),
@@ -376,31 +387,40 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let (request, tail) =
             Request::append(&rpc).map_err(|error| to_rpc(&PeerError::Format(error)))?;
         // Appends get more than the heartbeat interval, or a slow disk would cause endless resends.
-        let timeout = if rpc.entries.is_empty() {
-            option.soft_ttl()
+        let timeout = if self.purpose == Purpose::Heartbeats {
+            if self.network.heartbeats_paused.load(Ordering::Relaxed) {
+                let why = std::io::Error::other("heartbeats are paused without a quorum");
+                return Err(RPCError::Network(NetworkError::new(&why)));
+            }
+            option.hard_ttl()
         } else {
-            APPEND_TIMEOUT + Duration::from_millis(tail.len() as u64 / BYTES_PER_MS_MIN)
+            let transfer = Duration::from_millis(tail.len() as u64 / BYTES_PER_MS_MIN);
+            APPEND_TIMEOUT + self.network.dialer.timers.request_timeout() + transfer
         };
         let answer = self
             .bulk
-            .rpc(RPCTypes::AppendEntries, &request, &tail, timeout)
+            .rpc(RPCTypes::AppendEntries, request, tail, timeout)
             .await?;
         let peer = self.bulk.to;
         match answer {
             Answer::Appended => {
                 let last = rpc.entries.last().map(|entry| entry.log_id);
                 let last = last.or(rpc.prev_log_id);
-                self.acknowledged.record(peer, &rpc.vote, last);
+                self.network.acknowledged.record(peer, &rpc.vote, last);
                 Ok(AppendEntriesResponse::Success)
             }
             Answer::AppendedUpTo(last) => {
                 let last = last.map(Into::into);
-                self.acknowledged.record(peer, &rpc.vote, last);
+                self.network.acknowledged.record(peer, &rpc.vote, last);
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
             Answer::AppendConflict => {
                 let lacks = rpc.prev_log_id;
-                if let Err(error) = self.acknowledged.check_conflict(peer, &rpc.vote, lacks) {
+                if let Err(error) = self
+                    .network
+                    .acknowledged
+                    .check_conflict(peer, &rpc.vote, lacks)
+                {
                     self.notify_rollback(&rpc.vote, &error).await;
                     return Err(to_rpc(&error));
                 }
@@ -425,7 +445,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let last = rpc.last_log_id.map(Into::into);
-        if !self.tie_breaker.may_campaign(last, Instant::now()) {
+        if !self.network.tie_breaker.may_campaign(last, Instant::now()) {
             let why = std::io::Error::other("pre-vote already granted to another candidate");
             return Err(RPCError::Network(NetworkError::new(&why)));
         }
@@ -456,10 +476,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             to: *req.to_node_id(),
             last: req.last_log_id().copied().map(Into::into),
         };
-        let timeout = option.soft_ttl().max(TRANSFER_TIMEOUT_MIN);
+        let timeout = option.hard_ttl().max(TRANSFER_TIMEOUT_MIN);
         let answer = self
             .votes
-            .rpc(RPCTypes::TransferLeader, &request, &[], timeout)
+            .rpc(RPCTypes::TransferLeader, request, Vec::new(), timeout)
             .await?;
         match answer {
             Answer::Transferring => Ok(Ok(())),

@@ -8,8 +8,8 @@ use fermata_pool::outcome::Outcome;
 use fermata_replica::environment::Environment;
 use fermata_replica::store::{Disk, Folder};
 use fermata_replica::{
-    Config, FORMAT_LATEST, Leadership, NodeId, ProposeError, Replica, ReplicaError, Start, Timing,
-    UpgradePolicy,
+    Config, FORMAT_LATEST, Leadership, NodeId, Options, ProposeError, Replica, ReplicaError, Start,
+    Timing, UpgradePolicy,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -121,7 +121,7 @@ impl Cluster {
             }
             None => {
                 let policy = self.policies.get(&node).copied().unwrap_or_default();
-                Replica::open_with(config, policy).await?
+                Replica::open_with(config, Options::default().with_upgrade_policy(policy)).await?
             }
         };
         Ok(self.started(node, replica))

@@ -11,6 +11,7 @@ mod members;
 mod peer_status;
 mod proposals;
 mod resuming;
+mod slow_network;
 mod snapshots;
 mod spans;
 mod upgrades;

@@ -6,7 +6,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::cluster::{
-    ClusterView, MemberBody, NodeView, Role, TransferRequest, Warning, WarningCode,
+    ClusterStatus, ClusterView, MemberBody, NetworkView, NodeView, PeerRoundTrip, Role,
+    TransferRequest, Warning, WarningCode,
 };
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::query::CallQuery;
@@ -24,8 +25,6 @@ use crate::protocol::extract::{Json, OptionalJson, PathNode, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 
-/// Timeout of the quorum check. The status is returned even without a quorum.
-const QUORUM_MS_MAX: u64 = 1_000;
 /// Timeout for writing the audit record of a membership change.
 const RECORD_MS_MAX: u64 = 10_000;
 
@@ -150,12 +149,15 @@ impl AppState {
         }
     }
 
-    async fn cluster(&self) -> ClusterView {
+    async fn cluster(&self) -> ClusterStatus {
         let (status, holds) = tokio::join!(self.replica.survey(), hold_warnings(self));
         let has_quorum = match status.role {
             // The leader checks its quorum. Other nodes trust it until their election timeout.
             replica::Role::Leader => {
-                let asked = timeout(Duration::from_millis(QUORUM_MS_MAX), self.replica.confirm());
+                let asked = timeout(
+                    self.replica.timers().request_timeout() * 2,
+                    self.replica.confirm(),
+                );
                 matches!(asked.await, Ok(Ok(())))
             }
             replica::Role::Learner
@@ -163,7 +165,7 @@ impl AppState {
             | replica::Role::Candidate
             | replica::Role::Stopped => status.leader.is_some(),
         };
-        ClusterView {
+        let cluster = ClusterView {
             cluster_id: status.cluster.clone(),
             node: status.node,
             leader: status.leader,
@@ -181,8 +183,27 @@ impl AppState {
                 .map(warning)
                 .chain(holds)
                 .collect(),
-        }
+        };
+        ClusterStatus::new(cluster, Some(network(&self.replica)))
     }
+}
+
+fn network(replica: &replica::Replica) -> NetworkView {
+    let us = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    let timers = replica.timers();
+    let mut network = NetworkView::default();
+    network.heartbeat_ms = us(timers.heartbeat()) / 1_000;
+    network.election_timeout_ms = us(timers.election_timeout()) / 1_000;
+    network.connect_timeout_ms = us(timers.connect_timeout()) / 1_000;
+    network.round_trip_us_max = us(timers.round_trip_max());
+    for measured in replica.round_trips() {
+        let mut peer = PeerRoundTrip::default();
+        peer.node = measured.node;
+        peer.round_trip_us = us(measured.time);
+        peer.warning = measured.warning;
+        network.peers.push(peer);
+    }
+    network
 }
 
 fn warning(warning: replica::Warning) -> Warning {

@@ -211,7 +211,9 @@ impl RoutedRequest<'_> {
             actor.write(&mut self.call.headers);
         }
         if self.mode == ResponseMode::Immediate || self.deadline.is_given {
-            let left_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
+            // The leader's response must get back before the deadline here.
+            let transit = self.app.replica.timers().round_trip_max().min(deadline / 4);
+            let left_ms = u64::try_from((deadline - transit).as_millis()).unwrap_or(u64::MAX);
             let value = HeaderValue::from(left_ms);
             self.call.headers.insert(headers::TIMEOUT_MS, value);
         }

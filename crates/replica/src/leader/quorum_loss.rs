@@ -1,0 +1,23 @@
+//! Pauses the heartbeats of a leader that has lost its quorum.
+//!
+//! Followers that still hear such a leader would never vote for another. Pauses alternate with
+//! probes, in case the quorum returns. openraft's own version pauses as soon as the lease expires,
+//! which turns every slow reconnect into an election.
+
+use crate::core::Core;
+use tokio::time::{Instant, sleep};
+
+/// The length of the grace period, each pause and each probe. An election starts within two leases.
+const PHASE_LEASES: u32 = 3;
+
+/// Runs until cancelled at the end of the term.
+pub(super) async fn pause_heartbeats(core: &Core) {
+    let elected = Instant::now();
+    let lease = core.timers.lease();
+    loop {
+        let silent = core.quorum_ack_age().unwrap_or_else(|| elected.elapsed());
+        let phase = silent.as_millis() / (lease * PHASE_LEASES).as_millis();
+        core.network.pause_heartbeats(phase % 2 == 1);
+        sleep(lease / 2).await;
+    }
+}

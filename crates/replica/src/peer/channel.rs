@@ -1,0 +1,217 @@
+//! A reconnecting channel to one peer, which carries one request at a time.
+//!
+//! A task owns the connection, so a caller's timeout cancels neither a dial nor a request that was
+//! sent. The task reads a late response and discards it. If a response is long overdue, the task
+//! dials a replacement while it waits, and keeps the connection that works first.
+
+use super::addresses::Addresses;
+use super::connection::{Connection, Dialer, PeerError};
+use crate::format::raft::NodeId;
+use crate::format::wire::{Answer, Purpose, Request};
+use futures_util::StreamExt;
+use futures_util::future::select_ok;
+use futures_util::stream::FuturesUnordered;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// The time between dials while no request is waiting.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Concurrent attempts of one dial.
+const ATTEMPTS_MAX: u32 = 8;
+const SAMPLES_MAX: usize = 5;
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Recent round trips of status requests, each with the time at which it was sent.
+type Samples = Arc<Mutex<VecDeque<(Instant, Duration)>>>;
+
+/// What a channel connects to.
+pub(super) struct Endpoint {
+    pub(super) dialer: Dialer,
+    pub(super) to: NodeId,
+    pub(super) purpose: Purpose,
+    pub(super) addresses: Addresses,
+    /// Used while `addresses` does not list the peer.
+    pub(super) fallback: String,
+}
+
+/// Dropping the channel closes its connection.
+pub(super) struct Channel {
+    calls: mpsc::Sender<Call>,
+    samples: Samples,
+    task: AbortHandle,
+}
+
+pub(super) struct Reply {
+    pub(super) answer: Answer,
+    /// Excludes dialling and queueing.
+    pub(super) round_trip: Duration,
+}
+
+struct Call {
+    request: Request,
+    tail: Vec<u8>,
+    reply: oneshot::Sender<Result<Reply, PeerError>>,
+}
+
+impl Channel {
+    /// Starts connecting in the background.
+    pub(super) fn open(endpoint: Endpoint) -> Channel {
+        // Further callers wait in `send`, where a timeout frees their request.
+        let (calls, queued) = mpsc::channel(1);
+        let samples = Samples::default();
+        let worker = Worker {
+            endpoint,
+            queued,
+            samples: Arc::clone(&samples),
+        };
+        let task = tokio::spawn(worker.run()).abort_handle();
+        Channel {
+            calls,
+            samples,
+            task,
+        }
+    }
+
+    /// Sends a request at most once. The caller sets the timeout.
+    pub(super) async fn ask(&self, request: Request, tail: Vec<u8>) -> Result<Reply, PeerError> {
+        let stopped = || PeerError::Broken(io::ErrorKind::ConnectionAborted.into());
+        let (reply, replied) = oneshot::channel();
+        let call = Call {
+            request,
+            tail,
+            reply,
+        };
+        self.calls.send(call).await.map_err(|_| stopped())?;
+        replied.await.map_err(|_| stopped())?
+    }
+
+    /// The median round trip of recent status requests, including late ones.
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = samples
+            .iter()
+            .filter(|(at, _)| at.elapsed() < SAMPLE_AGE_MAX);
+        let mut times: Vec<Duration> = recent.map(|(_, time)| *time).collect();
+        times.sort_unstable();
+        Some(times[times.len().checked_sub(1)? / 2])
+    }
+}
+
+impl Drop for Channel {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct Worker {
+    endpoint: Endpoint,
+    queued: mpsc::Receiver<Call>,
+    samples: Samples,
+}
+
+impl Worker {
+    async fn run(mut self) {
+        let mut waiting = None;
+        loop {
+            let next_dial = Instant::now() + REDIAL_INTERVAL;
+            match self.endpoint.dial().await {
+                Ok(connection) => self.serve(connection, waiting).await,
+                Err(error) => {
+                    if let Some(call) = waiting.or_else(|| self.queued.try_recv().ok()) {
+                        // The caller may have timed out.
+                        let _ = call.reply.send(Err(error));
+                    }
+                }
+            }
+            waiting = tokio::select! {
+                Some(call) = self.queued.recv() => Some(call),
+                () = sleep_until(next_dial) => None,
+            };
+        }
+    }
+
+    /// Sends requests until the connection is lost.
+    async fn serve(&mut self, mut connection: Connection, mut waiting: Option<Call>) {
+        loop {
+            if let Some(call) = waiting.filter(|call| !call.reply.is_closed()) {
+                match self.exchange(connection, call).await {
+                    Some(usable) => connection = usable,
+                    None => return,
+                }
+            }
+            waiting = tokio::select! {
+                biased;
+                () = connection.reader.closed() => return,
+                Some(call) = self.queued.recv() => Some(call),
+            };
+        }
+    }
+
+    /// Returns the connection for the next request, if one is usable.
+    async fn exchange(&self, mut connection: Connection, mut call: Call) -> Option<Connection> {
+        let sent = Instant::now();
+        let replacement = async {
+            call.reply.closed().await;
+            sleep_until(sent + self.endpoint.dialer.timers.lease()).await;
+            self.endpoint.dial().await
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = connection.ask(&call.request, &call.tail) => answer,
+            replacement = replacement => return replacement.ok(),
+        };
+        let round_trip = sent.elapsed();
+        // Other requests may wait for the peer's disk.
+        if matches!(answer, Ok(Answer::Stands(_))) {
+            let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+            samples.push_front((sent, round_trip));
+            samples.truncate(SAMPLES_MAX);
+        }
+        let usable = answer.is_ok().then_some(connection);
+        // The caller may have timed out.
+        let _ = call
+            .reply
+            .send(answer.map(|answer| Reply { answer, round_trip }));
+        usable
+    }
+}
+
+impl Endpoint {
+    /// Starts staggered attempts until one ends, so that a lost packet or an outdated address does
+    /// not cost a whole connect timeout.
+    async fn dial(&self) -> Result<Connection, PeerError> {
+        let timers = self.dialer.timers;
+        let stagger = timers.lease().max(timers.connect_timeout() / ATTEMPTS_MAX);
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            attempts.push(self.attempt());
+            tokio::select! {
+                biased;
+                Some(ended) = attempts.next() => return ended,
+                () = sleep(stagger) => {}
+            }
+        }
+    }
+
+    async fn attempt(&self) -> Result<Connection, PeerError> {
+        let mut addresses = self.addresses.of(self.to);
+        if addresses.is_empty() {
+            addresses.push(self.fallback.clone());
+        }
+        let mut dials = Vec::new();
+        for address in &addresses {
+            dials.push(Box::pin(self.dialer.open(
+                address,
+                Some(self.to),
+                self.purpose,
+            )));
+        }
+        let (connection, _) = select_ok(dials).await?;
+        Ok(connection)
+    }
+}
