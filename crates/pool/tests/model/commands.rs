@@ -134,6 +134,7 @@ impl Model {
         let targets = launch.targets.clone().filter(|targets| !targets.is_empty());
         let lease_s = launch.lease_s.and_then(|it| u32::try_from(it).ok());
         Ok(Plan {
+            params: launch.params.clone().or_else(|| event?.params.clone()),
             priority: launch
                 .priority
                 .unwrap_or(event.map_or(0, |event| event.priority)),

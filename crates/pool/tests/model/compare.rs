@@ -86,6 +86,12 @@ fn jobs(model: &Model, pool: &Pool) -> Differs {
         same(format!("standing of {id}"), standing, pool.standing(id))?;
         let view = pool.job(id).ok_or("no view of a job that stands")?;
         same(format!("attempts of {id}"), job.attempt, view.job.attempt)?;
+        same(format!("code of {id}"), job.code, view.job.exit_code())?;
+        same(
+            format!("params of {id}"),
+            job.plan.params.as_deref(),
+            view.params,
+        )?;
         same(format!("retries of {id}"), job.retries, view.job.retries)?;
         if !job.is_final() {
             same(format!("timeouts of {id}"), job.timeouts, view.job.timeouts)?;

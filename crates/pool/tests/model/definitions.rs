@@ -99,9 +99,10 @@ impl Model {
             }
             // Deleting a missing override does nothing.
             Command::DeleteOverride { scope } if self.override_of(scope).is_none() => Answer::Done,
-            Command::PutOverride { .. } | Command::DeleteOverride { .. } | Command::ResetStats => {
-                self.told(command)
-            }
+            Command::PutOverride { .. }
+            | Command::DeleteOverride { .. }
+            | Command::ResetStats
+            | Command::RaiseFormat { .. } => self.told(command),
             _ => Answer::Done,
         };
         self.examine_queues();

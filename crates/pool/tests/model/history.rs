@@ -29,6 +29,7 @@ pub(crate) enum Gate {
 pub(crate) struct Plan {
     pub(crate) event: Option<Box<str>>,
     pub(crate) priority: i8,
+    pub(crate) params: Option<Box<[u8]>>,
     pub(crate) targets: Vec<Box<str>>,
     pub(crate) algo: Algo,
     pub(crate) executor: Executor,
@@ -130,6 +131,7 @@ pub(crate) enum Fact {
     Ended {
         job: Number,
         result: Result<i32, Reason>,
+        code: Option<i32>,
     },
     Forgotten(Number),
     /// A window was removed.
@@ -162,6 +164,7 @@ pub(crate) struct Job<'a> {
     pub(crate) start: Option<&'a Start>,
     pub(crate) confirmed_at: Instant,
     pub(crate) ended_at: Instant,
+    pub(crate) code: Option<i32>,
     pub(crate) stop: Option<Reason>,
     pub(crate) forgotten: bool,
     pub(crate) warnings: Vec<(&'static str, &'a [Number])>,
@@ -207,6 +210,7 @@ impl<'a> Job<'a> {
             start: None,
             confirmed_at: lease.heard_at,
             ended_at: lease.heard_at,
+            code: None,
             stop: None,
             forgotten: false,
             warnings: Vec::new(),
@@ -360,7 +364,8 @@ impl Model {
                     job.timeouts = 0;
                     job.stop = None;
                 }
-                Fact::Ended { job, result } => {
+                Fact::Ended { job, result, code } => {
+                    jobs[*job].code = *code;
                     jobs[*job].phase = Phase::Ended(*result);
                     jobs[*job].ended_at = now;
                 }

@@ -204,7 +204,10 @@ fn run_scenarios(test: &str, drawn: &impl Strategy<Value = Scenario>, seed: u64,
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(config, rng);
     let commands = Cell::new(0);
-    let ran = runner.run(drawn, |scenario| {
+    let ran = runner.run(&(drawn, 1..=2_u32), |(mut scenario, format)| {
+        scenario
+            .given
+            .insert(0, Command::RaiseFormat { to: format });
         let told = tell(&scenario, check_interval).map_err(TestCaseError::fail)?;
         commands.set(commands.get() + told);
         Ok(())

@@ -69,7 +69,17 @@ impl Model {
         unfinished.map(|job| job.number).collect()
     }
 
+    fn is_format_2(&self) -> bool {
+        self.facts
+            .iter()
+            .any(|fact| matches!(fact, Fact::Told(Command::RaiseFormat { to: 2 })))
+    }
+
     fn time_out(&mut self, number: Number) {
+        let server = self.job(number).server().map(Box::from);
+        if let Some(server) = server.filter(|_| self.is_format_2()) {
+            self.push(Fact::Offline(server));
+        }
         let timeouts = self.job(number).timeouts + 1;
         if timeouts >= self.settings().max_start_attempts {
             self.end(number, Err(Reason::StartTimeout));
@@ -146,6 +156,9 @@ impl Model {
     pub(crate) fn end(&mut self, number: Number, result: Result<i32, Reason>) {
         let job = self.job(number);
         let starting = job.phase == Phase::Starting;
+        let code = result
+            .ok()
+            .filter(|_| job.stop.is_none() || self.is_format_2());
         let result = match job.stop.filter(|_| job.phase == Phase::Active) {
             Some(reason) => Err(reason),
             None => result,
@@ -168,6 +181,7 @@ impl Model {
             None => self.push(Fact::Ended {
                 job: number,
                 result,
+                code,
             }),
         }
     }

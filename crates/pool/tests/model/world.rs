@@ -135,6 +135,7 @@ fn launch() -> impl Strategy<Value = Operation> {
             let event = event.map(|number| id("e", number));
             let launch = Launch {
                 event: if workflow { Some("w".into()) } else { event },
+                params: priority.map(|it| it.to_string().into_bytes().into()),
                 priority,
                 limits,
                 targets,
@@ -229,6 +230,7 @@ fn wish() -> impl Strategy<Value = Operation> {
         1 => Just(Command::ResetAll),
         4 => scope().prop_map(|scope| Command::DeleteOverride { scope }),
         1 => Just(Command::ResetStats),
+        1 => Just(Command::RaiseFormat { to: 2 }),
     ];
     prop_oneof![
         60 => launch(),

@@ -57,7 +57,7 @@ fn fixture(name: &str, written_now: &[u8]) -> Vec<u8> {
     fixture_of(1, name, written_now)
 }
 
-fn fixture_of(format: u32, name: &str, written_now: &[u8]) -> Vec<u8> {
+pub(super) fn fixture_of(format: u32, name: &str, written_now: &[u8]) -> Vec<u8> {
     let path = format!(
         "{}/tests/store/fixtures/v{format}/{name}.hex",
         env!("CARGO_MANIFEST_DIR")

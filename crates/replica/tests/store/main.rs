@@ -11,6 +11,7 @@
 mod damage;
 mod data_dir;
 mod durable;
+mod format_2;
 mod formats;
 mod full_disk;
 mod inspection;

@@ -11,6 +11,7 @@ mod drains;
 mod forwarding;
 mod harness;
 mod jobs;
+mod memory;
 mod poll;
 mod retries;
 mod start_actions;

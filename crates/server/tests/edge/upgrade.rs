@@ -46,7 +46,12 @@ async fn a_follower_names_an_old_leader() {
         view["held_back_by"][0]["reason"] == "unsupported"
     })
     .await;
-    for response in [new.post(UPGRADE, json!({})).await, new.get(VALUES).await] {
+    for response in [
+        new.post(UPGRADE, json!({})).await,
+        new.get(VALUES).await,
+        new.put("/v1/settings/memory", json!({"budget_bytes": 1 << 20}))
+            .await,
+    ] {
         assert_eq!(response.status, 409);
         let detail = response.json()["detail"].to_string();
         assert!(

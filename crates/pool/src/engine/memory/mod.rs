@@ -115,3 +115,6 @@ impl Pool {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;
