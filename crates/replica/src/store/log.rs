@@ -19,6 +19,7 @@ use super::data_dir::DirectoryLock;
 use crate::format::log::{LogId, StoredPayload, Vote, payload_bytes};
 use crate::format::raft::{self, LogEntry, TypeConfig};
 use crate::model::error::ReplicaError;
+use futures_util::{Stream, TryStreamExt, stream};
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -43,7 +44,7 @@ pub const CACHE_BYTES_MAX: usize = 8 << 20;
 pub const CACHE_ENTRIES_MAX: usize = 100_000;
 /// Queued bytes at which writers block.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of a replication read, unless a single entry is larger.
+/// Maximum size of a read for replication or applying, unless a single entry is larger.
 pub const READ_BYTES_MAX: u64 = 1 << 20;
 /// An entry's size without its payload.
 const ENTRY_OVERHEAD_BYTES: u64 = 32;
@@ -240,26 +241,50 @@ fn entry((id, payload): (LogId, StoredPayload)) -> LogEntry {
     LogEntry::new(id.into(), payload.0)
 }
 
+fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let from = match range.start_bound() {
+        Bound::Included(&index) => index,
+        Bound::Excluded(&index) => index.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let to = match range.end_bound() {
+        Bound::Included(&index) => index.saturating_add(1),
+        Bound::Excluded(&index) => index,
+        Bound::Unbounded => u64::MAX,
+    };
+    (from, to)
+}
+
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<LogEntry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let from = match range.start_bound() {
-            Bound::Included(&index) => index,
-            Bound::Excluded(&index) => index.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let to = match range.end_bound() {
-            Bound::Included(&index) => index.saturating_add(1),
-            Bound::Excluded(&index) => index,
-            Bound::Unbounded => u64::MAX,
-        };
+        let (from, to) = half_open(&range);
         if from >= to {
             return Ok(Vec::new());
         }
         let log = self.read();
         log.read(from, to).map(|read| read.map(entry)).collect()
+    }
+
+    /// Reads in pieces. The default loads all entries to apply at once, however far behind the
+    /// state machine is.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<LogEntry>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (from, to) = half_open(&range);
+        let pieces = stream::try_unfold((self.clone(), from), move |(mut log, from)| async move {
+            let entries = log.limited_get_log_entries(from, to).await?;
+            let next = entries.last().map(|last| last.log_id.index + 1);
+            let piece = stream::iter(entries.into_iter().map(io::Result::Ok));
+            io::Result::Ok(next.map(|next| (piece, (log, next))))
+        });
+        pieces.try_flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<raft::Vote>> {

@@ -1,5 +1,7 @@
 //! Launching, reading and listing jobs.
 
+use std::sync::Arc;
+
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -15,6 +17,7 @@ use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobFilter;
 use http::StatusCode;
+use tokio::time::Instant;
 
 use crate::convert::to_api::{self, Detail};
 use crate::convert::{from_api, rates, rejections};
@@ -24,6 +27,7 @@ use crate::idempotency::{fingerprint, job_id};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Id, Query};
 use crate::protocol::response::{self, ApiError, json};
+use crate::state::capacity::RequestSlot;
 use crate::state::{AppState, unexpected};
 
 /// Maximum rows scanned per page. A selective filter returns a short page instead of blocking the
@@ -45,6 +49,8 @@ pub(crate) async fn launch(
     }
     let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
     let key = key.as_deref();
+    // Reading the body drops the request, but the body must stay counted while it is in memory.
+    let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
     let body = extract::body(request, &app).await?;
     match Launches::decode(&body)? {
         Launches::One(request) => {
@@ -273,6 +279,18 @@ impl AppState {
         deadline: Deadline,
         launches: Vec<Result<Launch, Problem>>,
     ) -> Result<Response, ApiError> {
+        // The response repeats each job's parameters, so it can be far larger than the request.
+        let params_bytes = self.replica.read(|pool| {
+            launches
+                .iter()
+                .flatten()
+                .map(|launch| pool.params_len(launch))
+                .sum()
+        });
+        // Leave half of the time for the commit.
+        let now = Instant::now();
+        let until = now + deadline.at.saturating_duration_since(now) / 2;
+        let reservation = self.capacity.reserve_response(params_bytes, until).await?;
         let mut checked: Vec<Result<Box<str>, Problem>> = Vec::with_capacity(launches.len());
         let mut commands = Vec::with_capacity(launches.len());
         for launch in launches {
@@ -299,7 +317,8 @@ impl AppState {
             };
             results.push(result(launched.map_err(|problem| in_batch(problem, place))));
         }
-        Ok(self.batch_response(&BatchAnswer { results }))
+        let response = self.batch_response(&BatchAnswer { results });
+        reservation.attach(response).await
     }
 }
 

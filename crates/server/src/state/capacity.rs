@@ -1,15 +1,22 @@
-//! Limits on concurrent requests, long polls and buffered body bytes.
+//! Limits on concurrent requests, long polls and buffered request and response bytes.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::{Body, Bytes};
+use axum::response::Response;
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::problem::{ErrorCode, Problem};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
 
 use crate::config::Config;
 use crate::protocol::response::ApiError;
+
+/// Maximum bytes of parameters in all batch responses that are being built or sent.
+const RESPONSE_BYTES_MAX: u32 = 128 << 20;
+/// Smaller responses reserve nothing, so that large ones cannot hold them up.
+const RESERVED_BYTES_MIN: usize = 256 << 10;
 
 pub(crate) struct Capacity {
     calls_max: usize,
@@ -17,6 +24,7 @@ pub(crate) struct Capacity {
     calls: Arc<Semaphore>,
     held: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
+    response_bytes: Arc<Semaphore>,
 }
 
 /// The capacity that one request and its body use.
@@ -42,6 +50,7 @@ impl Capacity {
             calls: Arc::new(Semaphore::new(config.calls_max)),
             held: Arc::new(Semaphore::new(config.held_max)),
             body_bytes: Arc::new(Semaphore::new(config.body_bytes_max)),
+            response_bytes: Arc::new(Semaphore::new(RESPONSE_BYTES_MAX as usize)),
         }
     }
 
@@ -63,6 +72,31 @@ impl Capacity {
             taken: Mutex::new(taken),
             held: Arc::clone(&self.held),
         }))
+    }
+
+    /// Waits for capacity for a response. Call it before proposing, while failing is still safe.
+    pub(crate) async fn reserve_response(
+        &self,
+        bytes: usize,
+        until: Instant,
+    ) -> Result<Reservation, ApiError> {
+        if bytes < RESERVED_BYTES_MIN {
+            return Ok(Reservation(None));
+        }
+        let bytes = u32::try_from(bytes)
+            .unwrap_or(u32::MAX)
+            .min(RESPONSE_BYTES_MAX);
+        match timeout_at(
+            until,
+            Arc::clone(&self.response_bytes).acquire_many_owned(bytes),
+        )
+        .await
+        {
+            Ok(Ok(permit)) => Ok(Reservation(Some(permit))),
+            _ => Err(ApiError::overloaded(
+                "too many response bytes buffered on this node",
+            )),
+        }
     }
 
     /// Reads a body, reserving buffer capacity as it arrives.
@@ -100,6 +134,36 @@ impl Capacity {
     }
 }
 
+/// Capacity for one response.
+pub(crate) struct Reservation(Option<OwnedSemaphorePermit>);
+
+impl Reservation {
+    /// Keeps the capacity until the response's bytes are freed, which a slow client delays.
+    pub(crate) async fn attach(self, response: Response) -> Result<Response, ApiError> {
+        let Some(permit) = self.0 else {
+            return Ok(response);
+        };
+        let (parts, body) = response.into_parts();
+        let body = body.collect().await.map_err(|_| ApiError::unknown())?;
+        let body = Bytes::from_owner(ReservedBytes {
+            bytes: body.to_bytes(),
+            _permit: permit,
+        });
+        Ok(Response::from_parts(parts, body.into()))
+    }
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl RequestSlot {
     /// Switches to a long-poll slot and releases the request slot and body capacity.
     pub(crate) fn hold(&self) -> Result<(), ApiError> {
@@ -129,4 +193,22 @@ impl RequestSlot {
 pub(crate) fn too_large() -> Problem {
     let detail = format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes");
     Problem::new(ErrorCode::BodyTooLarge, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_response_holds_its_capacity_until_its_bytes_are_freed() {
+        let capacity = Capacity::new(&Config::default());
+        let reserve = |bytes| capacity.reserve_response(bytes, Instant::now());
+        let all = reserve(usize::MAX).await.unwrap();
+        let response = all.attach(Response::new("{}".into())).await.unwrap();
+        let bytes = response.into_body().collect().await.unwrap().to_bytes();
+        assert!(reserve(RESERVED_BYTES_MIN).await.is_err());
+        assert!(reserve(RESERVED_BYTES_MIN - 1).await.is_ok());
+        drop(bytes);
+        assert!(reserve(usize::MAX).await.is_ok());
+    }
 }

@@ -399,6 +399,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         drop(machine);
         known.inspect_err(|error| self.shared.halt(error.clone()))?;
         drop(old);
+        tracing::info!(bytes = offset, "snapshot installed");
         self.shared
             .applied
             .send_replace(meta.last_log_id.map_or(0, |id| id.index));

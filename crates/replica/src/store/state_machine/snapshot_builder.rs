@@ -14,6 +14,10 @@ use tokio::time::Instant;
 
 /// The longest pause between two steps of a snapshot.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// A step ends early at this size, since [`ROWS_PER_STEP`] rows of parameters can take 32 MB.
+const STEP_BYTES_MAX: usize = 1 << 20;
+/// Rows read between two checks of the size.
+const ROWS_PER_CHECK: usize = 10;
 
 /// Builds a snapshot of the state as of the builder's creation.
 #[derive(Debug)]
@@ -59,12 +63,17 @@ impl SnapshotBuilder {
                 if machine.installed != self.installed {
                     return Ok(None);
                 }
-                self.owns_walk = machine.pool.walk(ROWS_PER_STEP, &mut |row| {
-                    rows += 1;
-                    if let Err(error) = encode_row(row, &mut stream) {
-                        fault.get_or_insert(error);
+                for _ in 0..ROWS_PER_STEP / ROWS_PER_CHECK {
+                    self.owns_walk = machine.pool.walk(ROWS_PER_CHECK, &mut |row| {
+                        rows += 1;
+                        if let Err(error) = encode_row(row, &mut stream) {
+                            fault.get_or_insert(error);
+                        }
+                    });
+                    if !self.owns_walk || stream.len() >= STEP_BYTES_MAX {
+                        break;
                     }
-                });
+                }
                 self.owns_walk
             };
             if let Some(fault) = fault {
