@@ -1,14 +1,11 @@
-//! Both sides of the protocol by which a node joins a cluster.
+//! Cluster discovery, and the responses to a node that joins.
 //!
 //! The first node generates the cluster id. Every other node learns it from a peer ([`seek`]),
 //! opens its data directory under that id, and announces itself to the leader until it is a voter
-//! ([`announce`]). The same announcement reports changed addresses.
+//! ([`super::announce`]). The same announcement reports changed addresses.
 //!
 //! A node id belongs to one disk. An empty data directory under a known id has lost its votes and
 //! acknowledgements, so it is rejected: remove the old id and join under a new one.
-//!
-//! A node that was removed while offline finds out when it has had no leader for a while and
-//! announces itself. Until then it campaigns and gets no votes.
 
 use super::membership::{
     CHANGE_TIMEOUT, admit, change, check, has_caught_up, id_reuse_error, is_leader, promote,
@@ -34,13 +31,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a new node tries to discover its cluster.
 const SEEK_TIMEOUT: Duration = Duration::from_secs(30);
 
-const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// How often a voter checks that there is a leader.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Time without a leader after which a node checks whether it was removed.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Discovers the cluster id, retrying the peers until one knows the leader.
 ///
@@ -52,7 +43,7 @@ pub(crate) async fn seek(
     format_max: u32,
 ) -> Result<u128, ReplicaError> {
     let until = Instant::now() + SEEK_TIMEOUT;
-    let mut last = "no peers configured".to_owned();
+    let mut last = "no join address belongs to another node".to_owned();
     while Instant::now() < until {
         for peer in peers {
             match seek_at(without_cluster, peer, format_max).await {
@@ -129,7 +120,7 @@ async fn ask(dialer: &Dialer, address: &str, request: Request) -> Result<Answer,
     exchange(dialer, connection, &request).await
 }
 
-async fn exchange(
+pub(super) async fn exchange(
     dialer: &Dialer,
     mut connection: Connection,
     request: &Request,
@@ -137,74 +128,6 @@ async fn exchange(
     let limit = CHANGE_TIMEOUT + dialer.timers.request_timeout();
     let answer = timeout(limit, connection.ask(request, &[])).await;
     answer.map_err(std::io::Error::from)?
-}
-
-/// Announces this node until it is a voter with current addresses, and again after a period without
-/// a leader, in case it was removed. `peers` are the configured join addresses.
-pub(crate) async fn announce(core: &Core, peers: &[String]) {
-    let mut hint: Option<Member> = None;
-    let mut turn = 0;
-    let mut led = Instant::now();
-    // A node with a log has joined before, and must not rejoin after removal.
-    let has_log = core.raft.is_initialized().await;
-    let mut join = !peers.is_empty() && has_log.is_ok_and(|has_log| !has_log);
-    loop {
-        if is_leader(core) || core.other_leader().is_some() {
-            led = Instant::now();
-        }
-        if is_registered_voter(core) && led.elapsed() < LEADERLESS_TIMEOUT {
-            join = false;
-            sleep(CHECK_INTERVAL).await;
-            continue;
-        }
-        let leader = core.other_leader().or_else(|| hint.take());
-        let address = leader.map(|leader| leader.peer).or_else(|| {
-            let others = others(core, peers);
-            turn += 1;
-            let place = turn % others.len().max(1);
-            others.into_iter().nth(place)
-        });
-        let own = core.own.clone().into();
-        match address {
-            _ if is_leader(core) => drop(handle_announce(core, own, join, core.format_max).await),
-            Some(address) => {
-                let request = Request::Announce {
-                    member: own,
-                    join,
-                    format_max: core.format_max,
-                };
-                match ask(&core.dialer, &address, request).await {
-                    Ok(Answer::AskLeader { leader }) => hint = leader.map(Into::into),
-                    Ok(Answer::Refused { why }) => {
-                        tracing::error!(why, "the cluster rejected this node");
-                        core.raft.runtime_config().elect(false);
-                        core.kept_out.get_or_init(|| why);
-                        // Wake leadership watchers so that they see `kept_out`.
-                        core.leadership.send_modify(|_| {});
-                        return;
-                    }
-                    Ok(_) => {}
-                    Err(error) => tracing::debug!(%error, address, "cannot announce this node"),
-                }
-            }
-            None => {}
-        }
-        sleep(RETRY_DELAY).await;
-    }
-}
-
-/// Addresses of all peers that may know the leader.
-fn others(core: &Core, peers: &[String]) -> Vec<String> {
-    let members = core.members();
-    let others = members.nodes().filter(|(node, _)| **node != core.node);
-    let others = others.map(|(_, at)| at.peer.clone());
-    peers.iter().cloned().chain(others).collect()
-}
-
-/// Whether this node is a voter with up-to-date addresses.
-fn is_registered_voter(core: &Core) -> bool {
-    core.member(core.node).as_ref() == Some(&core.own)
-        && core.members().voter_ids().any(|voter| voter == core.node)
 }
 
 /// Responds to a discovery request.
@@ -250,12 +173,15 @@ pub(crate) async fn handle_announce(
     join: bool,
     format_max: u32,
 ) -> Answer {
+    let member = Member::from(record);
+    if check(&member).is_ok() {
+        core.network.addresses.discover(member.node, &member.peer);
+    }
     if !is_leader(core) {
         return Answer::AskLeader {
             leader: core.other_leader().map(Into::into),
         };
     }
-    let member = Member::from(record);
     if let Err(why) = check(&member) {
         return Answer::Refused { why };
     }

@@ -1,5 +1,6 @@
 //! Cluster management: membership, peer status, divergence detection and format upgrades.
 
+pub(crate) mod announce;
 pub(crate) mod divergence;
 pub(crate) mod join;
 pub(crate) mod membership;

@@ -1,6 +1,6 @@
 //! Node startup: binds the peer address, opens the store and spawns the tasks.
 
-use crate::cluster::{divergence, join, membership};
+use crate::cluster::{announce, divergence, join, membership};
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
 use crate::core::{Core, Parts, Raft, TransferRequest};
@@ -75,14 +75,20 @@ pub(crate) async fn open<D: Disk>(
         transport: environment.transport,
         timers: options.timers.unwrap_or(config.timing.into()),
     };
+    let mut peers = match &config.start {
+        Start::Join { peers } => peers.clone(),
+        Start::Bootstrap | Start::Restart => Vec::new(),
+    };
+    // Nodes often share one list of join addresses.
+    peers.retain(|peer| *peer != own.peer && peer.parse() != Ok(peer_address));
     let cluster = match (found, &config.start) {
-        (Some(cluster), Start::Join { peers }) => {
-            ensure_same_cluster(&config, cluster, &dialer, peers).await?;
+        (Some(cluster), Start::Join { .. }) => {
+            ensure_same_cluster(&config, cluster, &dialer, &peers).await?;
             cluster
         }
         (Some(cluster), _) => cluster,
         (None, Start::Bootstrap) => random(),
-        (None, Start::Join { peers }) => join::seek(&dialer, peers, config.format_max).await?,
+        (None, Start::Join { .. }) => join::seek(&dialer, &peers, config.format_max).await?,
         (None, Start::Restart) => {
             return Err(ReplicaError::NothingThere {
                 folder: config.data,
@@ -95,10 +101,6 @@ pub(crate) async fn open<D: Disk>(
     };
     let (log, machine) = disk.open(owner)?;
     let bootstraps = config.start == Start::Bootstrap;
-    let peers = match &config.start {
-        Start::Join { peers } => peers.clone(),
-        Start::Bootstrap | Start::Restart => Vec::new(),
-    };
     let kept = log.clone();
     let context = Context {
         dialer: dialer.of(cluster),
@@ -243,7 +245,7 @@ impl Tasks {
         tokio::spawn(divergence::watch(Arc::clone(core)));
         let core = Arc::clone(core);
         tokio::spawn(async move {
-            join::announce(&core, &peers).await;
+            announce::run(&core, &peers).await;
         });
     }
 }

@@ -135,6 +135,16 @@ impl Dialer {
         to: Option<NodeId>,
         purpose: Purpose,
     ) -> Result<Connection, PeerError> {
+        Ok(self.greet(address, to, purpose).await?.1)
+    }
+
+    /// Like [`Dialer::open`], and also returns the id of the node that responded.
+    pub(crate) async fn greet(
+        &self,
+        address: &str,
+        to: Option<NodeId>,
+        purpose: Purpose,
+    ) -> Result<(NodeId, Connection), PeerError> {
         let unreachable = |cause| PeerError::Unreachable {
             address: address.to_owned(),
             cause,
@@ -163,7 +173,7 @@ impl Dialer {
             Err(_) => return Err(unreachable(io::ErrorKind::TimedOut.into())),
         };
         match greeting {
-            Greeting::Welcome { .. } => Ok(connection),
+            Greeting::Welcome { node } => Ok((node, connection)),
             Greeting::Refused { why } => Err(PeerError::Refused {
                 address: address.to_owned(),
                 why,

@@ -66,7 +66,13 @@ async fn serve(core: &Arc<Core>, stream: Stream) -> Result<(), PeerError> {
         .await
         .map_err(std::io::Error::from)??;
     if let Err(why) = check(core, &hello) {
-        tracing::warn!(peer = hello.from, why, "rejected peer connection");
+        // A join address may be another name for this node.
+        let is_own_announcement = hello.from == core.node
+            && hello.cluster == Some(core.cluster)
+            && hello.purpose == Purpose::Membership;
+        if !is_own_announcement {
+            tracing::warn!(peer = hello.from, why, "rejected peer connection");
+        }
         return connection
             .writer
             .send(&Greeting::Refused { why }, &[])
