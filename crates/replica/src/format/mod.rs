@@ -17,6 +17,7 @@
 //! | Snapshot row | Chunk stream | Format in the header row | 1 | 2 | Stream checksum, state digest |
 //! | Peer frame | Network | First byte | 1 | 1 | Frame checksum |
 
+mod frame;
 pub mod log;
 pub mod raft;
 pub mod record;

@@ -3,11 +3,11 @@
 //! A request that was never written was not executed. Once any byte may have been sent, a missing
 //! response means an unknown outcome ([`ForwardError::Unanswered`]).
 //!
-//! The connection is dropped if a request times out with no other response in the meantime, since
-//! the peer may have vanished.
+//! The connection is replaced if requests time out and nothing arrives for a connect timeout, since
+//! the peer may have vanished. Requests that still wait on it are not affected.
 
 use super::connection::{Connection, Dialer, PeerError, Writer};
-use crate::format::wire::{Answer, FORWARDED_BYTES_MAX, Purpose, Request};
+use crate::format::wire::{ACCEPTS_PARTS, Answer, FORWARDED_BYTES_MAX, Purpose, Request};
 use crate::model::config::Member;
 use crate::model::request_error::ForwardError;
 use std::collections::BTreeMap;
@@ -18,13 +18,30 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// Per connection, on both sides. Exceeds the HTTP server's long poll limit, so that long polls
 /// cannot block other requests.
 pub(crate) const IN_FLIGHT_MAX: usize = 32_768;
+/// Far above the largest batch or page; guards against a faulty leader.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 type ForwardResult = Result<Vec<u8>, ForwardError>;
-type Responder = oneshot::Sender<ForwardResult>;
+
+struct Pending {
+    responder: oneshot::Sender<ForwardResult>,
+    /// The parts of the response so far.
+    received: Vec<u8>,
+}
+
+/// Frees a pending request when its caller stops waiting.
+struct PendingGuard<'a>(&'a Link, u64);
+
+impl Drop for PendingGuard<'_> {
+    fn drop(&mut self) {
+        self.0.pending().remove(&self.1);
+    }
+}
 
 /// The forwarding client.
 pub(crate) struct Forwards {
@@ -44,10 +61,10 @@ struct Handle {
 /// A connection's pending requests.
 struct Link {
     to: Member,
-    pending: Mutex<BTreeMap<u64, Responder>>,
+    pending: Mutex<BTreeMap<u64, Pending>>,
     numbers: AtomicU64,
-    /// Counts responses, to detect a dead connection.
-    responses: AtomicU64,
+    /// When the first request after the last received frame was made.
+    silent_since: Mutex<Option<Instant>>,
     closed: AtomicBool,
 }
 
@@ -83,15 +100,15 @@ impl Forwards {
             link,
             outgoing: queue,
         } = self.handle(to);
-        let responses_before = link.responses.load(Ordering::Relaxed);
         let (number, answer) = link.wait_for()?;
+        let _guard = PendingGuard(&link, number);
+        link.silent_since().get_or_insert_with(Instant::now);
         let outgoing = Outgoing {
             number,
             deadline,
             request,
         };
         if let Err(refused) = queue.try_send(outgoing) {
-            link.forget(number);
             return Err(match refused {
                 TrySendError::Full(_) => ForwardError::Overloaded,
                 TrySendError::Closed(_) => {
@@ -103,8 +120,8 @@ impl Forwards {
             Ok(Ok(answered)) => answered,
             Ok(Err(_)) => Err(ForwardError::Unanswered),
             Err(_) => {
-                link.forget(number);
-                if link.responses.load(Ordering::Relaxed) == responses_before {
+                let silent = link.silent_since().map(|since| since.elapsed());
+                if silent >= Some(self.dialer.timers.connect_timeout()) {
                     self.abandon(&link);
                 }
                 Err(ForwardError::Unanswered)
@@ -124,8 +141,8 @@ impl Forwards {
         let link = Arc::new(Link {
             to: to.clone(),
             pending: Mutex::default(),
-            numbers: AtomicU64::new(0),
-            responses: AtomicU64::new(0),
+            numbers: AtomicU64::new(ACCEPTS_PARTS),
+            silent_since: Mutex::default(),
             closed: AtomicBool::new(false),
         });
         self.runtime
@@ -147,34 +164,52 @@ impl Forwards {
 }
 
 impl Link {
-    fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, Responder>> {
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, Pending>> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn wait_for(&self) -> Result<(u64, oneshot::Receiver<ForwardResult>), ForwardError> {
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
-        let (waiting, answer) = oneshot::channel();
+        let (responder, answer) = oneshot::channel();
         let mut pending = self.pending();
         if pending.len() >= IN_FLIGHT_MAX {
-            // Evict cancelled requests.
-            pending.retain(|_, waiting| !waiting.is_closed());
-            if pending.len() >= IN_FLIGHT_MAX {
-                return Err(ForwardError::Overloaded);
-            }
+            return Err(ForwardError::Overloaded);
         }
-        pending.insert(number, waiting);
+        let received = Vec::new();
+        pending.insert(
+            number,
+            Pending {
+                responder,
+                received,
+            },
+        );
         Ok((number, answer))
     }
 
-    fn forget(&self, number: u64) {
-        self.pending().remove(&number);
+    fn silent_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.silent_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn answer(&self, number: u64, answer: ForwardResult) {
-        self.responses.fetch_add(1, Ordering::Relaxed);
-        if let Some(waiting) = self.pending().remove(&number) {
+    fn receive(&self, number: u64, part: Vec<u8>) {
+        let mut pending = self.pending();
+        let Some(Pending { received, .. }) = pending.get_mut(&number) else {
+            return;
+        };
+        if received.is_empty() {
+            *received = part;
+        } else if received.len() + part.len() <= RESPONSE_BYTES_MAX {
+            received.extend_from_slice(&part);
+        } else {
+            pending.remove(&number);
+        }
+    }
+
+    fn finish(&self, number: u64, result: Result<(), ForwardError>) {
+        if let Some(pending) = self.pending().remove(&number) {
             // The receiver may have been dropped.
-            let _ = waiting.send(answer);
+            let _ = pending.responder.send(result.map(|()| pending.received));
         }
     }
 
@@ -184,7 +219,7 @@ impl Link {
         unwritten.close();
         while let Ok(outgoing) = unwritten.try_recv() {
             let error = ForwardError::Unreachable(why.to_owned());
-            self.answer(outgoing.number, Err(error));
+            self.finish(outgoing.number, Err(error));
         }
         self.pending().clear();
     }
@@ -202,11 +237,20 @@ async fn run_link(dialer: Dialer, link: Arc<Link>, mut requests: mpsc::Receiver<
     };
     let answers = async {
         loop {
-            match reader.next::<Answer>().await? {
-                (Answer::Forwarded { number }, tail) => link.answer(number, Ok(tail)),
+            let frame = reader.next::<Answer>().await?;
+            *link.silent_since() = None;
+            match frame {
+                (Answer::ForwardedPart { number }, tail) => link.receive(number, tail),
+                (Answer::Forwarded { number }, tail) => {
+                    link.receive(number, tail);
+                    link.finish(number, Ok(()));
+                }
+                (Answer::ForwardedDropped { number }, _) => {
+                    link.finish(number, Err(ForwardError::Unanswered));
+                }
                 (Answer::NotForwarded { number }, _) => {
                     let why = "its HTTP server is not ready".to_owned();
-                    link.answer(number, Err(ForwardError::Unreachable(why)));
+                    link.finish(number, Err(ForwardError::Unreachable(why)));
                 }
                 (other, _) => return Err::<(), _>(PeerError::unexpected(&other)),
             }

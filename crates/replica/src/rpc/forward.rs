@@ -1,7 +1,9 @@
 //! Serves the requests that followers forward to the leader.
+//!
+//! Responses take turns on the connection in small parts, so a large one does not hold up the rest.
 
 use crate::core::Core;
-use crate::format::wire::{Answer, Request};
+use crate::format::wire::{ACCEPTS_PARTS, Answer, FORWARDED_BYTES_MAX, Request};
 use crate::peer::connection::{Connection, PeerError, Writer};
 use crate::peer::forward::IN_FLIGHT_MAX;
 use std::sync::Arc;
@@ -9,12 +11,19 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-const QUEUED_RESPONSES_MAX: usize = 64;
+const QUEUED_PARTS_MAX: usize = 8;
+const PART_BYTES: usize = 64 << 10;
+/// Responses above this size have their own budget, so that they cannot crowd out worker polls.
+const LARGE_BYTES: usize = 8 << 20;
+/// Unsent bytes per connection. One response that exceeds its budget may use all of it.
+const LARGE_BUDGET_BYTES: usize = 256 << 20;
+const SMALL_BUDGET_BYTES: usize = 128 << 20;
 
 /// Handles a connection's forwarded requests concurrently.
 pub(crate) async fn serve(core: &Arc<Core>, connection: Connection) -> Result<(), PeerError> {
     let Connection { mut reader, writer } = connection;
-    let (answers, answered) = mpsc::channel(QUEUED_RESPONSES_MAX);
+    let (answers, answered) = mpsc::channel(QUEUED_PARTS_MAX);
+    let outbox = Arc::new(Outbox::new(answers));
     let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut tasks = JoinSet::new();
     let requests = async {
@@ -32,12 +41,20 @@ pub(crate) async fn serve(core: &Arc<Core>, connection: Connection) -> Result<()
                 return Ok(());
             };
             while tasks.try_join_next().is_some() {}
-            let (core, answers) = (Arc::clone(core), answers.clone());
+            let (core, outbox) = (Arc::clone(core), Arc::clone(&outbox));
             tasks.spawn(async move {
-                if let Some(answer) = handle(&core, number, deadline_ms, tail).await {
-                    // If the connection has closed, the sender notices by itself.
-                    let _ = answers.send(answer).await;
-                }
+                let respond = async {
+                    match core.forwarded.get() {
+                        Some(handler) => outbox.respond(number, handler(tail).await).await,
+                        None => {
+                            outbox
+                                .send(Answer::NotForwarded { number }, Vec::new())
+                                .await
+                        }
+                    }
+                };
+                // After its deadline, the sender no longer waits for the response.
+                let _ = tokio::time::timeout(Duration::from_millis(deadline_ms), respond).await;
                 drop(slot);
             });
         }
@@ -48,21 +65,61 @@ pub(crate) async fn serve(core: &Arc<Core>, connection: Connection) -> Result<()
     }
 }
 
-/// Returns `None` if the sender's deadline passes.
-async fn handle(
-    core: &Core,
-    number: u64,
-    deadline_ms: u64,
-    request: Vec<u8>,
-) -> Option<(Answer, Vec<u8>)> {
-    let Some(handler) = core.forwarded.get() else {
-        return Some((Answer::NotForwarded { number }, Vec::new()));
-    };
-    let deadline = Duration::from_millis(deadline_ms);
-    let answer = tokio::time::timeout(deadline, handler(request))
-        .await
-        .ok()?;
-    Some((Answer::Forwarded { number }, answer))
+/// A connection's unsent responses.
+struct Outbox {
+    frames: mpsc::Sender<(Answer, Vec<u8>)>,
+    small: Semaphore,
+    large: Semaphore,
+}
+
+impl Outbox {
+    fn new(frames: mpsc::Sender<(Answer, Vec<u8>)>) -> Outbox {
+        Outbox {
+            frames,
+            small: Semaphore::new(SMALL_BUDGET_BYTES),
+            large: Semaphore::new(LARGE_BUDGET_BYTES),
+        }
+    }
+
+    async fn respond(&self, number: u64, response: Vec<u8>) {
+        let bytes = response.len();
+        let accepts_parts = number & ACCEPTS_PARTS != 0;
+        let budget = if bytes > LARGE_BYTES {
+            &self.large
+        } else {
+            &self.small
+        };
+        let reserved = budget.try_acquire_many(bytes.min(LARGE_BUDGET_BYTES) as u32);
+        if reserved.is_err() || (!accepts_parts && bytes > FORWARDED_BYTES_MAX as usize) {
+            let why = if reserved.is_err() {
+                "too many unsent responses"
+            } else {
+                "the follower's release is too old for this size"
+            };
+            tracing::warn!(bytes, why, "dropped a forwarded response");
+            drop(response);
+            // An older follower reports an empty response as an unknown outcome.
+            let answer = if accepts_parts {
+                Answer::ForwardedDropped { number }
+            } else {
+                Answer::Forwarded { number }
+            };
+            return self.send(answer, Vec::new()).await;
+        }
+        if bytes <= PART_BYTES || !accepts_parts {
+            return self.send(Answer::Forwarded { number }, response).await;
+        }
+        for part in response.chunks(PART_BYTES) {
+            self.send(Answer::ForwardedPart { number }, part.to_vec())
+                .await;
+        }
+        self.send(Answer::Forwarded { number }, Vec::new()).await;
+    }
+
+    async fn send(&self, answer: Answer, tail: Vec<u8>) {
+        // If the connection has closed, the sender notices by itself.
+        let _ = self.frames.send((answer, tail)).await;
+    }
 }
 
 async fn write_responses(
@@ -73,4 +130,57 @@ async fn write_responses(
         writer.send(&answer, &tail).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[tokio::test]
+    async fn a_full_budget_drops_only_further_large_responses() {
+        let (frames, mut sent) = mpsc::channel(1);
+        let outbox = Outbox::new(frames);
+        let [huge, large, small] = [1, 2, 3].map(|number| number | ACCEPTS_PARTS);
+        let mut stalled = Box::pin(outbox.respond(huge, vec![0; LARGE_BUDGET_BYTES + 1]));
+        assert!(stalled.as_mut().now_or_never().is_none());
+        let mut answers = Vec::new();
+        let others = async {
+            outbox.respond(large, vec![0; LARGE_BYTES + 1]).await;
+            outbox.respond(small, vec![7]).await;
+        };
+        let receive = async {
+            while answers.len() < 2 {
+                match sent.recv().await.unwrap() {
+                    (Answer::ForwardedPart { number }, _) => assert_eq!(number, huge),
+                    other => answers.push(other),
+                }
+            }
+        };
+        tokio::select! {
+            () = stalled => panic!("the other responses waited for the huge one"),
+            _ = async { tokio::join!(others, receive) } => {}
+        }
+        let dropped = (Answer::ForwardedDropped { number: large }, Vec::new());
+        assert_eq!(
+            answers,
+            [dropped, (Answer::Forwarded { number: small }, vec![7])]
+        );
+        assert_eq!(outbox.large.available_permits(), LARGE_BUDGET_BYTES);
+    }
+
+    #[tokio::test]
+    async fn an_older_follower_gets_single_frames_within_its_limit() {
+        let (frames, mut sent) = mpsc::channel(1);
+        let outbox = Outbox::new(frames);
+        let limit = FORWARDED_BYTES_MAX as usize;
+        for (bytes, expected) in [(limit, limit), (limit + 1, 0)] {
+            outbox.respond(1, vec![0; bytes]).await;
+            let (answer, tail) = sent.try_recv().unwrap();
+            assert_eq!(
+                (answer, tail.len()),
+                (Answer::Forwarded { number: 1 }, expected)
+            );
+        }
+    }
 }

@@ -93,3 +93,31 @@ async fn a_leader_that_goes_leaves_its_answers_open() {
         assert_eq!(answer, Ok(vec![2, 1]));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_responses_arrive_whole_and_fail_no_other_request() {
+    let cluster = Cluster::of(2).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    // Over the frame limit, with a period that exposes misplaced parts.
+    let large = |byte| [byte, 8, 9].repeat(FORWARDED_BYTES_MAX as usize / 3 + 1);
+    let release = Arc::new(tokio::sync::Notify::new());
+    let released = Arc::clone(&release);
+    leader.answer_forwarded(Arc::new(move |request| {
+        let released = Arc::clone(&released);
+        Box::pin(async move {
+            if request[0] > 0 {
+                return large(request[0]);
+            }
+            released.notified().await;
+            request
+        })
+    }));
+    let ask = |byte| follower.forward(vec![byte], DEADLINE);
+    let batches = async {
+        let (one, two) = tokio::join!(ask(1), ask(2));
+        assert!(one == Ok(large(1)) && two == Ok(large(2)));
+        release.notify_one();
+    };
+    let (poll, ()) = tokio::join!(ask(0), batches);
+    assert_eq!(poll, Ok(vec![0]));
+}

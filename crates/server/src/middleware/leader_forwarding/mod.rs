@@ -240,7 +240,7 @@ impl RoutedRequest<'_> {
             }
         };
         let response = match answer {
-            Ok(bytes) => match ForwardedResponse::decode(&bytes) {
+            Ok(bytes) => match ForwardedResponse::decode(&bytes.into()) {
                 Ok(answer) if answer.is_no_leader => return Attempt::Retry(relay(answer, leader)),
                 Ok(answer) => relay(answer, leader),
                 Err(error) => {

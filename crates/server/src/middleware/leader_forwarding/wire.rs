@@ -83,12 +83,12 @@ impl ForwardedResponse {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, WireError> {
         let mut rest = version(bytes)?;
         let status = u16::from_le_bytes(array(&mut rest)?);
         let [no_leader] = array(&mut rest)?;
         let headers = take_headers(&mut rest)?;
-        let body = Bytes::copy_from_slice(take(&mut rest)?);
+        let body = bytes.slice_ref(take(&mut rest)?);
         end(rest)?;
         Ok(Self {
             status: StatusCode::from_u16(status).map_err(|_| WireError::Malformed("status"))?,
@@ -104,7 +104,7 @@ impl ForwardedResponse {
 }
 
 fn put(bytes: &mut Vec<u8>, part: &[u8]) {
-    // Parts are limited to a few megabytes. The reader would reject one over 4 GiB.
+    // No request or response comes near 4 GiB, and the reader would reject one above it.
     let length = u32::try_from(part.len()).unwrap_or(u32::MAX);
     bytes.extend_from_slice(&length.to_le_bytes());
     bytes.extend_from_slice(part);
@@ -196,7 +196,7 @@ mod tests {
     fn calls_and_answers_arrive_as_they_were_sent() {
         assert_eq!(ForwardedRequest::decode(&request().encode()), Ok(request()));
         assert_eq!(
-            ForwardedResponse::decode(&response().encode()),
+            ForwardedResponse::decode(&response().encode().into()),
             Ok(response())
         );
     }
@@ -207,12 +207,18 @@ mod tests {
         for end in 0..whole.len() {
             assert!(ForwardedRequest::decode(&whole[..end]).is_err(), "{end}");
         }
-        let whole = response().encode();
+        let whole = Bytes::from(response().encode());
         for end in 0..whole.len() {
-            assert!(ForwardedResponse::decode(&whole[..end]).is_err(), "{end}");
+            assert!(
+                ForwardedResponse::decode(&whole.slice(..end)).is_err(),
+                "{end}"
+            );
         }
         let longer = [response().encode(), vec![0]].concat();
-        assert_eq!(ForwardedResponse::decode(&longer), Err(WireError::Length));
+        assert_eq!(
+            ForwardedResponse::decode(&longer.into()),
+            Err(WireError::Length)
+        );
     }
 
     #[test]
