@@ -187,6 +187,7 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
             targets,
             algo,
             priority,
+            params: (priority >= 0).then(|| priority.to_string().into_bytes().into()),
             resolve: if first_start {
                 ResolveLimits::FirstStart
             } else {
