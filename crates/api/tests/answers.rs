@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use fermata_api::audit::AuditRecord;
-use fermata_api::cluster::ClusterView;
+use fermata_api::cluster::{ClusterView, NetworkView};
 use fermata_api::jobs::{BatchAnswer, JobView};
 use fermata_api::pools::{PoolView, WindowView};
 use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, Problem};
@@ -46,6 +46,7 @@ fn views_are_written_as_they_were_read() {
     same::<ClusterView>(&documents["cluster"]);
     same::<Page<AuditRecord>>(&documents["audit"]);
     same::<MemoryView>(&documents["memory"]);
+    same::<NetworkView>(&documents["network"]);
     same::<StatsView>(&documents["stats"]);
     same::<Problem>(&documents["problem"]);
 }

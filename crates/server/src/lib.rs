@@ -57,8 +57,8 @@ pub use listener::ServeError;
 /// The types needed to open the replica that [`serve`] takes.
 pub mod member {
     pub use fermata_replica::{
-        Config, FORMAT_LATEST, Member, NodeId, Replica, ReplicaError, Start, Timing, UpgradePolicy,
-        Zone,
+        Config, FORMAT_LATEST, Member, NodeId, Options, Replica, ReplicaError, Start, Timer,
+        Timers, TimersError, Timing, UpgradePolicy, Zone,
     };
 }
 

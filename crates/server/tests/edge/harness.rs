@@ -233,7 +233,10 @@ impl Node {
             start,
             format_max,
         };
-        let opening = Replica::open_with(member, policy);
+        let opening = Replica::open_with(
+            member,
+            member::Options::default().with_upgrade_policy(policy),
+        );
         let replica = members.spawn(opening).await.unwrap().unwrap();
         let (stop, stopped) = oneshot::channel::<()>();
         let shutdown = async move {

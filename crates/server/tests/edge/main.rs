@@ -12,6 +12,7 @@ mod forwarding;
 mod harness;
 mod jobs;
 mod memory;
+mod network;
 mod poll;
 mod retries;
 mod start_actions;

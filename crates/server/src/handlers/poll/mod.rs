@@ -52,9 +52,6 @@ use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
 use crate::state::polls::{Poll, PollWait, RESEND_MS, Registration, Updates, attempt_ref};
 
-/// Timeout of the quorum check at the end of a long poll.
-const CONFIRM_TIME_MAX: Duration = Duration::from_millis(500);
-
 pub(crate) async fn poll(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
@@ -149,9 +146,10 @@ impl AppState {
         let until = match &reported {
             Some(renewal) if renewal.has_results() => Instant::now(),
             Some(_) => poll.hold.until(lease, Duration::ZERO),
-            None => self
-                .polls
-                .coalesce_timeout(poll.hold.until(lease, CONFIRM_TIME_MAX)),
+            None => self.polls.coalesce_timeout(
+                poll.hold
+                    .until(lease, self.replica.timers().request_timeout()),
+            ),
         };
         let updates = self.wait_for_updates(poll, slot, leadership, until).await?;
         let renewal = match reported {
@@ -167,7 +165,7 @@ impl AppState {
         let renewed = self
             .replica
             .server_heard_at(poll.holder.clone(), poll.arrival);
-        let lease = timeout(CONFIRM_TIME_MAX, renewed).await;
+        let lease = timeout(self.replica.timers().request_timeout(), renewed).await;
         let lease = lease.map_err(|_| ApiError::quorum_timeout())??;
         Ok(Renewal::without_reports(lease))
     }
