@@ -222,9 +222,15 @@ fn ended_already(pool: &Pool, due: &Due) -> Option<ExpiryResult> {
         let row = pool.server(&holder.server);
         row.filter(|row| row.incarnation.as_ref() == Some(&holder.incarnation))
     };
+    let has_starting_jobs = |holder: &Holder| {
+        let mut held = pool.held_by(&holder.server);
+        held.any(|view| matches!(view.job.state, fermata_pool::job::State::Starting(_)))
+    };
     match due {
         Due::Offline(holder) => match server(holder) {
             Some(row) if row.online => None,
+            // A missed start takes a server offline without requeueing its other starts (S55).
+            Some(_) if has_starting_jobs(holder) => None,
             Some(_) => Some(ExpiryResult::Committed),
             None => Some(ExpiryResult::Refused),
         },
