@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::jobs::{JobView, LaunchRequest};
+use fermata_api::jobs::{JobState, JobView, LaunchRequest};
 use fermata_api::params::Params;
 use fermata_api::settings::Settings;
 use fermata_audit::{Expectation, Report};
@@ -127,7 +127,9 @@ pub async fn soak(options: SoakOptions) -> SoakReport {
         .await;
     launchers.join_all().await;
     let ended = recorder.read_ends(RUN_MAX).await;
-    let succeeded = count(&ended, |job| job.code == Some(0));
+    let succeeded = count(&ended, |job| {
+        job.state == JobState::Complete && job.code == Some(0)
+    });
     let lost = count(&ended, |job| job.reason.is_some());
     let following = soak.follow(&recorder).await;
     soak.finish(&recorder, succeeded, lost, following).await
