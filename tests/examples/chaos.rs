@@ -1,24 +1,23 @@
-//! One story of `scripts/chaos`, which builds what it needs and runs it.
+//! Runs one scenario for `scripts/chaos`.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use fermata_e2e::{ChaosOptions, Story, chaos, load};
 
-/// What the command line says.
-struct Given {
+struct Arguments {
     story: Story,
     seconds: u64,
     seed: u64,
 }
 
-fn given(mut words: impl Iterator<Item = String>) -> Result<Given, String> {
+fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let name = words
         .next()
-        .ok_or("which story? scripts/chaos/run --help names them")?;
+        .ok_or("missing scenario; see scripts/chaos/run --help")?;
     let story = Story::named(&name)
-        .ok_or_else(|| format!("no such story: {name}; see scripts/chaos/run --help"))?;
-    let mut given = Given {
+        .ok_or_else(|| format!("unknown scenario {name:?}; see scripts/chaos/run --help"))?;
+    let mut arguments = Arguments {
         story,
         seconds: 60,
         seed: rand::random(),
@@ -26,14 +25,14 @@ fn given(mut words: impl Iterator<Item = String>) -> Result<Given, String> {
     while let Some(flag) = words.next() {
         let value = words.next().unwrap_or_default();
         let place = match flag.as_str() {
-            "--seconds" => &mut given.seconds,
-            "--seed" => &mut given.seed,
-            _ => return Err(format!("{flag} is not known; --seconds and --seed are")),
+            "--seconds" => &mut arguments.seconds,
+            "--seed" => &mut arguments.seed,
+            _ => return Err(format!("unknown option {flag}; use --seconds or --seed")),
         };
         let number = value.parse();
-        *place = number.map_err(|_| format!("{flag}: {value:?} was given; it is a number"))?;
+        *place = number.map_err(|_| format!("{flag}: expected an integer, got {value:?}"))?;
     }
-    Ok(given)
+    Ok(arguments)
 }
 
 #[tokio::main]
@@ -45,27 +44,27 @@ async fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-    let given = match given(words) {
-        Ok(given) => given,
+    let arguments = match parse(words) {
+        Ok(arguments) => arguments,
         Err(why) => {
             eprintln!("scripts/chaos: {why}");
             return ExitCode::from(2);
         }
     };
-    let name = given.story.name();
+    let name = arguments.story.name();
     println!(
         "REPRODUCE WITH: scripts/chaos/{name} --seconds {} --seed {}",
-        given.seconds, given.seed
+        arguments.seconds, arguments.seed
     );
-    println!("load before: {}", load());
+    println!("system load before: {}", load());
     let options = ChaosOptions {
         rounds_min: 1,
-        duration: Duration::from_secs(given.seconds),
-        seed: given.seed,
+        duration: Duration::from_secs(arguments.seconds),
+        seed: arguments.seed,
     };
-    let report = chaos(given.story, options).await;
+    let report = chaos(arguments.story, options).await;
     println!("{report}");
-    println!("load after: {}", load());
+    println!("system load after: {}", load());
     if report.holds() {
         ExitCode::SUCCESS
     } else {

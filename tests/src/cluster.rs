@@ -305,7 +305,7 @@ impl Cluster {
     /// Waits until all nodes that run agree on a leader which a majority confirms.
     pub async fn leader(&self) -> u64 {
         wait_for(
-            "the nodes that run agree on a leader",
+            "the running nodes agree on a leader",
             DEADLINE,
             async || {
                 let mut agreed = None;
@@ -367,7 +367,7 @@ impl Cluster {
         let ready = wait_for(&format!("node {id} is ready"), DEADLINE, async || {
             assert!(
                 !process.has_ended(),
-                "node {id} ended; it said:\n{}",
+                "node {id} exited; its log:\n{}",
                 process.log_tail()
             );
             read_ready_file(&ready_file)
@@ -376,7 +376,7 @@ impl Cluster {
         node.client = ready.client;
         node.peer = ready.peer;
         let livez = format!("{}/livez", node.url());
-        wait_for(&format!("node {id} answers"), DEADLINE, async || {
+        wait_for(&format!("node {id} responds"), DEADLINE, async || {
             http.ask(http::Method::GET, &livez).try_send().await
         })
         .await;

@@ -27,12 +27,15 @@ pub async fn wait_for<T>(
         let seen = look().await;
         let waited = begun.elapsed();
         if seen.is_some() && waited >= TOLD_MIN {
-            println!("after {} ms: {what}", waited.as_millis());
+            println!("waited {} ms until {what}", waited.as_millis());
         }
         if let Some(seen) = seen {
             return seen;
         }
-        assert!(waited < deadline, "not within {deadline:?}: {what}");
+        assert!(
+            waited < deadline,
+            "timed out after {deadline:?} waiting until {what}"
+        );
         sleep(PAUSE).await;
     }
 }

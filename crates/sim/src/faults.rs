@@ -221,7 +221,7 @@ impl Faults {
     }
 
     fn mend(&mut self, sim: &mut Sim<'_>, cluster: &Cluster, fault: &Fault) {
-        let told = format!("mend {fault:?}");
+        let told = format!("repair {fault:?}");
         cluster
             .trace
             .note_at(sim.elapsed(), Kind::Fault, "faults", told.as_bytes());

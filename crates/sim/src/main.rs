@@ -1,20 +1,17 @@
-//! Whole clusters in one process, under a simulated network, disk and clock.
+//! Runs a whole cluster in one process, with a simulated network, disks and clocks.
 //!
-//! `cargo run -p fermata-sim -- --seed N` runs one: nodes with the real pool, driver and openraft;
-//! workers, callers, users who launch, cancel, reset and override, readers; and, drawn from the
-//! seed, crashes, cuts, slow and failing disks, jumping clocks, hand-overs, snapshots and changes of
-//! the membership. After a while all is mended, and every job must come to its end. What was seen is
-//! judged by the invariants, one file each in `invariants/`.
+//! The nodes run the real pool, leader driver and openraft under a workload of launches, cancels,
+//! resets and reads. After the faults are repaired, every job must finish. Each file in
+//! `invariants/` checks one property of the recorded history.
 //!
-//! The run prints one hash over every message, write, entry and outcome: the same seed gives the
-//! same hash, so a violation can be had again, with `--trace` in every detail. `--seeds A..B` runs
-//! many, each in a process of its own, and prints those that fail with the command for each.
+//! A run prints a hash of every message, write, entry and response. The same seed gives the same
+//! hash, so any failure can be replayed with `--trace`.
 //!
 //! # Caveats
 //!
-//! - The store is simulated; the real one is tested under crashes in `crates/replica/tests/store`.
-//! - The edge is a small one of its own: HTTP is tested end to end, on real clusters.
-//! - Hosts take turns by the millisecond, and all run at one speed.
+//! - The store is simulated. `crates/replica/tests/store` crashes the real one.
+//! - Clients use a small protocol of their own. The end-to-end tests cover HTTP.
+//! - Hosts take turns every millisecond, and all run at the same speed.
 
 #![forbid(unsafe_code)]
 
@@ -41,19 +38,19 @@ use clap::Parser;
 use std::process::ExitCode;
 use tracing_subscriber::filter::LevelFilter;
 
-/// Runs whole clusters in a simulation, and says what does not hold.
+/// Simulates a cluster under faults and checks its invariants.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Run one seed.
+    /// Run one seed [default: random].
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Run the seeds A to B, B excluded, each in a process of its own.
+    /// Run seeds A to B (exclusive) in parallel.
     #[arg(long, value_name = "A..B", value_parser = many::range)]
     seeds: Option<std::ops::Range<u64>>,
-    /// Run so many of the seeds twice, and fail where the two runs differ.
+    /// Run the first N seeds twice to check determinism.
     #[arg(long, value_name = "N", default_value_t = 0, requires = "seeds")]
     twice: u64,
-    /// Print everything that happens.
+    /// Print every message, disk write, log entry, response and fault.
     #[arg(long, requires = "seed")]
     trace: bool,
 }
@@ -61,7 +58,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let subscriber = tracing_subscriber::fmt().with_writer(std::io::stderr);
-    // What members log of what is done to them is of interest to who asks for it only.
+    // Node logs are off unless RUST_LOG is set.
     let filter = tracing_subscriber::EnvFilter::builder()
         .with_default_directive(LevelFilter::OFF.into())
         .from_env_lossy();

@@ -14,7 +14,7 @@ pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
     match numbers {
         Some((Ok(from), Ok(to))) if from < to => Ok(from..to),
         _ => Err(format!(
-            "{text:?} was given; two numbers are allowed, as in 1..51"
+            "expected A..B with A less than B, such as 1..51; got {text:?}"
         )),
     }
 }
@@ -23,7 +23,7 @@ pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
 /// so many does not come to the same a second time.
 pub(crate) fn run(seeds: &Range<u64>, twice: u64) -> ExitCode {
     let Ok(program) = std::env::current_exe() else {
-        eprintln!("fermata-sim: the path of this program is not known");
+        eprintln!("fermata-sim: cannot find the path of this binary");
         return ExitCode::from(2);
     };
     let next = AtomicU64::new(seeds.start);
@@ -44,9 +44,9 @@ pub(crate) fn run(seeds: &Range<u64>, twice: u64) -> ExitCode {
                     let first = run();
                     let same = seed - seeds.start >= twice || is_same(&first, &run());
                     if !same {
-                        println!("seed {seed}: two runs of it differ");
+                        println!("seed {seed}: not deterministic: two runs differ");
                     }
-                    if (!told(seed, first) || !same)
+                    if (!report(seed, first) || !same)
                         && let Ok(mut failed) = failed.lock()
                     {
                         failed.push(seed);
@@ -63,7 +63,7 @@ pub(crate) fn run(seeds: &Range<u64>, twice: u64) -> ExitCode {
         failed.len()
     );
     for seed in &failed {
-        println!("again: cargo run -p fermata-sim -- --seed {seed}");
+        println!("reproduce with: cargo run -p fermata-sim -- --seed {seed}");
     }
     if failed.is_empty() {
         ExitCode::SUCCESS
@@ -80,8 +80,8 @@ fn is_same(one: &std::io::Result<Output>, other: &std::io::Result<Output>) -> bo
     }
 }
 
-/// Prints what a seed came to, in one piece; true if it holds.
-fn told(seed: u64, output: std::io::Result<Output>) -> bool {
+/// Prints a seed's output in one piece. Returns whether it passed.
+fn report(seed: u64, output: std::io::Result<Output>) -> bool {
     match output {
         Ok(output) => {
             let (out, err) = (

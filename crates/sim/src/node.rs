@@ -90,7 +90,7 @@ impl Node {
 
     /// One life, from start to crash.
     pub(crate) async fn live(self) -> turmoil::Result {
-        let config = self.config().ok_or("the zone is built in")?;
+        let config = self.config().ok_or("time zone not found")?;
         let environment = Environment {
             transport: Arc::new(self.network.clone()),
             wall: Arc::new(self.wall.clone()),
@@ -98,7 +98,7 @@ impl Node {
         let replica = match Replica::open_in(config, environment, self.disk.clone()).await {
             Ok(replica) => replica,
             Err(error) => {
-                tracing::warn!(node = self.number, %error, "a node does not start");
+                tracing::warn!(node = self.number, %error, "node failed to start");
                 self.seen.stopped(self.number, &error.to_string());
                 return std::future::pending().await;
             }

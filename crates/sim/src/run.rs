@@ -70,20 +70,20 @@ pub(crate) fn run(seed: u64, prints: bool, steps: &AtomicU64) -> ExitCode {
         faults.step(&mut sim, &cluster);
         match sim.step() {
             Ok(true) => break Ok(()),
-            Ok(false) if sim.elapsed() > OVER => break Err("not over in time".to_owned()),
+            Ok(false) if sim.elapsed() > OVER => break Err("timed out".to_owned()),
             Ok(false) => {}
             Err(error) => break Err(error.to_string()),
         }
     };
     if let Err(why) = ended {
-        seen.violate(format!("the run: {why}"));
+        seen.violate(format!("simulation stopped: {why}"));
     }
     let known = cluster.programs.iter().map(Program::format_max);
     let violations = seen.judge(known.min().unwrap_or_default());
     let verdict = if violations.is_empty() {
-        "holds"
+        "passed"
     } else {
-        "DOES NOT HOLD"
+        "FAILED"
     };
     println!(
         "seed {seed}: {} hash {} faults {} entries {} operations {} messages {} writes {} \
@@ -103,7 +103,7 @@ pub(crate) fn run(seed: u64, prints: bool, steps: &AtomicU64) -> ExitCode {
     if violations.is_empty() {
         ExitCode::SUCCESS
     } else {
-        println!("  again: cargo run -p fermata-sim -- --seed {seed}");
+        println!("  reproduce with: cargo run -p fermata-sim -- --seed {seed}");
         ExitCode::FAILURE
     }
 }

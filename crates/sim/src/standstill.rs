@@ -24,7 +24,7 @@ pub(crate) fn watch(
         .stack_size(STACK_BYTES)
         .spawn(move || end.send(run(&steps)));
     if let Err(error) = started {
-        eprintln!("fermata-sim: no thread could be started: {error}");
+        eprintln!("fermata-sim: cannot start a thread: {error}");
         return ExitCode::from(2);
     }
     let mut before = 0;
@@ -39,8 +39,8 @@ pub(crate) fn watch(
         if now == before {
             let at = Duration::from_millis(now).as_secs_f64();
             println!(
-                "seed {seed}: DOES NOT HOLD\n  the run: a host keeps busy at {at:.3} s and lets no time \
-                 pass\n  again: cargo run -p fermata-sim -- --seed {seed} --trace"
+                "seed {seed}: FAILED\n  a host is stuck in a busy loop at {at:.3} s\n  \
+                 reproduce with: cargo run -p fermata-sim -- --seed {seed} --trace"
             );
             return ExitCode::FAILURE;
         }

@@ -247,7 +247,7 @@ impl User {
             Answer::Unknown | Answer::Refused(Refusal::EventMissing { .. }) => None,
             other => {
                 self.seen
-                    .violate(format!("launch of {} was answered {other:?}", launch.id));
+                    .violate(format!("launch of {} returned {other:?}", launch.id));
                 None
             }
         }
@@ -264,7 +264,9 @@ impl User {
                 Answer::Job(Some(shown)) if shown.standing.is_final() => break shown,
                 Answer::Job(None) if answered_us.is_none() => return,
                 Answer::Job(None) => {
-                    return self.seen.violate(format!("{job} was launched and is gone"));
+                    return self
+                        .seen
+                        .violate(format!("acknowledged job {job} is missing"));
                 }
                 _ => sleep(Duration::from_millis(500)).await,
             }

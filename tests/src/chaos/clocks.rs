@@ -34,10 +34,10 @@ async fn step_once(stage: &mut Stage, step_s: i64) {
     stage.did(&format!("the clock of a {whose} stepped by {step_s:+} s"));
     stage.goes_on().await;
     hand_over(stage, node).await;
-    stage.did("a node with a wrong clock led");
+    stage.did("a node with a wrong clock became leader");
     stage.goes_on().await;
     stage.clocks[clock].set(0);
-    stage.did("its clock stepped back");
+    stage.did("the clock was restored");
     stage.goes_on().await;
 }
 
@@ -48,7 +48,7 @@ pub(super) fn check(begins: &[Begin]) -> Vec<String> {
         .filter(|begin| begin.start_us.abs_diff(begin.at_us) > APART_MAX_US.unsigned_abs());
     let told = apart.map(|begin| {
         format!(
-            "{} attempt {} was stamped {} s before it really began",
+            "{} attempt {} has a timestamp {} s before its real start",
             begin.job,
             begin.attempt,
             (begin.at_us - begin.start_us) / 1_000_000

@@ -116,7 +116,9 @@ impl Load {
             let begun = Instant::now();
             let later = self.answers.wait_for(|sent| *sent > begun);
             let later = tokio::time::timeout(2 * DEADLINE, later).await;
-            later.expect("launches go on").expect("a client lives");
+            later
+                .expect("launches stalled")
+                .expect("all clients exited");
         }
     }
 
@@ -141,7 +143,7 @@ impl Load {
     pub(super) async fn end(&mut self) -> (u64, u64) {
         self.counts.is_over.store(true, Ordering::Relaxed);
         while let Some(ended) = self.users.join_next().await {
-            ended.expect("a client that works");
+            ended.expect("a client panicked");
         }
         self.recorder.read_ends(END_DEADLINE).await;
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);

@@ -35,33 +35,33 @@ use stage::Stage;
 /// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Story {
-    /// See [`Story::injects`], for this and all of them.
+    /// Kill the leader (SIGKILL) and restart it.
     KillLeader,
-    /// As it is called.
+    /// Kill a follower (SIGKILL) and restart it.
     KillFollower,
-    /// As it is called.
+    /// Kill all nodes (SIGKILL) and restart them.
     KillAll,
-    /// As it is called.
+    /// Pause the leader (SIGSTOP) until another node leads.
     PauseLeader,
-    /// As it is called.
+    /// Partition the leader until another node leads.
     CutLeader,
-    /// As it is called.
+    /// Partition a follower.
     CutFollower,
-    /// As it is called.
+    /// Drop the leader's peer traffic in one direction.
     CutOneWay,
-    /// As it is called.
+    /// Step a node's wall clock by an hour or a day, then restore it.
     ClockSteps,
-    /// As it is called.
+    /// Delay every fsync on one node by 150 ms.
     SlowDisk,
-    /// As it is called.
+    /// Fill a node's disk until it exits, then free space and restart it.
     FullDisk,
-    /// As it is called.
+    /// Stop (SIGTERM) and restart each node in turn.
     RollingRestart,
-    /// As it is called.
+    /// Transfer leadership once a second.
     MoveLeadership,
-    /// As it is called.
+    /// Partition the leader together with one worker.
     CutWorker,
-    /// As it is called.
+    /// Pause a worker (SIGSTOP) until its lease expires.
     PauseWorker,
 }
 
@@ -115,22 +115,20 @@ impl Story {
     #[must_use]
     pub const fn injects(self) -> &'static str {
         match self {
-            Self::KillLeader => "the leader is killed (SIGKILL), and comes back",
-            Self::KillFollower => "a follower is killed (SIGKILL), and comes back",
-            Self::KillAll => "all nodes are killed at once (SIGKILL), and come back",
-            Self::PauseLeader => "the leader stands still (SIGSTOP) until another leads, and wakes",
-            Self::CutLeader => "the leader's cable is pulled until another leads",
-            Self::CutFollower => "a follower's cable is pulled",
-            Self::CutOneWay => "between the leader and the others one direction is lost",
-            Self::ClockSteps => {
-                "a node's wall clock steps by an hour or a day, either way, and back"
-            }
-            Self::SlowDisk => "a node's disk takes 150 ms longer for each sync",
-            Self::FullDisk => "a node's disk is full; the node ends, and comes back with room",
-            Self::RollingRestart => "each node in turn ends in order (SIGTERM), and comes back",
-            Self::MoveLeadership => "leadership is handed over once a second",
-            Self::CutWorker => "the leader is cut off together with the worker beside it",
-            Self::PauseWorker => "a worker stands still (SIGSTOP) past its lease, and wakes",
+            Self::KillLeader => "kill the leader (SIGKILL) and restart it",
+            Self::KillFollower => "kill a follower (SIGKILL) and restart it",
+            Self::KillAll => "kill all nodes (SIGKILL) and restart them",
+            Self::PauseLeader => "pause the leader (SIGSTOP) until another node leads",
+            Self::CutLeader => "partition the leader until another node leads",
+            Self::CutFollower => "partition a follower",
+            Self::CutOneWay => "drop the leader's peer traffic in one direction",
+            Self::ClockSteps => "step a node's wall clock by an hour or a day, then restore it",
+            Self::SlowDisk => "delay every fsync on one node by 150 ms",
+            Self::FullDisk => "fill a node's disk until it exits, then free space and restart it",
+            Self::RollingRestart => "stop (SIGTERM) and restart each node in turn",
+            Self::MoveLeadership => "transfer leadership once a second",
+            Self::CutWorker => "partition the leader together with one worker",
+            Self::PauseWorker => "pause a worker (SIGSTOP) until its lease expires",
         }
     }
 
@@ -139,11 +137,11 @@ impl Story {
     pub const fn needs(self) -> &'static str {
         match self {
             Self::CutLeader | Self::CutFollower | Self::CutOneWay | Self::CutWorker => {
-                "root, and ip (iproute2)"
+                "root and ip (iproute2)"
             }
             Self::ClockSteps => "libfaketime (faketime)",
-            Self::SlowDisk => "strace, and the right to trace",
-            Self::FullDisk => "root, and mount",
+            Self::SlowDisk => "strace and ptrace permission",
+            Self::FullDisk => "root and mount",
             Self::KillLeader
             | Self::KillFollower
             | Self::KillAll
@@ -216,12 +214,12 @@ impl fmt::Display for ChaosReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             formatter,
-            "story   {}: {}",
+            "run     {}: {}",
             self.story.name(),
             self.story.injects()
         )?;
         for (what, count) in &self.injected {
-            writeln!(formatter, "did     {what}: {count} times")?;
+            writeln!(formatter, "fault   {what}: {count}")?;
         }
         writeln!(
             formatter,
@@ -230,14 +228,13 @@ impl fmt::Display for ChaosReport {
         )?;
         writeln!(formatter, "{}", self.audit)?;
         for fault in &self.faults {
-            writeln!(formatter, "FAULT   {fault}")?;
+            writeln!(formatter, "FAILED  {fault}")?;
         }
         match &self.kept {
-            None => write!(formatter, "result  {} holds", self.story.name()),
+            None => write!(formatter, "result  {} passed", self.story.name()),
             Some(folder) => write!(
                 formatter,
-                "result  {} FAILED\nlook at {}: node-N.log, SERVER.log, the history in *.journal \
-                 and clients.jsonl, the nodes' state in node-N",
+                "result  {} FAILED\nlogs, history and node data are in {}",
                 self.story.name(),
                 folder.display()
             ),

@@ -6,12 +6,12 @@ use super::stage::Stage;
 
 pub(super) async fn cut_leader(stage: &mut Stage) {
     let leader = stage.cluster.leader().await;
-    cut(stage, leader, "the leader was cut off").await;
+    cut(stage, leader, "the leader was partitioned").await;
 }
 
 pub(super) async fn cut_follower(stage: &mut Stage) {
     let follower = stage.cluster.follower().await;
-    cut(stage, follower, "a follower was cut off").await;
+    cut(stage, follower, "a follower was partitioned").await;
 }
 
 async fn cut(stage: &mut Stage, node: u64, what: &str) {
@@ -39,9 +39,9 @@ pub(super) async fn cut_one_way(stage: &mut Stage) {
         stage.network().cut_one_way(*from, *to);
     }
     stage.did(if is_unheard {
-        "the others did not hear the leader"
+        "traffic from the leader was dropped"
     } else {
-        "the leader did not hear the others"
+        "traffic to the leader was dropped"
     });
     stage.goes_on().await;
     for (from, to) in &ways {

@@ -40,7 +40,7 @@ pub(super) async fn kill_all(stage: &mut Stage) {
 pub(super) async fn pause_leader(stage: &mut Stage) {
     let leader = stage.cluster.leader().await;
     stage.cluster.node(leader).process().pause();
-    stage.did("the leader stood still");
+    stage.did("the leader was paused");
     stage.goes_on().await;
     stage.cluster.node(leader).process().resume();
 }
@@ -62,9 +62,9 @@ pub(super) async fn move_leadership(stage: &mut Stage) {
     let others = stage.others(leader);
     let to = *others.choose(&mut stage.random).expect("others");
     hand_over(stage, to).await;
-    stage.did("leadership was handed over");
+    stage.did("leadership was transferred");
     stage.goes_on().await;
-    wait_for("a second is over", DEADLINE, async || {
+    wait_for("one second has passed", DEADLINE, async || {
         (begun.elapsed() >= HAND_OVER_EVERY).then_some(())
     })
     .await;

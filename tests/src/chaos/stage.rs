@@ -173,7 +173,7 @@ impl Stage {
         for node in 1..=NODES {
             let exit = self.cluster.stop(node.into()).await;
             if !exit.status.success() {
-                faults.push(format!("node {node} ended with {}", exit.status));
+                faults.push(format!("node {node} exited with {}", exit.status));
             }
         }
         let recorder = &self.load.recorder;
@@ -184,7 +184,7 @@ impl Stage {
         faults.extend(resets::check(&workers.begins, &reset_places));
         faults.extend(clocks::check(&workers.begins));
         let left = workers.left_behind.into_iter();
-        faults.extend(left.map(|process| format!("left behind {process}")));
+        faults.extend(left.map(|process| format!("leftover process: {process}")));
         let is_well = audit.holds() && faults.is_empty();
         let kept = (!is_well).then(|| {
             recorder.save(&self.cluster.folder().join("clients.jsonl"));

@@ -14,7 +14,7 @@ pub(super) async fn cut(stage: &mut Stage) {
     let worker = stage.worker_beside(leader);
     let held = stage.load.hold(&stage.client, &worker).await;
     stage.network().cut(place(leader));
-    stage.did("the leader was cut off with a worker");
+    stage.did("the leader was partitioned with a worker");
     missed(&stage.client, &worker, true).await;
     must_be_lost(stage, &held).await;
     stage.goes_on().await;
@@ -28,7 +28,7 @@ pub(super) async fn pause(stage: &mut Stage) {
     let held = stage.load.hold(&stage.client, &worker).await;
     let paused = stage.fleet.pause_until_missed(&stage.client, &worker, true);
     paused.await;
-    stage.did("a worker stood still past its lease");
+    stage.did("a worker was paused past its lease");
     must_be_lost(stage, &held).await;
     stage.goes_on().await;
 }

@@ -9,7 +9,7 @@ pub(super) fn seen(all: &mut All, node: u64, format: u32, format_max: u32) {
     all.format = all.format.max(format);
     if format > format_max {
         all.violate(format!(
-            "member {node} goes on with the format {format}, and knows {format_max}"
+            "node {node} runs format {format} but supports only {format_max}"
         ));
     }
 }
@@ -17,7 +17,7 @@ pub(super) fn seen(all: &mut All, node: u64, format: u32, format_max: u32) {
 pub(super) fn judge(all: &mut All, known_to_all: u32) {
     if all.format < known_to_all {
         all.violate(format!(
-            "every program knows the format {known_to_all}, and the state still has {}",
+            "all nodes support format {known_to_all}, but the cluster is still at {}",
             all.format
         ));
     }

@@ -120,7 +120,7 @@ pub(super) fn answered(all: &mut All, sent_us: i64, question: &Question, answer:
 fn read(all: &mut All, sent_us: i64, job: &str, shown: Option<Progress>) {
     let least = all.told.least(job, sent_us);
     if least.is_some() && shown < least {
-        let told = format!("{job} was read at {sent_us} as {shown:?}, after {least:?} was told");
+        let told = format!("stale read of {job} at {sent_us}: got {shown:?} after {least:?}");
         all.violate(told);
     }
     if let Some(shown) = shown {

@@ -91,7 +91,7 @@ impl Seen {
         let mut all = self.lock();
         all.stopped.push(node);
         if !why.contains("simulated disk fails") {
-            all.violate(format!("member {node} stopped: {why}"));
+            all.violate(format!("node {node} stopped: {why}"));
         }
     }
 
@@ -117,7 +117,7 @@ impl Seen {
             all.ended.insert(ended.job.clone());
         }
         if let Err(contradiction) = all.history.add(record) {
-            all.violate(format!("a record: {contradiction}"));
+            all.violate(format!("inconsistent history: {contradiction}"));
         }
     }
 

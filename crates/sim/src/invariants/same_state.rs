@@ -10,8 +10,8 @@ pub(super) fn digest(all: &mut All, node: u64, index: u64, digest: u64) {
     let (theirs, first) = *all.digests.entry(index).or_insert((digest, node));
     if theirs != digest {
         all.violate(format!(
-            "after entry {index} the state of member {node} is {digest:016x}, of member {first} \
-             {theirs:016x}"
+            "digests differ at entry {index}: {digest:016x} on node {node}, {theirs:016x} on \
+             node {first}"
         ));
     }
 }
@@ -24,7 +24,7 @@ pub(super) fn entry(all: &mut All, node: u64, entry: &Arc<Applied>) {
     if known.1 != *entry {
         let (first, index) = (known.0, entry.index);
         all.violate(format!(
-            "entry {index} gave one thing on member {first}, another on member {node}"
+            "entry {index} had different results on nodes {first} and {node}"
         ));
     }
 }

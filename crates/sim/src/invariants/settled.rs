@@ -11,7 +11,7 @@ pub(super) fn judge(all: &mut All) {
         .map(|(job, _)| job)
         .collect();
     if let Some(first) = open.first() {
-        let told = format!("{} jobs have not ended, {first} among them", open.len());
+        let told = format!("{} jobs did not finish, including {first}", open.len());
         all.violate(told);
     }
 }

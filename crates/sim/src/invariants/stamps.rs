@@ -13,14 +13,14 @@ pub(super) fn seen(all: &mut All, index: u64, stamp_us: i64, true_us: i64) {
     {
         let (earlier, stamp) = (*earlier, *stamp);
         all.violate(format!(
-            "entry {index} is stamped {stamp_us}, before the {stamp} of entry {earlier}"
+            "entry {index} has timestamp {stamp_us}, earlier than {stamp} in entry {earlier}"
         ));
     }
     all.stamps.entry(index).or_insert((stamp_us, true_us));
     if stamp_us - true_us > AHEAD_US_MAX {
         let ahead_ms = (stamp_us - true_us) / 1_000;
         all.violate(format!(
-            "entry {index} is stamped {ahead_ms} ms ahead of the true time"
+            "entry {index} has a timestamp {ahead_ms} ms in the future"
         ));
     }
 }
