@@ -5,6 +5,7 @@ use crate::clock::{EPOCH_US, Wall};
 use crate::disk::Disk;
 use crate::invariants::Seen;
 use crate::node::Program;
+use crate::peers::Peers;
 use crate::trace::{Kind, Trace};
 use crate::worker::Worker;
 use fermata_audit::{Disturbed, Record};
@@ -69,6 +70,7 @@ pub(crate) struct Cluster {
     pub(crate) skews: Vec<i64>,
     pub(crate) programs: Vec<Program>,
     pub(crate) workers: Vec<Worker>,
+    pub(crate) peers: Peers,
     pub(crate) trace: Trace,
     pub(crate) seen: Seen,
 }
@@ -282,7 +284,7 @@ fn collide(one: &Fault, other: &Fault) -> bool {
     }
 }
 
-fn crash(sim: &mut Sim<'_>, cluster: &Cluster, node: u64) {
+pub(crate) fn crash(sim: &mut Sim<'_>, cluster: &Cluster, node: u64) {
     if sim.is_host_running(name(node).as_str()) {
         sim.crash(name(node).as_str());
         disk(cluster, node).crash();
@@ -303,7 +305,7 @@ pub(crate) fn name(node: u64) -> String {
 }
 
 /// Does something to the link between a node and each other one.
-fn links(node: u64, act: impl Fn(&str, &str)) {
+pub(crate) fn links(node: u64, act: impl Fn(&str, &str)) {
     for other in (1..=crate::NODES).filter(|other| *other != node) {
         act(&name(node), &name(other));
     }

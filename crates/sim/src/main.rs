@@ -15,6 +15,7 @@
 
 #![forbid(unsafe_code)]
 
+mod availability;
 mod clock;
 mod disk;
 mod edge;
@@ -24,9 +25,11 @@ mod log;
 mod many;
 mod network;
 mod node;
+mod peers;
 mod ration;
 mod reader;
 mod run;
+mod scenario;
 mod standstill;
 mod trace;
 mod users;
@@ -35,12 +38,16 @@ mod worker;
 pub(crate) use run::{LATENCY_MAX, NODES, WORKERS};
 
 use clap::Parser;
+use scenario::Scenario;
 use std::process::ExitCode;
 use tracing_subscriber::filter::LevelFilter;
 
 /// Simulates a cluster under faults and checks its invariants.
 #[derive(Debug, Parser)]
 struct Arguments {
+    /// What to simulate.
+    #[arg(long, value_enum, default_value_t = Scenario::Faults)]
+    scenario: Scenario,
     /// Run one seed [default: random].
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -63,11 +70,14 @@ fn main() -> ExitCode {
         .with_default_directive(LevelFilter::OFF.into())
         .from_env_lossy();
     subscriber.with_env_filter(filter).init();
+    let scenario = arguments.scenario;
     match arguments.seeds {
-        Some(seeds) => many::run(&seeds, arguments.twice),
+        Some(seeds) => many::run(scenario, &seeds, arguments.twice),
         None => {
             let seed = arguments.seed.unwrap_or_else(rand::random);
-            standstill::watch(seed, move |steps| run::run(seed, arguments.trace, steps))
+            standstill::watch(scenario, seed, move |steps| {
+                run::run(scenario, seed, arguments.trace, steps)
+            })
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Many seeds, each in a process of its own: what one leaves behind in its process must not be seen
 //! by the next.
 
+use crate::scenario::Scenario;
 use std::ops::Range;
 use std::process::{Command, ExitCode, Output};
 use std::sync::Mutex;
@@ -21,7 +22,7 @@ pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
 
 /// Runs them, as many at a time as there are processors; fails if any does, or if one of the first
 /// so many does not come to the same a second time.
-pub(crate) fn run(seeds: &Range<u64>, twice: u64) -> ExitCode {
+pub(crate) fn run(scenario: Scenario, seeds: &Range<u64>, twice: u64) -> ExitCode {
     let Ok(program) = std::env::current_exe() else {
         eprintln!("fermata-sim: cannot find the path of this binary");
         return ExitCode::from(2);
@@ -39,6 +40,7 @@ pub(crate) fn run(seeds: &Range<u64>, twice: u64) -> ExitCode {
                     }
                     let run = || {
                         let mut command = Command::new(&program);
+                        command.args(["--scenario", scenario.name()]);
                         command.args(["--seed", &seed.to_string()]).output()
                     };
                     let first = run();
@@ -63,7 +65,7 @@ pub(crate) fn run(seeds: &Range<u64>, twice: u64) -> ExitCode {
         failed.len()
     );
     for seed in &failed {
-        println!("reproduce with: cargo run -p fermata-sim -- --seed {seed}");
+        println!("reproduce with: {}", scenario.command(*seed));
     }
     if failed.is_empty() {
         ExitCode::SUCCESS

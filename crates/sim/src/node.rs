@@ -5,9 +5,12 @@ use crate::disk::Disk;
 use crate::edge;
 use crate::invariants::Seen;
 use crate::network::Network;
+use crate::peers::Peers;
 use crate::trace::Kind;
 use fermata_replica::environment::Environment;
-use fermata_replica::{Config, CopyEvent, FORMAT_LATEST, Replica, Start, Timing, Zone};
+use fermata_replica::{
+    Config, CopyEvent, FORMAT_LATEST, Options, Replica, Start, Timers, Timing, Zone,
+};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -21,9 +24,6 @@ const ZONES: [&str; 4] = [
     "Australia/Lord_Howe",
 ];
 
-/// Where nodes listen for each other.
-const PEER_PORT: u16 = 7401;
-
 /// A node, through all its lives.
 #[derive(Clone)]
 pub(crate) struct Node {
@@ -31,6 +31,8 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) wall: Wall,
     pub(crate) network: Network,
+    pub(crate) peers: Peers,
+    pub(crate) timers: Timers,
     pub(crate) seen: Seen,
     pub(crate) program: Program,
 }
@@ -65,21 +67,22 @@ impl Program {
 
 impl Node {
     fn config(&self) -> Option<Config> {
-        let start = if self.number == 1 {
+        let join = |last| Start::Join {
+            peers: (1..=last).map(|node| self.peers.address(node)).collect(),
+        };
+        let start = if self.peers.addresses_changed() {
+            join(crate::NODES)
+        } else if self.number == 1 {
             Start::Bootstrap
         } else {
-            Start::Join {
-                peers: (1..self.number)
-                    .map(|peer| format!("n{peer}:{PEER_PORT}"))
-                    .collect(),
-            }
+            join(self.number - 1)
         };
         let zone = ZONES.iter().cycle().nth(self.number as usize - 1)?;
         Some(Config {
             node: self.number,
             data: PathBuf::new(),
-            peer_listen: ([0, 0, 0, 0], PEER_PORT).into(),
-            peer_advertise: format!("n{}:{PEER_PORT}", self.number),
+            peer_listen: ([0, 0, 0, 0], self.peers.port()).into(),
+            peer_advertise: self.peers.address(self.number),
             client_url: String::new(),
             time_zone: Zone::built_in(zone).ok()?,
             timing: Timing::Fast,
@@ -92,10 +95,12 @@ impl Node {
     pub(crate) async fn live(self) -> turmoil::Result {
         let config = self.config().ok_or("time zone not found")?;
         let environment = Environment {
-            transport: Arc::new(self.network.clone()),
+            transport: self.peers.transport(self.network.clone()),
             wall: Arc::new(self.wall.clone()),
         };
-        let replica = match Replica::open_in(config, environment, self.disk.clone()).await {
+        let options = Options::default().with_timers(self.timers);
+        let opening = Replica::open_in_with(config, options, environment, self.disk.clone());
+        let replica = match opening.await {
             Ok(replica) => replica,
             Err(error) => {
                 tracing::warn!(node = self.number, %error, "node failed to start");
@@ -128,6 +133,7 @@ async fn watch(replica: Replica, node: Node) {
                 .note(Kind::Entry, &node.network.host, told.as_bytes());
             node.seen.state(node.number, index, status.digest, stamp);
         }
+        node.seen.status(status);
         while let Ok(event) = events.try_recv() {
             if let CopyEvent::Applied(entry) = event {
                 node.seen.entry(node.number, &entry);

@@ -1,4 +1,4 @@
-//! One run: the stage, the steps, the verdict.
+//! Sets up one run, steps through it and reports the result.
 
 use crate::clock::Wall;
 use crate::disk::Disk;
@@ -7,10 +7,12 @@ use crate::faults::{self, Cluster, Fault, Faults};
 use crate::invariants::Seen;
 use crate::network::Network;
 use crate::node::{Node, Program};
-use crate::ration;
+use crate::peers::Peers;
+use crate::scenario::Scenario;
 use crate::trace::{Kind, Trace};
 use crate::users::{self, User};
 use crate::worker::Worker;
+use crate::{availability, ration};
 use fermata_audit::Record;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -46,149 +48,205 @@ const WISHES_MAX: usize = 64;
 /// How long a wish is tried to be granted.
 const WISH_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Runs one seed, and prints its verdict.
-pub(crate) fn run(seed: u64, prints: bool, steps: &AtomicU64) -> ExitCode {
-    let trace = Trace::new(prints);
-    let seen = Seen::default();
-    for expectation in users::expectations() {
-        seen.record(Record::Expect(expectation));
-    }
-    seen.record(ration::ration());
-    fermata_replica::runtime::seed(seed);
-    let mut sim = turmoil::Builder::new()
-        .rng_seed(seed)
-        .simulation_duration(OVER * 2)
-        .min_message_latency(Duration::from_micros(200))
-        .max_message_latency(LATENCY_MAX)
-        .tcp_capacity(4_096)
-        .build();
-    let (wishes, wished) = mpsc::channel(WISHES_MAX);
-    let cluster = set_up(&mut sim, seed, &trace, &seen, wished);
-    let mut faults = Faults::new(seed ^ 1, BREAKS_FROM, HEALED, wishes);
-    let ended = loop {
-        steps.fetch_add(1, Ordering::Relaxed);
-        faults.step(&mut sim, &cluster);
-        match sim.step() {
-            Ok(true) => break Ok(()),
-            Ok(false) if sim.elapsed() > OVER => break Err("timed out".to_owned()),
-            Ok(false) => {}
-            Err(error) => break Err(error.to_string()),
-        }
+/// Runs one seed and prints the result.
+pub(crate) fn run(scenario: Scenario, seed: u64, prints: bool, steps: &AtomicU64) -> ExitCode {
+    let mut run = Run::new(scenario, seed, prints, steps);
+    run.start_nodes();
+    let result = match scenario.round_trip() {
+        Some(round_trip) => availability::check(&mut run, round_trip),
+        None => run.inject_random_faults(),
     };
-    if let Err(why) = ended {
-        seen.violate(format!("simulation stopped: {why}"));
+    if let Err(error) = result {
+        run.cluster
+            .seen
+            .violate(format!("simulation stopped: {error}"));
     }
-    let known = cluster.programs.iter().map(Program::format_max);
-    let violations = seen.judge(known.min().unwrap_or_default());
-    let verdict = if violations.is_empty() {
-        "passed"
-    } else {
-        "FAILED"
-    };
-    println!(
-        "seed {seed}: {} hash {} faults {} entries {} operations {} messages {} writes {} \
-         simulated {:.1} s",
-        verdict,
-        trace.hash(),
-        faults.count,
-        trace.count(Kind::Entry),
-        seen.operations(),
-        trace.count(Kind::Message),
-        trace.count(Kind::Write),
-        sim.elapsed().as_secs_f64(),
-    );
-    for violation in &violations {
-        println!("  {violation}");
-    }
-    if violations.is_empty() {
-        ExitCode::SUCCESS
-    } else {
-        println!("  reproduce with: cargo run -p fermata-sim -- --seed {seed}");
-        ExitCode::FAILURE
-    }
+    run.report()
 }
 
-fn set_up(
-    sim: &mut Sim<'_>,
+/// A simulation in progress.
+pub(crate) struct Run<'a> {
+    pub(crate) scenario: Scenario,
+    pub(crate) sim: Sim<'a>,
+    pub(crate) cluster: Cluster,
+    pub(crate) random: StdRng,
+    /// Faults injected so far.
+    pub(crate) faults: u64,
     seed: u64,
-    trace: &Trace,
-    seen: &Seen,
-    wished: mpsc::Receiver<Fault>,
-) -> Cluster {
-    let mut random = StdRng::seed_from_u64(seed);
-    let network = |host: String| Network {
-        host,
-        trace: trace.clone(),
-    };
-    let mut cluster = Cluster {
-        disks: Vec::new(),
-        walls: Vec::new(),
-        skews: Vec::new(),
-        programs: Vec::new(),
-        workers: Vec::new(),
-        trace: trace.clone(),
-        seen: seen.clone(),
-    };
-    for number in 1..=NODES {
-        let host = faults::name(number);
-        let node = Node {
-            number,
-            disk: Disk::new(&host, trace.clone(), random.random()),
-            wall: Wall::default(),
-            network: network(host.clone()),
-            seen: seen.clone(),
-            program: Program::for_seed(seed),
+    steps: &'a AtomicU64,
+}
+
+impl<'a> Run<'a> {
+    fn new(scenario: Scenario, seed: u64, prints: bool, steps: &'a AtomicU64) -> Self {
+        let seen = Seen::default();
+        for expectation in users::expectations() {
+            seen.record(Record::Expect(expectation));
+        }
+        seen.record(ration::ration());
+        fermata_replica::runtime::seed(seed);
+        let sim = turmoil::Builder::new()
+            .rng_seed(seed)
+            .simulation_duration(OVER * 2)
+            .min_message_latency(Duration::from_micros(200))
+            .max_message_latency(LATENCY_MAX)
+            .tcp_capacity(4_096)
+            .build();
+        let cluster = Cluster {
+            disks: Vec::new(),
+            walls: Vec::new(),
+            skews: Vec::new(),
+            programs: Vec::new(),
+            workers: Vec::new(),
+            peers: Peers::default(),
+            trace: Trace::new(prints),
+            seen,
         };
-        let skew = random.random_range(-faults::SKEW_US_MAX..=faults::SKEW_US_MAX);
-        node.wall.set_ahead_us(skew);
-        cluster.disks.push(node.disk.clone());
-        cluster.walls.push(node.wall.clone());
-        cluster.skews.push(skew);
-        cluster.programs.push(node.program.clone());
-        sim.host(host, move || node.clone().live());
+        Run {
+            scenario,
+            sim,
+            cluster,
+            random: StdRng::seed_from_u64(seed),
+            faults: 0,
+            seed,
+            steps,
+        }
     }
-    for number in 1..=WORKERS {
-        let worker = Worker::new(
-            number,
-            network(format!("w{number}")),
-            seen.clone(),
-            random.random(),
+
+    pub(crate) fn network(&self, host: String) -> Network {
+        let trace = self.cluster.trace.clone();
+        Network { host, trace }
+    }
+
+    /// Simulates one millisecond. Returns whether all clients have finished.
+    pub(crate) fn step(&mut self) -> turmoil::Result<bool> {
+        self.steps.fetch_add(1, Ordering::Relaxed);
+        let finished = self.sim.step()?;
+        if !finished && self.sim.elapsed() > OVER {
+            return Err("timed out".into());
+        }
+        Ok(finished)
+    }
+
+    pub(crate) fn advance(&mut self, duration: Duration) -> turmoil::Result {
+        let end = self.sim.elapsed() + duration;
+        while self.sim.elapsed() < end {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    fn start_nodes(&mut self) {
+        for number in 1..=NODES {
+            let host = faults::name(number);
+            let node = Node {
+                number,
+                disk: Disk::new(&host, self.cluster.trace.clone(), self.random.random()),
+                wall: Wall::default(),
+                network: self.network(host.clone()),
+                peers: self.cluster.peers.clone(),
+                timers: self.scenario.timers(),
+                seen: self.cluster.seen.clone(),
+                program: Program::for_seed(self.seed),
+            };
+            let skew = self
+                .random
+                .random_range(-faults::SKEW_US_MAX..=faults::SKEW_US_MAX);
+            node.wall.set_ahead_us(skew);
+            self.cluster.disks.push(node.disk.clone());
+            self.cluster.walls.push(node.wall.clone());
+            self.cluster.skews.push(skew);
+            self.cluster.programs.push(node.program.clone());
+            self.sim.host(host, move || node.clone().live());
+        }
+    }
+
+    /// Starts at most `hosts_max` workers, and as many clients of each kind, for about `duration`.
+    pub(crate) fn start_workload(&mut self, hosts_max: u64, duration: Duration) {
+        let healed = self.sim.elapsed() + duration;
+        for number in 1..=WORKERS.min(hosts_max) {
+            let network = self.network(format!("w{number}"));
+            let seen = self.cluster.seen.clone();
+            let worker = Worker::new(number, network, seen, self.random.random());
+            self.cluster.workers.push(worker.clone());
+            self.sim
+                .host(worker.server.clone(), move || worker.clone().live());
+        }
+        let admin = self.user("admin".to_owned(), healed);
+        self.sim.client("admin", admin.administer());
+        for number in 1..=USERS.min(hosts_max) {
+            let user = self.user(format!("u{number}"), healed);
+            self.sim.client(user.name.clone(), user.launch());
+        }
+        for number in 1..=CALLERS.min(hosts_max) {
+            let user = self.user(format!("c{number}"), healed);
+            self.sim.client(user.name.clone(), user.call());
+        }
+        for number in 1..=RATIONERS.min(hosts_max) {
+            let user = self.user(format!("r{number}"), healed);
+            self.sim.client(user.name.clone(), user.ration());
+        }
+        for number in 1..=READERS.min(hosts_max) {
+            let user = self.user(format!("l{number}"), healed);
+            self.sim.client(user.name.clone(), user.look());
+        }
+    }
+
+    fn user(&mut self, name: String, healed: Duration) -> User {
+        User {
+            network: self.network(name.clone()),
+            name,
+            seen: self.cluster.seen.clone(),
+            seed: self.random.random(),
+            healed,
+            over: OVER,
+        }
+    }
+
+    fn inject_random_faults(&mut self) -> turmoil::Result {
+        self.start_workload(u64::MAX, HEALED);
+        let (sender, requests) = mpsc::channel(WISHES_MAX);
+        let requests = std::rc::Rc::new(tokio::sync::Mutex::new(requests));
+        let (network, seen) = (self.network("faults".to_owned()), self.cluster.seen.clone());
+        self.sim.host("faults", move || {
+            grant(network.clone(), seen.clone(), requests.clone())
+        });
+        let mut faults = Faults::new(self.seed ^ 1, BREAKS_FROM, HEALED, sender);
+        loop {
+            faults.step(&mut self.sim, &self.cluster);
+            self.faults = faults.count;
+            if self.step()? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn report(&self) -> ExitCode {
+        let Cluster { trace, seen, .. } = &self.cluster;
+        let formats = self.cluster.programs.iter().map(Program::format_max);
+        let violations = seen.judge(formats.min().unwrap_or_default());
+        let passed = violations.is_empty();
+        println!(
+            "seed {}: {} hash {} faults {} entries {} operations {} messages {} writes {} \
+             simulated {:.1} s",
+            self.seed,
+            if passed { "passed" } else { "FAILED" },
+            trace.hash(),
+            self.faults,
+            trace.count(Kind::Entry),
+            seen.operations(),
+            trace.count(Kind::Message),
+            trace.count(Kind::Write),
+            self.sim.elapsed().as_secs_f64(),
         );
-        cluster.workers.push(worker.clone());
-        sim.host(worker.server.clone(), move || worker.clone().live());
+        if passed {
+            return ExitCode::SUCCESS;
+        }
+        for violation in &violations {
+            println!("  {violation}");
+        }
+        println!("  reproduce with: {}", self.scenario.command(self.seed));
+        ExitCode::FAILURE
     }
-    let mut user = |name: String| User {
-        network: network(name.clone()),
-        name,
-        seen: seen.clone(),
-        seed: random.random(),
-        healed: HEALED,
-        over: OVER,
-    };
-    sim.client("admin", user("admin".to_owned()).administer());
-    for number in 1..=USERS {
-        let user = user(format!("u{number}"));
-        sim.client(user.name.clone(), user.launch());
-    }
-    for number in 1..=CALLERS {
-        let caller = user(format!("c{number}"));
-        sim.client(caller.name.clone(), caller.call());
-    }
-    for number in 1..=RATIONERS {
-        let user = user(format!("r{number}"));
-        sim.client(user.name.clone(), user.ration());
-    }
-    for number in 1..=READERS {
-        let user = user(format!("l{number}"));
-        sim.client(user.name.clone(), user.look());
-    }
-    let asking = network("faults".to_owned());
-    sim.host("faults", {
-        let wished = std::rc::Rc::new(tokio::sync::Mutex::new(wished));
-        let seen = seen.clone();
-        move || grant(asking.clone(), seen.clone(), wished.clone())
-    });
-    cluster
 }
 
 /// Asks nodes for what the one who breaks things wishes.

@@ -1,5 +1,6 @@
 //! Ends a run in which a host keeps busy and lets no time pass: it would never end by itself.
 
+use crate::scenario::Scenario;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +15,7 @@ const STACK_BYTES: usize = 8 << 20;
 
 /// Does a run, which counts its steps, and gives it up when they stand still.
 pub(crate) fn watch(
+    scenario: Scenario,
     seed: u64,
     run: impl FnOnce(&AtomicU64) -> ExitCode + Send + 'static,
 ) -> ExitCode {
@@ -40,7 +42,8 @@ pub(crate) fn watch(
             let at = Duration::from_millis(now).as_secs_f64();
             println!(
                 "seed {seed}: FAILED\n  a host is stuck in a busy loop at {at:.3} s\n  \
-                 reproduce with: cargo run -p fermata-sim -- --seed {seed} --trace"
+                 reproduce with: {} --trace",
+                scenario.command(seed)
             );
             return ExitCode::FAILURE;
         }

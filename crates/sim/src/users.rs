@@ -208,9 +208,10 @@ impl User {
     /// Launches jobs over the time in which things go wrong, then waits for all of them to end.
     pub(crate) async fn launch(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
+        let duration = self.healed - turmoil::sim_elapsed().unwrap_or_default();
         sleep(Duration::from_secs(3)).await;
         let mut launched = Vec::new();
-        let pause_ms = self.healed.as_millis() as u64 / u64::from(JOBS_PER_USER);
+        let pause_ms = duration.as_millis() as u64 / u64::from(JOBS_PER_USER);
         for number in 1..=JOBS_PER_USER {
             sleep(Duration::from_millis(random.random_range(1..pause_ms * 2))).await;
             let pool = [STEADY, STEADY, ROLLING, PACED, SHARED][random.random_range(0..5)];

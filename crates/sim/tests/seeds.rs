@@ -1,16 +1,15 @@
-//! Seeds that go where a known fault shows (`tests/faults`): without it they hold.
+//! Single simulation runs.
 //!
-//! A change of what a run does moves the place where a fault shows: where `cargo xtask faults`
-//! misses one, bring the fault in, run `--seeds 1..51`, and name one of those that fail.
+//! Any change in behaviour can move the seeds at which a planted fault shows. If `cargo xtask faults`
+//! misses one, apply its patch, run `--seeds 1..51` and use a seed that fails.
 
 #![expect(clippy::expect_used, reason = "these are tests")]
 
 use std::process::Command;
 
-/// Runs one seed; what it said if it does not hold.
-fn holds(seed: u64) {
+fn passes(scenario: &str, seed: u64) {
     let ran = Command::new(env!("CARGO_BIN_EXE_fermata-sim"))
-        .args(["--seed", &seed.to_string()])
+        .args(["--scenario", scenario, "--seed", &seed.to_string()])
         .output()
         .expect("the simulation runs");
     let told = String::from_utf8_lossy(&ran.stdout);
@@ -23,5 +22,15 @@ fn holds(seed: u64) {
 /// leader, which does not know the job yet.
 #[test]
 fn f27_a_leader_that_does_not_hear_of_the_next_one_shows_nothing_old() {
-    holds(26);
+    passes("faults", 26);
+}
+
+#[test]
+fn the_standard_profile_stays_available_at_a_50_ms_round_trip() {
+    passes("standard", 1);
+}
+
+#[test]
+fn the_wan_profile_stays_available_at_a_200_ms_round_trip() {
+    passes("wan", 2);
 }

@@ -17,7 +17,7 @@ use crate::clock;
 use crate::edge::{Answer, Question};
 use fermata_audit::{History, Record};
 use fermata_pool::outcome::{Applied, Standing};
-use fermata_replica::Leadership;
+use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -46,6 +46,7 @@ pub(crate) struct All {
     told: fresh::Told,
     /// The newest format that a state was seen to have.
     format: u32,
+    statuses: BTreeMap<u64, Status>,
     history: History,
     stopped: Vec<u64>,
     violations: Vec<String>,
@@ -78,6 +79,15 @@ impl Seen {
         if let Leadership::Leader { claim } = leadership {
             one_leader::claimed(&mut self.lock(), node, claim.0);
         }
+    }
+
+    pub(crate) fn status(&self, status: Status) {
+        self.lock().statuses.insert(status.node, status);
+    }
+
+    /// Each node's status when it last applied an entry. A new leader always commits one.
+    pub(crate) fn statuses(&self) -> Vec<Status> {
+        self.lock().statuses.values().cloned().collect()
     }
 
     /// Who led last, as far as was seen.

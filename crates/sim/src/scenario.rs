@@ -1,0 +1,48 @@
+//! The kinds of run that the simulator offers.
+
+use clap::ValueEnum;
+use fermata_replica::Timers;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Scenario {
+    /// Safety under random crashes, partitions, disk faults and clock steps.
+    Faults,
+    /// Availability of the standard profile at a 50 ms round trip.
+    Standard,
+    /// Availability of the wan profile at a 200 ms round trip.
+    Wan,
+}
+
+impl Scenario {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Scenario::Faults => "faults",
+            Scenario::Standard => "standard",
+            Scenario::Wan => "wan",
+        }
+    }
+
+    pub(crate) fn timers(self) -> Timers {
+        match self {
+            Scenario::Faults => Timers::FAST,
+            Scenario::Standard => Timers::STANDARD,
+            Scenario::Wan => Timers::WAN,
+        }
+    }
+
+    /// The shortest round trip between nodes, in the scenarios that slow the network down.
+    pub(crate) fn round_trip(self) -> Option<Duration> {
+        match self {
+            Scenario::Faults => None,
+            Scenario::Standard => Some(Duration::from_millis(50)),
+            Scenario::Wan => Some(Duration::from_millis(200)),
+        }
+    }
+
+    /// The command that replays a seed.
+    pub(crate) fn command(self, seed: u64) -> String {
+        let name = self.name();
+        format!("cargo run -p fermata-sim -- --scenario {name} --seed {seed}")
+    }
+}
