@@ -1,12 +1,19 @@
 //! Runs one scenario for `scripts/chaos`.
 
+use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use fermata_e2e::{ChaosOptions, Story, chaos, load};
+use fermata_e2e::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, load};
+
+enum Scenario {
+    Fault(Story),
+    Network(NetworkScenario),
+}
 
 struct Arguments {
-    story: Story,
+    name: String,
+    scenario: Scenario,
     seconds: u64,
     seed: u64,
 }
@@ -15,10 +22,13 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let name = words
         .next()
         .ok_or("missing scenario; see scripts/chaos/run --help")?;
-    let story = Story::named(&name)
+    let scenario = Story::named(&name)
+        .map(Scenario::Fault)
+        .or_else(|| NetworkScenario::named(&name).map(Scenario::Network))
         .ok_or_else(|| format!("unknown scenario {name:?}; see scripts/chaos/run --help"))?;
     let mut arguments = Arguments {
-        story,
+        name,
+        scenario,
         seconds: 60,
         seed: rand::random(),
     };
@@ -42,6 +52,10 @@ async fn main() -> ExitCode {
         for story in Story::ALL {
             println!("{}\t{}\t{}", story.name(), story.injects(), story.needs());
         }
+        for scenario in NetworkScenario::ALL {
+            // `cargo xtask verify` runs scenarios with this requirement alone.
+            println!("{scenario}\t{}\tan idle machine", scenario.injects());
+        }
         return ExitCode::SUCCESS;
     }
     let arguments = match parse(words) {
@@ -51,7 +65,7 @@ async fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let name = arguments.story.name();
+    let name = arguments.name;
     println!(
         "REPRODUCE WITH: scripts/chaos/{name} --seconds {} --seed {}",
         arguments.seconds, arguments.seed
@@ -62,7 +76,13 @@ async fn main() -> ExitCode {
         duration: Duration::from_secs(arguments.seconds),
         seed: arguments.seed,
     };
-    let report = chaos(arguments.story, options).await;
+    match arguments.scenario {
+        Scenario::Fault(story) => finish(&chaos(story, options).await),
+        Scenario::Network(scenario) => finish(&scenario.run(options).await),
+    }
+}
+
+fn finish(report: &ChaosReport<impl Display>) -> ExitCode {
     println!("{report}");
     println!("system load after: {}", load());
     if report.holds() {

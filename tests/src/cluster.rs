@@ -97,6 +97,7 @@ pub struct Node {
     pub client: SocketAddr,
     /// Where peers reach it; chosen by the kernel at its first start.
     pub peer: SocketAddr,
+    peer_advertise: Option<SocketAddr>,
     process: Option<Process>,
     ready_file: PathBuf,
     binary: PathBuf,
@@ -112,6 +113,7 @@ impl Node {
             place,
             client: any_port,
             peer: any_port,
+            peer_advertise: None,
             process: None,
             ready_file: folder.join(format!("node-{id}.ready")),
             binary: binary.to_owned(),
@@ -180,21 +182,43 @@ impl Cluster {
 
     /// Like [`Cluster::start_in`], but every node runs `binary`.
     pub async fn start_binary(binary: &Path, folder: TempDir, options: ClusterOptions) -> Self {
+        let mut cluster = Self::new(binary, folder, options);
+        cluster.bootstrap().await;
+        cluster
+    }
+
+    /// A cluster to configure before [`Cluster::bootstrap`].
+    pub(crate) fn stopped(options: ClusterOptions) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        Self::new(&binary(), directory, options)
+    }
+
+    fn new(binary: &Path, folder: TempDir, options: ClusterOptions) -> Self {
         let own = Place::own();
         let places = options.places.iter().cloned().chain(std::iter::repeat(own));
         let nodes = (1..=options.nodes).zip(places);
         let nodes = nodes.map(|(id, place)| Node::new(id, folder.path(), place, binary));
-        let mut cluster = Self {
+        Self {
             nodes: nodes.collect(),
             options,
             folder: Some(folder),
             http: Http::default(),
-        };
-        for id in 1..=cluster.options.nodes {
-            cluster.start_node(id).await;
-            cluster.wait_for_voters(id).await;
         }
-        cluster
+    }
+
+    /// Starts the nodes in turn, and waits until each is a voter.
+    pub(crate) async fn bootstrap(&mut self) {
+        for id in 1..=self.options.nodes {
+            self.start_node(id).await;
+            self.wait_for_voters(id).await;
+        }
+    }
+
+    /// Sets the peer addresses that the node uses from its next start.
+    pub(crate) fn set_peer_address(&mut self, id: u64, listen: SocketAddr, advertise: SocketAddr) {
+        let node = self.node_mut(id);
+        node.peer = listen;
+        node.peer_advertise = Some(advertise);
     }
 
     /// The cluster's folder: of its nodes, its logs, and whatever the test puts there.
@@ -355,7 +379,10 @@ impl Cluster {
 
     /// Starts the node, with the ports that it had, and waits until it serves.
     pub async fn start_node(&mut self, id: u64) {
-        let command = self.serve_command(id);
+        self.start_node_with(id, self.serve_command(id)).await;
+    }
+
+    pub(crate) async fn start_node_with(&mut self, id: u64, command: Command) {
         let folder = self.folder().to_owned();
         let http = self.http.clone();
         let node = self.node_mut(id);
@@ -459,12 +486,13 @@ impl Cluster {
         let guide = others().find(|other| other.process.is_some());
         let guide = guide.or_else(|| others().next()).expect("another node");
         let mut command = self.command_of(id);
-        command.args(["--join", &guide.peer.to_string()]);
+        let address = guide.peer_advertise.unwrap_or(guide.peer);
+        command.args(["--join", &address.to_string()]);
         command
     }
 
-    /// All of it but where the cluster comes from.
-    fn command_of(&self, id: u64) -> Command {
+    /// The `serve` command without `--bootstrap` or `--join`.
+    pub(crate) fn command_of(&self, id: u64) -> Command {
         let node = self.node(id);
         let mut command = node.place.command_for(&node.binary);
         command.arg("serve");
@@ -472,6 +500,9 @@ impl Cluster {
         command.arg("--data").arg(&node.data);
         command.args(["--listen", &node.client.to_string()]);
         command.args(["--peer-listen", &node.peer.to_string()]);
+        if let Some(address) = node.peer_advertise {
+            command.args(["--peer-advertise", &address.to_string()]);
+        }
         command.arg("--ready-file").arg(&node.ready_file);
         command.args(&self.options.flags).args(&node.extra_flags);
         command

@@ -40,7 +40,7 @@ mod wait;
 mod worker;
 
 pub use api::{Api, standing};
-pub use chaos::{ChaosOptions, ChaosReport, Story, chaos};
+pub use chaos::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos};
 pub use cluster::{Cluster, ClusterOptions, Node, Place};
 pub use etcd::{Etcd, free_addresses};
 pub use folder::{contents, copy_folder};

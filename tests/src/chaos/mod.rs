@@ -13,11 +13,13 @@
 //! - The same seed makes the same choices, not the same timing.
 //! - Network, clocks, disks and traced processes need what [`Story::needs`] says.
 
+mod availability;
 mod clocks;
 mod disks;
 mod load;
 mod network;
 mod processes;
+mod proxy;
 mod ration;
 mod resets;
 mod stage;
@@ -30,6 +32,7 @@ use std::time::{Duration, Instant};
 
 use fermata_audit::Report;
 
+pub use availability::NetworkScenario;
 use stage::Stage;
 
 /// One kind of fault.
@@ -172,7 +175,13 @@ impl Story {
     }
 }
 
-/// How much of it.
+impl fmt::Display for Story {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.name())
+    }
+}
+
+/// The length and seed of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct ChaosOptions {
     /// Rounds at least.
@@ -185,9 +194,9 @@ pub struct ChaosOptions {
 
 /// What came of it.
 #[derive(Debug)]
-pub struct ChaosReport {
+pub struct ChaosReport<S = Story> {
     /// Which story.
-    pub story: Story,
+    pub story: S,
     /// The audit.
     pub audit: Report,
     /// What was injected, and how often.
@@ -202,7 +211,7 @@ pub struct ChaosReport {
     pub kept: Option<PathBuf>,
 }
 
-impl ChaosReport {
+impl<S> ChaosReport<S> {
     /// Whether nothing is wrong.
     #[must_use]
     pub fn holds(&self) -> bool {
@@ -210,14 +219,8 @@ impl ChaosReport {
     }
 }
 
-impl fmt::Display for ChaosReport {
+impl<S: fmt::Display> fmt::Display for ChaosReport<S> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            formatter,
-            "run     {}: {}",
-            self.story.name(),
-            self.story.injects()
-        )?;
         for (what, count) in &self.injected {
             writeln!(formatter, "fault   {what}: {count}")?;
         }
@@ -231,11 +234,11 @@ impl fmt::Display for ChaosReport {
             writeln!(formatter, "FAILED  {fault}")?;
         }
         match &self.kept {
-            None => write!(formatter, "result  {} passed", self.story.name()),
+            None => write!(formatter, "result  {} passed", self.story),
             Some(folder) => write!(
                 formatter,
                 "result  {} FAILED\nlogs, history and node data are in {}",
-                self.story.name(),
+                self.story,
                 folder.display()
             ),
         }
@@ -256,5 +259,5 @@ pub async fn chaos(story: Story, options: ChaosOptions) -> ChaosReport {
         rounds += 1;
     }
     stage.calm().await;
-    stage.clear().await
+    stage.clear(story).await
 }

@@ -22,11 +22,11 @@ use crate::namespaces::Network;
 use crate::wait::DEADLINE;
 use crate::{Cluster, ClusterOptions, Place, WorkerOptions};
 
-const NODES: u8 = 3;
+pub(super) const NODES: u8 = 3;
 /// Capacity of a worker.
 const MAX_JOBS: u64 = 8;
-/// How long one node has for one answer: shorter than usual, as some of them will not give one.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Request and worker timeout. Short, because some nodes will never respond.
+const TIMEOUT_S: u64 = 1;
 /// Launches that are answered before something else happens.
 const CALM_LAUNCHES: u32 = 6;
 /// Room on a small disk: two files of the log, and what snapshots take beside them.
@@ -40,7 +40,6 @@ static STAGES: AtomicU32 = AtomicU32::new(1);
 
 /// Nodes, workers, clients. What is dropped first stands above what it stands on.
 pub(super) struct Stage {
-    pub(super) story: Story,
     pub(super) load: Load,
     pub(super) fleet: Fleet,
     pub(super) cluster: Cluster,
@@ -86,14 +85,25 @@ impl Stage {
             place.environment = clock.environment();
         }
         let cluster = Cluster::start_in(folder, options).await;
+        let stage = Self::start(cluster, TIMEOUT_S, story == Story::CutWorker, seed).await;
+        Self {
+            clocks,
+            disks,
+            network,
+            ..stage
+        }
+    }
+
+    /// Starts workers and load on a running cluster. `colocate` puts a worker in each node's namespace.
+    pub(super) async fn start(cluster: Cluster, timeout_s: u64, colocate: bool, seed: u64) -> Self {
         let client = cluster.client_with(ClientOptions {
             deadline: DEADLINE,
-            answer_timeout: ANSWER_TIMEOUT,
+            answer_timeout: Duration::from_secs(timeout_s),
             ..ClientOptions::default()
         });
         let settings = Settings {
-            server_timeout_s: 1,
-            job_timeout_s: 2,
+            server_timeout_s: timeout_s,
+            job_timeout_s: 2 * timeout_s,
             // Jobs are read at the end, and clocks may have stepped days on by then.
             retention_s: RETENTION_S,
             ..Settings::default()
@@ -102,8 +112,7 @@ impl Stage {
         let number = STAGES.fetch_add(1, Ordering::Relaxed);
         let mut fleet = Fleet::new(cluster.folder());
         for node in 1..=NODES {
-            let place =
-                (story == Story::CutWorker).then(|| cluster.node(node.into()).place.clone());
+            let place = colocate.then(|| cluster.node(node.into()).place.clone());
             fleet.start(WorkerOptions {
                 max_jobs: MAX_JOBS,
                 place,
@@ -113,14 +122,13 @@ impl Stage {
         fleet.online(&client).await;
         let load = Load::begin(&cluster, &client, seed).await;
         Self {
-            story,
             load,
             fleet,
             cluster,
             client,
-            clocks,
-            disks,
-            network,
+            clocks: Vec::new(),
+            disks: Vec::new(),
+            network: None,
             random: StdRng::seed_from_u64(seed),
             number,
             injected: BTreeMap::new(),
@@ -165,7 +173,7 @@ impl Stage {
     }
 
     /// Ends everything in order, and looks at what is left.
-    pub(super) async fn clear(mut self) -> ChaosReport {
+    pub(super) async fn clear<S>(mut self, story: S) -> ChaosReport<S> {
         let (cancels, resets) = self.load.end().await;
         let reset_places = self.reset_places().await;
         let workers = self.fleet.stop(DEADLINE).await;
@@ -193,7 +201,7 @@ impl Stage {
         // Before the folder in which they are mounted.
         drop(self.disks);
         ChaosReport {
-            story: self.story,
+            story,
             audit,
             injected: self.injected,
             cancels,

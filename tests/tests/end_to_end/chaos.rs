@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use fermata_e2e::{ChaosOptions, Story, chaos};
+use fermata_e2e::{ChaosOptions, NetworkScenario, Story, chaos};
 
 /// Sets a run's random choices; a failure prints the one that it had.
 const SEED_VARIABLE: &str = "FERMATA_SEED";
@@ -66,7 +66,8 @@ fn every_story_has_a_script() {
     let files = std::fs::read_dir(folder).expect("the folder of the scripts");
     let files = files.map(|file| file.expect("listed").file_name().into_string());
     let files: BTreeSet<String> = files.map(|name| name.expect("UTF-8")).collect();
-    let stories = Story::ALL.map(Story::name);
+    let mut stories = Story::ALL.map(Story::name).to_vec();
+    stories.extend(NetworkScenario::ALL.iter().map(|it| it.name()));
     let wanted = stories.iter().chain(&["all", "run", "README.md"]);
     assert_eq!(files, wanted.map(|name| (*name).to_owned()).collect());
 }

@@ -37,8 +37,12 @@ const SEEDS: &[&str] = &[
     "--profile=simulation",
     "--package=fermata-sim",
     "--",
-    "--seeds=8..208",
     "--twice=1",
+];
+const SEED_RANGES: [(&str, &str); 3] = [
+    ("faults", "8..208"),
+    ("standard", "1..51"),
+    ("wan", "1..51"),
 ];
 const CASES_DIRECTORY: &str = "crates/pool/tests/cases";
 const CHAOS_SECONDS: &str = "20";
@@ -94,8 +98,8 @@ pub(super) fn stages(root: &Path, groups: &[Group], build: &Build) -> io::Result
     let mut stages = vec![Vec::new()];
     for &group in groups {
         let jobs = jobs(root, group, build)?;
-        // These run clusters at the priority of their own builds, so they get the whole machine.
-        if matches!(group, Group::Upgrade | Group::Faults) {
+        // These check timing or run builds of their own, so they get the whole machine.
+        if matches!(group, Group::Chaos | Group::Upgrade | Group::Faults) {
             stages.push(jobs);
         } else {
             stages[0].extend(jobs);
@@ -130,7 +134,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             command.args(["--seeds=1..8", "--twice=1"]);
             (command, Kind::Check)
         }
-        Group::Seeds => (cargo(root, SEEDS), Kind::Check),
+        Group::Seeds => return Ok(seed_jobs(root)),
         Group::Cases => {
             let mut command = environment::for_test(build.binary("run_cases")?);
             command.args(case_files(root)?);
@@ -197,14 +201,34 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
     })
 }
 
+fn seed_jobs(root: &Path) -> Vec<Job> {
+    let jobs = SEED_RANGES.map(|(scenario, seeds)| {
+        let mut command = cargo(root, SEEDS);
+        command.args(["--scenario", scenario, "--seeds", seeds]);
+        Job {
+            name: format!("seeds {scenario}"),
+            command,
+            kind: Kind::Check,
+            load: Load::Background,
+            timeout: GROUP_TIMEOUT,
+        }
+    });
+    jobs.into()
+}
+
 fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
     let (driver, fermata) = (build.binary("chaos")?, build.binary("fermata")?);
     let list = stdout_of(Command::new(driver).arg("--list"))?;
     if list.is_empty() {
         return Err(io::Error::other("the chaos driver lists no scenario"));
     }
-    let scenarios = list.lines().filter_map(|line| line.split('\t').next());
-    let jobs = scenarios.map(|scenario| {
+    let scenarios = list.lines().filter_map(|line| line.split_once('\t'));
+    let jobs = scenarios.map(|(scenario, details)| {
+        let load = if details.ends_with("an idle machine") {
+            Load::Exclusive
+        } else {
+            Load::Busy
+        };
         let name = format!("scripts/chaos/{scenario}");
         let mut command = environment::for_test(root.join(&name));
         command
@@ -215,7 +239,7 @@ fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
             name,
             command,
             kind: Kind::Check,
-            load: Load::Busy,
+            load,
             timeout: TEST_TIMEOUT,
         }
     });
