@@ -7,7 +7,7 @@ mod fake;
 use std::time::Duration;
 
 use fake::{DEADLINE, FakeNode, dead_url, skip, soon};
-use fermata_api::bounds::BODY_BYTES_MAX;
+use fermata_api::bounds::{BODY_BYTES_MAX, SERVER_IDLE_MS_MAX};
 use fermata_api::jobs::{
     CompletedRequest, JobState, JobView, JobsQuery, LaunchBatch, LaunchRequest, Wait,
 };
@@ -771,4 +771,18 @@ fn only_nodes_are_accepted() {
         assert!(Client::connect([url]).is_err(), "{url}");
     }
     assert!(Client::connect(["http://a:1/", "http://[::1]:7400"]).is_ok());
+}
+
+#[tokio::test]
+async fn an_idle_connection_is_dropped_before_the_server_closes_it() {
+    let mut node = FakeNode::start().await;
+    let client = client([&node.url], patient());
+    for (idle_ms, connection) in [(0, 0), (1_000, 0), (SERVER_IDLE_MS_MAX - 5_000, 1)] {
+        skip(Duration::from_millis(idle_ms)).await;
+        let looking = look(&client);
+        let asked = node.asked().await;
+        assert_eq!(asked.connection, connection, "after {idle_ms} ms");
+        asked.answer(200, &job(&json!("j"), "queued"));
+        looking.await.expect("no panic");
+    }
 }

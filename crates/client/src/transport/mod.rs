@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
 use fermata_api::headers as names;
 use fermata_api::problem::ErrorCode;
 use http::{Request, StatusCode};
@@ -41,7 +42,7 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(3);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_RETRIES: u32 = 3;
 /// How long an unused connection is kept.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
 
 /// A client for one cluster. Clones share connections and the known leader.
 #[derive(Clone, Debug)]

@@ -48,6 +48,8 @@ pub(crate) struct Asked {
     pub(crate) target: String,
     pub(crate) headers: http::HeaderMap,
     pub(crate) body: Value,
+    /// Counts the connections that the node has accepted.
+    pub(crate) connection: u64,
     reply: oneshot::Sender<Reply>,
 }
 
@@ -173,11 +175,11 @@ pub(crate) async fn dead_url() -> String {
 
 async fn serve(listener: TcpListener, sender: mpsc::Sender<Asked>) {
     let mut connections = tokio::task::JoinSet::new();
-    loop {
+    for number in 0..u64::MAX {
         let (stream, _) = listener.accept().await.expect("accepts");
         let sender = sender.clone();
         connections.spawn(async move {
-            let service = service_fn(move |request| exchange(request, sender.clone()));
+            let service = service_fn(move |request| exchange(request, number, sender.clone()));
             let connection = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
             // A client that goes away is no fault of the harness.
@@ -188,6 +190,7 @@ async fn serve(listener: TcpListener, sender: mpsc::Sender<Asked>) {
 
 async fn exchange(
     request: http::Request<Incoming>,
+    connection: u64,
     sender: mpsc::Sender<Asked>,
 ) -> Result<http::Response<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
     let (parts, body) = request.into_parts();
@@ -198,6 +201,7 @@ async fn exchange(
         target: parts.uri.to_string(),
         headers: parts.headers,
         body: serde_json::from_slice(&body).unwrap_or(Value::Null),
+        connection,
         reply,
     };
     sender.send(asked).await?;
