@@ -28,8 +28,8 @@ use crate::transport::nodes::{Nodes, Origin};
 use crate::transport::options::{ClientOptions, TIME_MAX};
 use crate::transport::request::{ApiRequest, RequestClass, RetryPolicy, request};
 
-/// Maximum size of a response body.
-const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum size of a response body: room for a full batch of jobs with the largest params.
+const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Maximum bytes of a response quoted in an error.
 const QUOTE_BYTES_MAX: usize = 256;
 /// The minimum response timeout, even for very short leases.
