@@ -7,6 +7,7 @@ mod exec;
 mod harness;
 mod help;
 mod jobs;
+mod leftovers;
 mod nodes;
 mod settings;
 mod several;

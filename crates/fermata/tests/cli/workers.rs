@@ -194,12 +194,14 @@ fn what_a_command_leaves_behind_ends_with_it() {
     let cluster = Cluster::start();
     let pids = cluster.path("pids");
     let script = format!("sleep 600 & echo $! > {}; echo done", pids.display());
-    let _worker = cluster.worker("w1", &[], &script);
+    let worker = cluster.worker("w1", &[], &script);
     let shown = job(&cluster, "j", &[]);
+    let description = "done\nfermata: warning: killed processes that outlived the command: sleep";
     assert_eq!(
         (&shown["code"], &shown["description"]),
-        (&0.into(), &"done".into())
+        (&0.into(), &description.into())
     );
+    worker.logs("killed processes that outlived the command");
     let left = line_of(&pids);
     wait_for("the end of what was left", || (!lives(&left)).then_some(()));
 }

@@ -30,6 +30,14 @@ pub const SPAWN_FAILED: Signal = Signal::VTALARM;
 /// and scanning `/proc` for each of a thousand terminating commands would take a minute.
 const DESCENDANT_SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
+/// How long leftover processes get to finish after a command that exited by itself. A shell does
+/// not wait for `>(gzip >file)`, for example. It is short because a daemon holds the slot this long.
+const LEFTOVER_GRACE_MAX: Duration = Duration::from_secs(2);
+const LEFTOVER_NAMES_MAX: usize = 5;
+
+/// Starts the line that a reaper writes to the command's stderr after killing leftover processes.
+pub const LEFTOVER_WARNING: &str = "fermata: warning: killed processes that outlived the command";
+
 /// Rounds of killing direct children before each `/proc` scan. A process that forks and exits every
 /// few milliseconds would outrun the scan.
 const FAST_KILL_ROUNDS: usize = 64;
@@ -206,28 +214,37 @@ impl Supervised {
         }
     }
 
-    /// Kills leftover processes. After a termination signal they get the grace period first,
-    /// because a shell exits immediately while its children are still shutting down.
+    /// Waits for leftover processes, then kills them. After a termination signal they get all of
+    /// `grace`, because a shell exits immediately while its children are still shutting down.
+    ///
+    /// The parent and the watchdog still see a running command, so they enforce the lease.
     pub(super) async fn clean_up(
         &self,
         mut termination: Termination,
         grace: Duration,
         signals: &mut Listeners,
     ) {
+        if termination.must_kill {
+            return self.kill_descendants(&mut signals.ended).await;
+        }
         if termination.is_interrupted && !termination.is_terminating {
             // A shell's background jobs ignore SIGINT.
             termination.is_terminating = true;
             termination.pending = Some(PendingSignal::after(Duration::ZERO, Signal::TERM));
         }
+        let grace = match termination.is_terminating {
+            true => grace,
+            false => grace.min(LEFTOVER_GRACE_MAX),
+        };
         let until = Instant::now() + grace;
-        while termination.is_terminating
-            && !termination.must_kill
-            && !matches!(self.reap(), Reaped::NoChildren)
-        {
+        while !matches!(self.reap(), Reaped::NoChildren) {
+            if termination.must_kill {
+                return self.kill_leftovers(&mut signals.ended).await;
+            }
             tokio::select! {
                 _ = signals.ended.recv() => {}
                 _ = signals.kill_all.recv() => termination.must_kill = true,
-                // A second termination signal escalates to SIGKILL.
+                // A termination signal ends the grace period.
                 signal = signals.passed.next() => termination.must_kill = is_termination(signal),
                 pending = termination.pending_due() => {
                     self.signal_descendants(pending);
@@ -236,7 +253,18 @@ impl Supervised {
                 () = sleep_until(until) => termination.must_kill = true,
             }
         }
-        self.kill_descendants(&mut signals.ended).await;
+    }
+
+    async fn kill_leftovers(&self, ended: &mut unix::Signal) {
+        let names = procfs::own_children().into_iter().filter_map(procfs::name);
+        let names: Vec<String> = names.take(LEFTOVER_NAMES_MAX).collect();
+        // Kill first, because the write can block.
+        self.kill_descendants(ended).await;
+        let line = match names.is_empty() {
+            true => format!("{LEFTOVER_WARNING}\n"),
+            false => format!("{LEFTOVER_WARNING}: {}\n", names.join(", ")),
+        };
+        let _ = stderr().write_all(line.as_bytes());
     }
 
     fn reap(&self) -> Reaped {

@@ -65,18 +65,30 @@ pub(crate) fn children(parent: Pid) -> Vec<Process> {
     children.map(|(_, child)| child).collect()
 }
 
-/// Kills direct children using the kernel's `children` list, which is much faster than a full scan.
-/// Does nothing on kernels without that list.
-pub(crate) fn kill_own_children() {
+/// Reads the kernel's `children` list, which is much faster than a full scan. Empty on kernels
+/// without that list.
+pub(crate) fn own_children() -> Vec<Pid> {
     let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten();
+    let mut found = Vec::new();
     for task in tasks.flatten() {
         let children = std::fs::read_to_string(task.path().join("children")).unwrap_or_default();
         let children = children.split_ascii_whitespace();
-        for child in children.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
-            // The full scan reports processes that cannot be signalled.
-            let _ = kill_process(child, Signal::KILL);
-        }
+        found.extend(children.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
     }
+    found
+}
+
+pub(crate) fn kill_own_children() {
+    for child in own_children() {
+        // The full scan reports processes that cannot be signalled.
+        let _ = kill_process(child, Signal::KILL);
+    }
+}
+
+/// The command name of a process, escaped for printing.
+pub(crate) fn name(pid: Pid) -> Option<String> {
+    let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
+    Some(name.trim_end().escape_debug().to_string())
 }
 
 /// The live descendants of `roots`. Reapers of a nested `fermata exec` or worker, and their trees,

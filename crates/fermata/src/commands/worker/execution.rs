@@ -8,8 +8,8 @@ use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
 use fermata_api::servers::Offer;
 use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal};
 use fermata_supervisor::{
-    CODE_NOT_RUN, ExecRequest, Process, ProcessTree, SPAWN_FAILED, Spawner, exit_code,
-    is_resource_exhaustion,
+    CODE_NOT_RUN, ExecRequest, LEFTOVER_WARNING, Process, ProcessTree, SPAWN_FAILED, Spawner,
+    exit_code, is_resource_exhaustion,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::{Receiver, Sender};
@@ -165,7 +165,13 @@ impl Execution {
                 // Cancellations and time limits already show in the job's abort reason.
                 let drained = (stopping.requested == Some(Stop::DrainEnded))
                     .then_some("stopped by the worker: drain timeout expired");
-                let lines = [tail.into_text(), killed.or(drained).map(str::to_owned)];
+                let output = tail.into_text();
+                let last_line = output.as_deref().and_then(|text| text.lines().next_back());
+                if last_line.is_some_and(|line| line.contains(LEFTOVER_WARNING)) {
+                    let (job, attempt) = (&run.offer.job, run.offer.attempt);
+                    warn!(job, attempt, "killed processes that outlived the command");
+                }
+                let lines = [output, killed.or(drained).map(str::to_owned)];
                 let lines: Vec<_> = lines.into_iter().flatten().collect();
                 Ending {
                     code: exit_code(status).into(),

@@ -1,0 +1,67 @@
+//! The grace period for processes that outlive their command.
+
+use rustix::process::Signal;
+
+use crate::harness::{Cluster, Running, is_gone, isolated, line_of, lives, say};
+
+const EXEC: [&str; 5] = ["exec", "--key", "k", "--max", "1"];
+/// Waits in a subshell until the command itself has exited.
+const OUTLIVE: &str = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done";
+
+#[test]
+fn exec_lets_a_process_substitution_finish() {
+    let cluster = Cluster::start();
+    let file = cluster.file("f.gz", "");
+    let script = format!("seq 200000 > >(gzip >{file}); exit 3");
+    let said = cluster.run(&[&EXEC[..], &["--", "bash", "-c", &script]].concat());
+    assert_eq!(said.ends(3, "").err, "");
+    let unpacked = say(isolated("gzip").args(["-dc", &file]));
+    assert_eq!(unpacked.out.lines().count(), 200_000);
+}
+
+#[test]
+fn a_job_ends_only_after_its_leftovers() {
+    let cluster = Cluster::start();
+    let _worker = cluster.worker("w", &[], &format!("({OUTLIVE}; echo late) &"));
+    cluster.json(&["job", "submit", "--target", "w", "--id", "j"]);
+    assert_eq!(cluster.job_is("j", "complete")["description"], "late");
+}
+
+#[test]
+fn exec_warns_about_a_killed_leftover_and_keeps_the_exit_code() {
+    let cluster = Cluster::start();
+    for grace_s in ["0", "600"] {
+        let args = [
+            "--grace-s",
+            grace_s,
+            "--",
+            "sh",
+            "-c",
+            "sleep 600 & echo $!",
+        ];
+        let said = cluster.run(&[&EXEC[..], &args].concat());
+        let said = said.ends(0, "warning: killed processes that outlived the command");
+        assert!(!lives(&said.out));
+    }
+}
+
+#[test]
+fn the_watchdog_still_covers_leftovers() {
+    let cluster = Cluster::start();
+    let pids = cluster.path("pids");
+    // A suspended reaper never ends the grace period, so only the lease can.
+    let script = format!(
+        "({OUTLIVE}; kill -STOP $PPID; sleep 600 & echo $! > {}) &",
+        pids.display()
+    );
+    let mut command = cluster.client();
+    command
+        .args(EXEC)
+        .args(["--lease-s", "3", "--", "sh", "-c", &script]);
+    let mut exec = Running::start(&mut command, cluster.path("log"));
+    let leftover = line_of(&pids);
+    exec.send(Signal::STOP);
+    is_gone(&leftover);
+    exec.send(Signal::CONT);
+    exec.ends(76);
+}
