@@ -102,10 +102,11 @@ impl Zone {
         built_in::named(name)
     }
 
-    /// Opens the system's zone. Tries the target of the `/etc/localtime` link, the name in
-    /// `/etc/timezone`, the contents of `/etc/localtime` (named `localtime`), and finally UTC.
+    /// Opens the system's zone. Tries the target of the `/etc/localtime` link, that file's contents,
+    /// the name in `/etc/timezone`, and finally UTC. The contents are named `localtime`, unless
+    /// `/etc/timezone` names a zone with the same rules.
     ///
-    /// `TZ` is ignored; to honor it, pass its value to [`Zone::named`].
+    /// `TZ` is ignored; to honor it, pass its value to [`Zone::from_tz`].
     ///
     /// # Errors
     /// As [`Zone::named`], or a system file is unreadable.
@@ -120,6 +121,25 @@ impl Zone {
     /// As [`Zone::system`].
     pub fn system_under(root: &Path) -> Result<Zone, CalendarError> {
         system::own(root)
+    }
+
+    /// Opens the zone that a value of `TZ` selects: an IANA name, an absolute path or a POSIX rule,
+    /// each with an optional leading colon. An empty value is UTC.
+    ///
+    /// A zone without an IANA name is named by a colon and its path or rule.
+    ///
+    /// # Errors
+    /// As [`Zone::named`]. libc would silently use UTC instead.
+    pub fn from_tz(value: &str) -> Result<Zone, CalendarError> {
+        Zone::from_tz_under(Path::new("/"), value)
+    }
+
+    /// As [`Zone::from_tz`], with files looked up below `root` instead of `/`.
+    ///
+    /// # Errors
+    /// As [`Zone::from_tz`].
+    pub fn from_tz_under(root: &Path, value: &str) -> Result<Zone, CalendarError> {
+        system::from_tz(root, value)
     }
 
     /// The name under which the zone was found.

@@ -1,7 +1,8 @@
 //! Reads the system's zone files and configured zone.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, Read};
+use std::ops::Range;
 use std::path::Path;
 
 use jiff::Timestamp;
@@ -21,6 +22,12 @@ const LINE_BYTES_MAX: u64 = 256;
 
 /// Relative to the file system root.
 const ZONE_FILES: &str = "usr/share/zoneinfo";
+
+/// What libc assumes for a POSIX rule that has daylight saving time but no dates.
+const DST_DATES_DEFAULT: &str = "M3.2.0,M11.1.0";
+
+/// The years 2025 to 2036, in which two zones must agree to count as the same.
+const COMPARED_S: Range<i64> = 1_735_689_600..2_114_380_800;
 
 pub(crate) fn named(root: &Path, name: &str) -> Result<Zone, CalendarError> {
     check_name(name)?;
@@ -49,17 +56,61 @@ pub(crate) fn own(root: &Path) -> Result<Zone, CalendarError> {
     {
         return named(root, name);
     }
-    if let Some(name) = first_line(&root.join("etc/timezone"))? {
-        return named(root, &name);
+    let declared = first_line(&root.join("etc/timezone"))?.map(|name| named(root, &name));
+    match (read_zone_file(&local_time, "localtime"), declared) {
+        // libc never reads `/etc/timezone`, so that name counts only if it fits the rules.
+        (Ok(Some(offsets)), Some(Ok(zone))) if agree(&offsets, &zone.rules.offsets) => Ok(zone),
+        (Ok(Some(offsets)), _) => Ok(unversioned("localtime", offsets)),
+        (_, Some(declared)) => declared,
+        (Ok(None), None) => named(root, "UTC"),
+        (Err(error), None) => Err(error),
     }
-    match read_zone_file(&local_time, "localtime")? {
-        Some(offsets) => Ok(Zone::new(
-            "localtime",
-            TzdbSource::System { version: None },
-            offsets,
-        )),
-        None => named(root, "UTC"),
+}
+
+fn agree(one: &Offsets, other: &Offsets) -> bool {
+    let mut days = COMPARED_S.step_by(86_400);
+    days.all(|at_s| one.span_at(at_s).offset_s == other.span_at(at_s).offset_s)
+}
+
+fn unversioned(name: &str, offsets: Offsets) -> Zone {
+    Zone::new(name, TzdbSource::System { version: None }, offsets)
+}
+
+pub(crate) fn from_tz(root: &Path, value: &str) -> Result<Zone, CalendarError> {
+    let value = value.strip_prefix(':').unwrap_or(value);
+    match value {
+        "" => named(root, "UTC"),
+        "/etc/localtime" => own(root),
+        _ if value.starts_with('/') => from_path(root, value),
+        // A name such as `EST5EDT` is also a valid rule. libc prefers the file.
+        _ => named(root, value).or_else(|error| from_rule(value).ok_or(error)),
     }
+}
+
+fn from_path(root: &Path, absolute: &str) -> Result<Zone, CalendarError> {
+    let relative = Path::new(absolute.trim_start_matches('/'));
+    if let Ok(name) = relative.strip_prefix(ZONE_FILES) {
+        return named(root, &name.to_string_lossy());
+    }
+    let path = root.join(relative);
+    // Reading a pipe or a terminal would block.
+    if path.is_file()
+        && let Some(offsets) = read_zone_file(&path, absolute)?
+    {
+        return Ok(unversioned(&format!(":{absolute}"), offsets));
+    }
+    let source = io::Error::new(ErrorKind::NotFound, "no such regular file");
+    Err(CalendarError::Read { path, source })
+}
+
+fn from_rule(rule: &str) -> Option<Zone> {
+    let zone = TimeZone::posix(rule)
+        .or_else(|_| TimeZone::posix(&format!("{rule},{DST_DATES_DEFAULT}")))
+        .ok()?;
+    Some(unversioned(
+        &format!(":{rule}"),
+        offsets(&zone, Timestamp::UNIX_EPOCH),
+    ))
 }
 
 /// Validates a zone name before it is used in a path.
@@ -108,12 +159,12 @@ fn read_zone_file(path: &Path, name: &str) -> Result<Option<Offsets>, CalendarEr
         path: path.to_owned(),
         source,
     })?;
-    Ok(Some(offsets(&zone)))
+    Ok(Some(offsets(&zone, Timestamp::MIN)))
 }
 
-fn offsets(zone: &TimeZone) -> Offsets {
-    let mut offsets = Offsets::new(i64::from(zone.to_offset(Timestamp::MIN).seconds()));
-    for change in zone.following(Timestamp::MIN) {
+fn offsets(zone: &TimeZone, from: Timestamp) -> Offsets {
+    let mut offsets = Offsets::new(i64::from(zone.to_offset(from).seconds()));
+    for change in zone.following(from) {
         let at_s = change.timestamp().as_second();
         if at_s >= LIST_END_S {
             break;

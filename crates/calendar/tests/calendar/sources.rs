@@ -261,6 +261,61 @@ fn a_local_time_file_without_a_name_is_obeyed() {
 }
 
 #[test]
+fn the_local_time_file_overrides_a_stale_name() {
+    let machine = Machine::new();
+    let file = super::root().join("usr/share/zoneinfo").join(NEW_YORK);
+    fs::copy(file, machine.etc().join("localtime")).expect("a copied file");
+    for (declared, name) in [("Etc/UTC", "localtime"), (NEW_YORK, NEW_YORK)] {
+        fs::write(machine.etc().join("timezone"), declared).expect("a written file");
+        let zone = Zone::system_under(machine.root()).expect("a zone");
+        assert_eq!(zone.name(), name);
+        assert_eq!(zone.boundaries_after(SHORT_DAY_US).day_us, SHORT_DAY_END_US);
+    }
+}
+
+#[test]
+fn tz_takes_names_paths_and_posix_rules() {
+    let machine = Machine::new();
+    let file = super::root().join("usr/share/zoneinfo").join(NEW_YORK);
+    for copy in ["localtime", "zone"] {
+        fs::copy(&file, machine.etc().join(copy)).expect("a copied file");
+    }
+    // The last column is the end of the day, in hours after 2026-03-08T00:00:00Z.
+    for (value, name, hours) in [
+        ("", "UTC", 24),
+        (":", "UTC", 24),
+        ("Asia/Tokyo", "Asia/Tokyo", 15),
+        (":Asia/Tokyo", "Asia/Tokyo", 15),
+        ("/usr/share/zoneinfo/Asia/Tokyo", "Asia/Tokyo", 15),
+        (":/etc/localtime", "localtime", 28),
+        ("/etc/zone", ":/etc/zone", 28),
+        ("JST-9", ":JST-9", 15),
+        ("UTC+3", ":UTC+3", 27),
+        ("<+03>-3", ":<+03>-3", 21),
+        ("EST5EDT", "EST5EDT", 28),
+        ("AAA5BBB", ":AAA5BBB", 28),
+        ("EST5EDT,M4.1.0,M10.5.0", ":EST5EDT,M4.1.0,M10.5.0", 29),
+        ("EST5EDT,0/0,J365/25", ":EST5EDT,0/0,J365/25", 28),
+    ] {
+        let zone = Zone::from_tz_under(machine.root(), value).expect(value);
+        let end_us = SHORT_DAY_BEGIN_US + (hours - 5) * HOUR_US;
+        let found = (zone.name(), zone.boundaries_after(SHORT_DAY_US).day_us);
+        assert_eq!(found, (name, end_us), "{value:?}");
+    }
+    for value in [
+        "Asia/Tokio",
+        "junk",
+        "+09:00",
+        "/etc",
+        "/missing",
+        "right/UTC",
+    ] {
+        let error = Zone::from_tz_under(machine.root(), value).expect_err(value);
+        assert!(error.to_string().contains(value), "{error}");
+    }
+}
+
+#[test]
 fn a_system_zone_that_is_unknown_is_an_error() {
     let machine = Machine::new();
     for name in ["Europe/Atlantis", "../../etc/passwd"] {

@@ -43,7 +43,7 @@ pub(crate) struct DevArgs {
     /// Loopback address for peer traffic; port 0 picks a free port
     #[arg(long, value_name = "IP:PORT", default_value_t = PEER_LISTEN_DEFAULT)]
     peer_listen: SocketAddr,
-    /// Time zone for locally aligned rate windows [default: the system time zone]
+    /// Time zone for locally aligned rate windows [default: TZ, then /etc/localtime]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
     /// Write the node's addresses to this file as JSON once it is ready

@@ -6,3 +6,4 @@ pub(crate) mod grace;
 pub(crate) mod remote;
 pub(crate) mod settings;
 pub(crate) mod time;
+pub(crate) mod zone;

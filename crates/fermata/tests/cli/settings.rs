@@ -1,6 +1,6 @@
 //! Precedence and validation of node settings.
 
-use crate::harness::{fermata, run, say};
+use crate::harness::{Node, fermata, run, say};
 
 /// The settings that `--check` prints.
 fn check(args: &[&str], env: &[(&str, &str)]) -> toml::Table {
@@ -131,4 +131,33 @@ fn what_cannot_be_is_refused_by_name() {
         let (_folder, path) = file(text);
         run(&["serve", "--check", "--config", &path]).ends(2, names);
     }
+}
+
+#[test]
+fn the_time_zone_comes_from_the_flag_then_tz() {
+    for (flags, tz, expected) in [
+        (&[][..], "Asia/Tokyo", "Asia/Tokyo"),
+        (&[], "", "UTC"),
+        (&[], "JST-9", ":JST-9"),
+        (&["--time-zone", ":JST-9"], "junk", ":JST-9"),
+        (&["--time-zone", "UTC"], "Asia/Tokyo", "UTC"),
+    ] {
+        let args = [&["--id", "1", "--data", "d"], flags].concat();
+        let settings = check(&args, &[("TZ", tz)]);
+        assert_eq!(settings["time_zone"].as_str(), Some(expected));
+    }
+}
+
+#[test]
+fn an_unusable_tz_is_reported_and_the_node_starts() {
+    const WARNING: &str = "ignoring TZ=\"Asia/Tokio\"";
+    let args = ["serve", "--check", "--id", "1", "--data", "d"];
+    let checked = say(fermata().args(args).env("TZ", "Asia/Tokio")).ends(0, WARNING);
+    assert_eq!(checked.out, say(fermata().args(args).env_remove("TZ")).out);
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut command = fermata();
+    command.env("TZ", "Asia/Tokio");
+    let node = Node::start_as(command, directory.path(), 1, &["--bootstrap"]);
+    node.running.logs(WARNING);
 }
