@@ -100,6 +100,12 @@ pub enum Cause {
         /// The underlying error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// Another node reported a new leader while the request was waiting for its response.
+    #[error("the leader changed before {url} responded")]
+    LeaderChanged {
+        /// The node that got the request.
+        url: String,
+    },
     /// The connection was lost after the request was sent.
     #[error("connection to {url} lost: {}", causes(source.as_ref()))]
     Broken {

@@ -777,12 +777,59 @@ fn only_nodes_are_accepted() {
 async fn an_idle_connection_is_dropped_before_the_server_closes_it() {
     let mut node = FakeNode::start().await;
     let client = client([&node.url], patient());
-    for (idle_ms, connection) in [(0, 0), (1_000, 0), (SERVER_IDLE_MS_MAX - 5_000, 1)] {
+    for (idle_ms, is_first) in [
+        (0, true),
+        (1_000, true),
+        (SERVER_IDLE_MS_MAX - 5_000, false),
+    ] {
         skip(Duration::from_millis(idle_ms)).await;
         let looking = look(&client);
         let asked = node.asked().await;
-        assert_eq!(asked.connection, connection, "after {idle_ms} ms");
+        assert_eq!(asked.connection == 0, is_first, "after {idle_ms} ms");
         asked.answer(200, &job(&json!("j"), "queued"));
         looking.await.expect("no panic");
     }
+}
+
+#[tokio::test]
+async fn an_election_moves_only_requests_that_are_safe_to_repeat() {
+    let mut old = FakeNode::start_watchable().await;
+    let mut follower = FakeNode::start_watchable().await;
+    let mut new = FakeNode::start().await;
+    let client = client([&old.url], patient());
+    let view = |is_leader, term, url: &str| json!({"is_leader": is_leader, "leader": {"term": term, "url": url}});
+
+    let once = client.clone();
+    let resetting = tokio::spawn(async move { once.reset_stats().await });
+    let reset = old.asked().await;
+    let waiting =
+        tokio::spawn(async move { client.launch_and_wait(launch(), Wait::End, DEADLINE).await });
+    let frozen = old.asked_for("the launch", |it| it.method == "POST").await;
+
+    // The client has had no response yet, so only the watch can discover the follower.
+    let first = old.asked().await;
+    first.answer_with_members(200, &follower.url, &view(true, 4, &old.url));
+    follower
+        .asked()
+        .await
+        .answer(200, &view(false, 4, &old.url));
+    // An outdated view moves nothing.
+    follower
+        .asked()
+        .await
+        .answer(200, &view(false, 3, &new.url));
+    let watch = follower.asked().await;
+    assert_eq!(watch.target, "/v1/cluster/leader?after_term=4");
+    assert!(old.is_quiet() && new.is_quiet());
+
+    watch.answer(200, &view(false, 5, &new.url));
+    let repeated = new.asked().await;
+    assert_eq!(repeated.body, frozen.body);
+    repeated.answer(201, &job(&frozen.body["id"], "complete"));
+    waiting.await.expect("no panic").expect("the job");
+
+    reset.answer(404, &problem("not_found", 404));
+    let error = resetting.await.expect("no panic").expect_err("refused");
+    assert_eq!(error.code(), Some(ErrorCode::NotFound));
+    assert!(new.is_quiet());
 }

@@ -1,6 +1,7 @@
 //! Sends requests: node selection, timeouts and retries.
 
 pub(crate) mod backoff;
+mod leader_watch;
 mod nodes;
 pub(crate) mod options;
 pub(crate) mod request;
@@ -24,6 +25,7 @@ use tracing::{debug, warn};
 use crate::error::{Cause, ClientError};
 use crate::response::{decode, decode_problem, exact_code};
 use crate::transport::backoff::{BACKOFF_MIN, jitter, next_backoff};
+use crate::transport::leader_watch::LeaderWatch;
 use crate::transport::nodes::{Nodes, Origin};
 use crate::transport::options::{ClientOptions, TIME_MAX};
 use crate::transport::request::{ApiRequest, RequestClass, RetryPolicy, request};
@@ -53,7 +55,8 @@ pub struct Client {
 #[derive(Debug)]
 struct Shared {
     http: hyper_util::client::legacy::Client<HttpConnector, Full<Bytes>>,
-    nodes: Nodes,
+    nodes: Arc<Nodes>,
+    leader_watch: LeaderWatch,
     options: ClientOptions,
     slots: Semaphore,
     long_poll_slots: Semaphore,
@@ -182,11 +185,13 @@ impl Client {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(options.connections_max)
-            .build(connector);
+            .build(connector.clone());
+        let nodes = Arc::new(Nodes::new(urls)?);
         Ok(Self {
             shared: Arc::new(Shared {
                 http,
-                nodes: Nodes::new(urls)?,
+                leader_watch: LeaderWatch::new(connector, Arc::clone(&nodes)),
+                nodes,
                 options,
                 slots: Semaphore::new(options.connections_max),
                 long_poll_slots: Semaphore::new(options.connections_max),
@@ -282,6 +287,7 @@ impl Client {
                 is_unknown: false,
             });
         };
+        let term = shared.leader_watch.term();
         // Choose the node after queueing, since another request may have found the leader.
         let url = shared.nodes.target();
         let now = Instant::now();
@@ -294,7 +300,17 @@ impl Client {
         if let Some(cluster) = shared.nodes.cluster() {
             request.headers_mut().insert(names::CLUSTER, cluster);
         }
-        let result = match timeout(time, self.exchange(request, &url)).await {
+        let result = tokio::select! {
+            biased;
+            result = timeout(time, self.exchange(request, &url)) => result,
+            leader = shared.leader_watch.new_leader(&url, term), if call.is_replayable() => {
+                shared.nodes.failed(&url);
+                shared.nodes.set_leader_hint(&leader);
+                let cause = Cause::LeaderChanged { url: url.clone() };
+                return Err(AttemptError { cause, is_unknown: true });
+            }
+        };
+        let result = match result {
             Ok(result) => result,
             Err(_) => Err(AttemptError {
                 cause: Cause::Timeout {

@@ -187,6 +187,12 @@ impl Nodes {
         }
     }
 
+    pub(crate) fn urls(&self) -> Vec<String> {
+        let selection = self.lock();
+        let all = selection.seeds.nodes.iter().chain(&selection.learned.nodes);
+        all.map(|node| node.url.clone()).collect()
+    }
+
     pub(crate) fn target(&self) -> String {
         let mut selection = self.lock();
         if let Some(leader) = &selection.leader {

@@ -103,6 +103,12 @@ impl ApiRequest {
         self
     }
 
+    /// Whether a duplicate gets the same response, so that nothing is lost by giving up on an
+    /// attempt early. A repeated `PUT` can conflict with itself, and a `DELETE` finds nothing.
+    pub(super) fn is_replayable(&self) -> bool {
+        self.repeat == RetryPolicy::Idempotent && matches!(self.method, Method::GET | Method::POST)
+    }
+
     /// Rejects an id or cursor that is too long for a URL.
     pub(super) fn validate(&self) -> Result<(), ClientError> {
         let bytes = self.target.len();

@@ -124,11 +124,20 @@ impl FakeNode {
 
     /// Starts one at a URL, where none is.
     pub(crate) async fn start_at(url: &str) -> Self {
+        Self::listen(url, false).await
+    }
+
+    /// Also passes leader watches to the test. Other nodes respond with 404, like the first release.
+    pub(crate) async fn start_watchable() -> Self {
+        Self::listen("http://127.0.0.1:0", true).await
+    }
+
+    async fn listen(url: &str, is_watchable: bool) -> Self {
         let address = url.trim_start_matches("http://");
         let listener = TcpListener::bind(address).await.expect("a free port");
         let address = listener.local_addr().expect("bound");
         let (sender, asked) = mpsc::channel(ASKED_MAX);
-        let server = tokio::spawn(serve(listener, sender));
+        let server = tokio::spawn(serve(listener, is_watchable, sender));
         Self {
             url: format!("http://{address}"),
             asked,
@@ -173,13 +182,14 @@ pub(crate) async fn dead_url() -> String {
     format!("http://{address}")
 }
 
-async fn serve(listener: TcpListener, sender: mpsc::Sender<Asked>) {
+async fn serve(listener: TcpListener, is_watchable: bool, sender: mpsc::Sender<Asked>) {
     let mut connections = tokio::task::JoinSet::new();
     for number in 0..u64::MAX {
         let (stream, _) = listener.accept().await.expect("accepts");
         let sender = sender.clone();
         connections.spawn(async move {
-            let service = service_fn(move |request| exchange(request, number, sender.clone()));
+            let service =
+                service_fn(move |request| exchange(request, number, is_watchable, sender.clone()));
             let connection = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
             // A client that goes away is no fault of the harness.
@@ -191,9 +201,15 @@ async fn serve(listener: TcpListener, sender: mpsc::Sender<Asked>) {
 async fn exchange(
     request: http::Request<Incoming>,
     connection: u64,
+    is_watchable: bool,
     sender: mpsc::Sender<Asked>,
 ) -> Result<http::Response<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
     let (parts, body) = request.into_parts();
+    if !is_watchable && parts.uri.path() == fermata_api::routes::LEADER {
+        return Ok(http::Response::builder()
+            .status(404)
+            .body(Full::default())?);
+    }
     let body = body.collect().await?.to_bytes();
     let (reply, answered) = oneshot::channel();
     let asked = Asked {

@@ -4,6 +4,7 @@
 
 mod compatibility;
 mod exec;
+mod failover;
 mod harness;
 mod help;
 mod jobs;
