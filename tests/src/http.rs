@@ -41,7 +41,11 @@ pub struct Asking<'a> {
 
 impl Default for Http {
     fn default() -> Self {
-        let client = Client::builder(TokioExecutor::new()).build_http();
+        let client = Client::builder(TokioExecutor::new())
+            .pool_idle_timeout(Duration::from_millis(
+                fermata_api::bounds::CLIENT_IDLE_MS_MAX,
+            ))
+            .build_http();
         Self { client }
     }
 }
