@@ -31,6 +31,7 @@ pub mod events;
 pub mod headers;
 mod integer;
 pub mod jobs;
+pub mod leader;
 pub mod limits;
 mod object;
 pub mod params;

@@ -58,6 +58,8 @@ pub const STATS: &str = "/v1/stats";
 pub const AUDIT: &str = "/v1/audit";
 /// The cluster's nodes: `GET`.
 pub const CLUSTER: &str = "/v1/cluster";
+/// `GET`: the leader that this node knows, optionally as a long poll.
+pub const LEADER: &str = "/v1/cluster/leader";
 /// `POST` adds a node.
 pub const MEMBERS: &str = "/v1/cluster/members";
 /// One node: `DELETE` removes it.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tower::Service;
 
 use crate::handlers::{
-    attempts, audit, cluster, definitions, jobs, memory, poll, pools, servers, upgrade, why,
+    attempts, audit, cluster, definitions, jobs, leader, memory, poll, pools, servers, upgrade, why,
 };
 use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
@@ -177,6 +177,7 @@ fn members(app: &AppState) -> Router<AppState> {
         // Each node reports its own view, even without a leader.
         .route(routes::CLUSTER, get(cluster::get))
         .route(routes::FORMAT, get(upgrade::format))
+        .route(routes::LEADER, get(leader::get))
         .route(
             routes::UPGRADE,
             gated(app, |_| FORMAT_LATEST, post(upgrade::upgrade)),

@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod definitions;
 pub(crate) mod dry_run;
 pub(crate) mod jobs;
+pub(crate) mod leader;
 pub(crate) mod memory;
 pub(crate) mod pagination;
 pub(crate) mod poll;
