@@ -55,6 +55,11 @@ pub const RETRIES_MAX: u64 = 10_000;
 pub const BACKOFF_MAX: u64 = 10;
 /// Upper bound of the `finished_max` and `unfinished_max` settings (S47).
 pub const JOBS_KEPT_MAX: u64 = 10_000_000;
+/// A node closes a connection that sends no request for this long.
+pub const SERVER_IDLE_MS_MAX: u64 = 30_000;
+/// How long clients keep an unused connection. A request that races with the node's close would
+/// have an unknown outcome, so the client closes first.
+pub const CLIENT_IDLE_MS_MAX: u64 = SERVER_IDLE_MS_MAX - 10_000;
 /// The smallest memory budget (S57).
 pub const BUDGET_BYTES_MIN: u64 = 1 << 20;
 /// The largest memory budget (S57).

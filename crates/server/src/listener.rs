@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
+use fermata_api::bounds::SERVER_IDLE_MS_MAX;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -29,7 +30,6 @@ pub enum ServeError {
     Accept(#[source] std::io::Error),
 }
 
-const HEADER_TIMEOUT_MS: u64 = 30_000;
 /// Maximum size of the request line and headers.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Grace period for requests in progress at shutdown.
@@ -118,7 +118,7 @@ async fn connection(
     let mut server = http1::Builder::new();
     server
         .timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(HEADER_TIMEOUT_MS))
+        .header_read_timeout(Duration::from_millis(SERVER_IDLE_MS_MAX))
         .max_buf_size(HEAD_BYTES_MAX);
     let service = service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);

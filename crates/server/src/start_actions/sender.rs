@@ -5,6 +5,7 @@ use std::iter::successors;
 use std::time::Duration;
 
 use axum::body::Body;
+use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
 use fermata_api::headers;
 use fermata_api::servers::StartNotice;
 use fermata_pool::command::StartAction;
@@ -18,7 +19,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::timeout;
 
 /// How long an unused connection is kept.
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
 /// Detects a pooled connection whose peer has silently disappeared.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum bytes of an error response quoted in the job's description.
