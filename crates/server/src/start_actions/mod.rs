@@ -215,8 +215,13 @@ impl Runner {
         };
         tracked.attempts.insert(view.job.id.clone(), progress);
         drop(tracked);
+        // `dispatch` adds the parameters, so that the queue holds no copies of them.
+        let brief = JobView {
+            params: None,
+            ..*view
+        };
         let notice = StartNotice {
-            offer: to_api::offer(pool, view, attempt),
+            offer: to_api::offer(pool, &brief, attempt),
             server: view.server.map(Into::into),
         };
         let queue = self.queues.entry(endpoint(&action.url).into());
@@ -237,11 +242,16 @@ impl Runner {
             && let Some((due, permit)) = self.next()
         {
             let QueuedAction {
-                notice,
+                mut notice,
                 action,
                 time,
             } = due;
             let app = self.app.clone();
+            let params = app
+                .replica
+                .read(|pool| Some(pool.job(&notice.offer.job)?.params.and_then(to_api::params)));
+            let Some(params) = params else { continue };
+            notice.offer.params = params;
             let mut tracked = app.start_actions.lock();
             let Some(progress) = current_attempt(&mut tracked, &notice) else {
                 continue;
