@@ -387,7 +387,7 @@ fn place(index: u64, ordinal: u32) -> LogPlace {
     LogPlace { index, ordinal }
 }
 
-pub(super) fn params(json: &[u8]) -> Option<Params> {
+pub(crate) fn params(json: &[u8]) -> Option<Params> {
     Params::from_json(std::str::from_utf8(json).ok()?).ok()
 }
 
