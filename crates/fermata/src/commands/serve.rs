@@ -43,10 +43,11 @@ pub(crate) fn run(args: ServeArgs, printer: Printer) -> Result<(), CommandError>
         .map(PartialSettings::read)
         .transpose()?;
     let settings = args.given.or(in_file.unwrap_or_default()).settings()?;
+    let _log = settings.log().start()?;
     if args.check {
+        settings.time_zone.log_warning();
         return show(&settings, printer);
     }
-    let _log = settings.log().start()?;
     node::run(&settings, |_, mut ending| async move {
         // A dropped sender also means shutdown.
         let _ = ending.wait_for(|is_stopping| *is_stopping).await;

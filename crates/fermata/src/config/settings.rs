@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use fermata_client::Client;
-use fermata_server::member::{Options, Start, Timer, Timers, UpgradePolicy, Zone};
+use fermata_server::member::{Options, Start, Timer, Timers, UpgradePolicy};
 use serde::{Deserialize, Serialize};
 
+use super::zone::{self, NodeZone};
 use crate::error::CommandError;
 use crate::output::logging::{LogArgs, LogFormat};
 
@@ -59,8 +60,8 @@ pub(crate) struct PartialSettings {
         value_delimiter = ','
     )]
     pub(crate) join: Vec<String>,
-    /// IANA time zone for locally aligned rate windows while this node is the leader [default: the
-    /// system time zone]
+    /// IANA time zone for locally aligned rate windows while this node is the leader [default: TZ,
+    /// then /etc/localtime]
     #[arg(long, env = "FERMATA_TIME_ZONE", value_name = "ZONE")]
     pub(crate) time_zone: Option<String>,
     /// Failover timing; use the same on every node [default: fast on loopback, otherwise standard]
@@ -131,8 +132,7 @@ pub(crate) struct Settings {
     pub(crate) peer_advertise: String,
     bootstrap: bool,
     join: Vec<String>,
-    #[serde(serialize_with = "zone_name")]
-    pub(crate) time_zone: Zone,
+    pub(crate) time_zone: NodeZone,
     profile: Profile,
     #[serde(skip_serializing_if = "Option::is_none")]
     heartbeat_ms: Option<u64>,
@@ -148,10 +148,6 @@ pub(crate) struct Settings {
     pub(crate) ready_file: Option<PathBuf>,
     log: String,
     log_format: LogFormat,
-}
-
-fn zone_name<S: serde::Serializer>(zone: &Zone, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(zone.name())
 }
 
 impl PartialSettings {
@@ -247,7 +243,7 @@ impl PartialSettings {
             peer_advertise: advertised(self.peer_advertise, "--peer-advertise", peer_listen, "")?,
             bootstrap: self.bootstrap,
             join: self.join,
-            time_zone: zone(self.time_zone.as_deref())?,
+            time_zone: zone::resolve(self.time_zone.as_deref())?,
             profile: self.profile.unwrap_or(by_distance),
             heartbeat_ms: self.heartbeat_ms,
             election_timeout_ms: self.election_timeout_ms,
@@ -351,16 +347,4 @@ impl Settings {
         }
         Ok(())
     }
-}
-
-fn zone(name: Option<&str>) -> Result<Zone, CommandError> {
-    let zone = match name {
-        Some(name) => Zone::named(name),
-        None => Zone::system(),
-    };
-    zone.map_err(|error| CommandError::Setting {
-        name: "--time-zone",
-        given: name.unwrap_or("system default").to_owned(),
-        allowed: error.to_string(),
-    })
 }

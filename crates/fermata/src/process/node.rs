@@ -53,6 +53,7 @@ pub(crate) fn run<B>(
 where
     B: Future<Output = Result<(), CommandError>>,
 {
+    settings.time_zone.log_warning();
     let http = http_runtime()?;
     let ended = block_on(async {
         let mut signals = ShutdownSignals::new()?;
@@ -111,7 +112,7 @@ impl Node {
             peer_listen: settings.peer_listen,
             peer_advertise: settings.peer_advertise.clone(),
             client_url: client_url.clone(),
-            time_zone: settings.time_zone.clone(),
+            time_zone: settings.time_zone.zone.clone(),
             // The options override it.
             timing: Timing::default(),
             start: settings.start(),
@@ -145,7 +146,7 @@ impl Node {
             peer_address: peers,
             ..
         } = &node.addresses;
-        info!(node = id, %clients, %peers, zone = settings.time_zone.name(), "serving");
+        info!(node = id, %clients, %peers, zone = settings.time_zone.zone.name(), "serving");
         if let Some(path) = &settings.ready_file {
             write_ready_file(path, &node.addresses)?;
         }
