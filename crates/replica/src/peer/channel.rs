@@ -137,7 +137,16 @@ impl Worker {
 
     /// Sends requests until the connection is lost.
     async fn serve(&mut self, mut connection: Connection, mut waiting: Option<Call>) {
+        let settled = Instant::now() + self.endpoint.dialer.timers.heartbeat() * 2;
         loop {
+            // Whatever broke the last connection may have broken the leader's too. Let its first
+            // heartbeat arrive before this node campaigns.
+            if let Some(call) = &waiting
+                && matches!(call.request, Request::PreVote(_))
+                && Instant::now() < settled
+            {
+                sleep_until(settled).await;
+            }
             if let Some(call) = waiting.filter(|call| !call.reply.is_closed()) {
                 match self.exchange(connection, call).await {
                     Some(usable) => connection = usable,
