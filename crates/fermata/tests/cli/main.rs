@@ -13,5 +13,6 @@ mod nodes;
 mod settings;
 mod several;
 mod shutdown;
+mod timers;
 mod why;
 mod workers;
