@@ -7,14 +7,18 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::leader::{LEADER_WAIT_S, LeaderQuery, LeaderView};
+use fermata_replica::Leadership;
 use http::{StatusCode, Uri};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
 use crate::protocol::response::{self, ApiError};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
+
+/// The status can lag behind a leadership change, and has no notification of its own.
+const STATUS_RETRY: Duration = Duration::from_millis(50);
 
 pub(crate) async fn get(
     State(app): State<AppState>,
@@ -50,23 +54,32 @@ pub(crate) async fn get(
 async fn elected_after(app: &AppState, term: u64) {
     let mut leadership = app.replica.leadership();
     loop {
+        let has_leader = *leadership.borrow_and_update() != Leadership::Unknown;
         let view = view(app);
-        if view.is_leader || view.term() > term || leadership.changed().await.is_err() {
+        if view.is_leader || view.term() > term {
+            return;
+        }
+        if has_leader && view.leader.is_none() {
+            sleep(STATUS_RETRY).await;
+        } else if leadership.changed().await.is_err() {
             return;
         }
     }
 }
 
 fn view(app: &AppState) -> LeaderView {
-    // One status, so that the term and the leader belong together.
+    let leadership = app.replica.leadership().borrow().clone();
     let status = app.replica.status();
-    let members = app.replica.members();
-    let leader = members.iter().find(|it| Some(it.node) == status.leader);
-    leader.map_or_else(LeaderView::default, |leader| {
-        LeaderView::new(
-            leader.node == status.node,
-            status.term,
-            leader.client_url.clone(),
-        )
-    })
+    let node = match leadership {
+        Leadership::Leader { .. } => status.node,
+        Leadership::Follower { leader } => leader.node,
+        Leadership::Unknown => return LeaderView::default(),
+    };
+    match status.members.into_iter().find(|it| it.member.node == node) {
+        // The term belongs to this leader only if the status names it too.
+        Some(leader) if status.leader == Some(node) => {
+            LeaderView::new(node == status.node, status.term, leader.member.client_url)
+        }
+        _ => LeaderView::default(),
+    }
 }
