@@ -718,3 +718,16 @@ fn a_command_that_fails_is_not_retried_whatever_the_settings_say() {
         (&json!("complete"), &json!(3))
     );
 }
+
+#[test]
+fn the_leftover_warning_reaches_a_terminal_that_stops_background_output() {
+    let cluster = Cluster::start();
+    let log = cluster.path("terminal");
+    let mut terminal = at_terminal(&cluster, &log, "sh -c 'stty tostop; sleep 600 &'");
+    let status = wait_for("the end", || terminal.try_wait().expect("a child"));
+    let shown = std::fs::read_to_string(log).expect("a log");
+    assert!(
+        status.success() && shown.contains("outlived the command"),
+        "{shown}"
+    );
+}

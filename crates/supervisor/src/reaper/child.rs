@@ -15,7 +15,9 @@ use super::args::{ProcessGroup, ReaperArgs, StartMode};
 use super::request::ExecRequest;
 use crate::error::Error;
 use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
-use crate::sys::signals::{ForwardedSignals, IgnoredSignals, is_termination};
+use crate::sys::signals::{
+    ForwardedSignals, IgnoredSignals, allow_terminal_output, is_termination,
+};
 use crate::sys::status::is_resource_exhaustion;
 
 /// Makes a reaper kill its process tree. Users do not send SIGPWR, so it need not be forwarded, and
@@ -175,6 +177,7 @@ impl Supervised {
             }
             Error::Exec { program, source }
         })?;
+        allow_terminal_output();
         release_input().map_err(Error::cannot("supervise the command"))?;
         Ok(Self {
             command: Pid::from_child(&child),

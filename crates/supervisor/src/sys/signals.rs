@@ -156,3 +156,14 @@ pub fn reset_signals() {
         libc::signal(libc::SIGCHLD, libc::SIG_DFL);
     }
 }
+
+/// Lets a background process write to a terminal in `tostop` mode, which would otherwise suspend
+/// it. Children inherit this, so call it after spawning them.
+#[expect(
+    unsafe_code,
+    reason = "no safe API ignores a signal, and a handler would restart the write"
+)]
+pub(crate) fn allow_terminal_output() {
+    // SAFETY: no handler is installed.
+    unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
+}
