@@ -49,7 +49,7 @@ pub(crate) async fn serve(core: &Arc<Core>, connection: Connection) -> Result<()
                         None => {
                             outbox
                                 .send(Answer::NotForwarded { number }, Vec::new())
-                                .await
+                                .await;
                         }
                     }
                 };
