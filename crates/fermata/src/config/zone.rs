@@ -1,6 +1,6 @@
 //! Chooses a node's time zone: `--time-zone`, then `TZ`, then the system's.
 
-use fermata_calendar::{CalendarError, Zone};
+use fermata_server::member::Zone;
 use serde::{Serialize, Serializer};
 
 use crate::error::CommandError;
@@ -35,7 +35,7 @@ pub(crate) fn resolve(setting: Option<&str>) -> Result<NodeZone, CommandError> {
     })
 }
 
-fn lookup(setting: Option<&str>) -> Result<NodeZone, CalendarError> {
+fn lookup(setting: Option<&str>) -> Result<NodeZone, Box<dyn std::error::Error>> {
     let mut warning = None;
     let zone = match (setting, std::env::var_os("TZ")) {
         // `serve --check` prints this form. A bare `UTC+9` stays an error, since as a POSIX rule it
