@@ -8,14 +8,14 @@ use serde_json::json;
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_follower_relays_a_batch_response_over_16_mib() {
     let nodes = harness::three().await;
-    let params = json!({"text": "x".repeat(17_000)});
-    let event = json!({"params": params});
+    let params = json!({"text": "x".repeat(16_370)});
+    let event = json!({"params": params, "limits": [{"type": "job", "amount": 1, "cap_key": "k".repeat(60)}]});
     let put = nodes[0]
         .until_known(Method::PUT, "/v1/events/e", event)
         .await;
     assert_eq!(put.status, 200);
     let jobs: Vec<_> = (0..1_000)
-        .map(|id| json!({"id": format!("j{id}"), "event": "e"}))
+        .map(|id| json!({"id": format!("j{id:060}"), "event": "e"}))
         .collect();
     let batch = json!({"jobs": jobs});
     let answer = harness::until("a follower relays the response", || async {
