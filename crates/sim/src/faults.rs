@@ -84,6 +84,7 @@ pub(crate) struct Faults {
     broken: BTreeMap<Duration, Vec<Fault>>,
     /// Questions that are to be asked by the one who breaks things.
     wishes: tokio::sync::mpsc::Sender<Fault>,
+    pub(crate) only_lost_transfers: bool,
     pub(crate) count: u64,
 }
 
@@ -100,6 +101,7 @@ impl Faults {
             until,
             broken: BTreeMap::new(),
             wishes,
+            only_lost_transfers: false,
             count: 0,
         }
     }
@@ -135,6 +137,9 @@ impl Faults {
 
     fn draw(&mut self, leader: Option<u64>) -> Fault {
         let node = self.random.random_range(1..=crate::NODES);
+        if self.only_lost_transfers {
+            return Fault::LostTransfer(leader.unwrap_or(node));
+        }
         let worker = self.random.random_range(0..crate::WORKERS as usize);
         match self.random.random_range(0..27) {
             0..=3 => Fault::Crash(node),

@@ -199,6 +199,8 @@ impl<'a> Run<'a> {
             seed: self.random.random(),
             healed,
             over: OVER,
+            // On a slow network, launching every job would take far longer than the faults.
+            last_launch: self.scenario.round_trip().map_or(OVER, |_| healed),
         }
     }
 
@@ -211,6 +213,7 @@ impl<'a> Run<'a> {
             grant(network.clone(), seen.clone(), requests.clone())
         });
         let mut faults = Faults::new(self.seed ^ 1, BREAKS_FROM, HEALED, sender);
+        faults.only_lost_transfers = self.scenario == Scenario::StaleLeader;
         loop {
             faults.step(&mut self.sim, &self.cluster);
             self.faults = faults.count;

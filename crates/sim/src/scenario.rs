@@ -8,6 +8,8 @@ use std::time::Duration;
 pub(crate) enum Scenario {
     /// Safety under random crashes, partitions, disk faults and clock steps.
     Faults,
+    /// Safety when leaders repeatedly miss the election of their successor.
+    StaleLeader,
     /// Availability of the standard profile at a 50 ms round trip.
     Standard,
     /// Availability of the wan profile at a 200 ms round trip.
@@ -18,6 +20,7 @@ impl Scenario {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Scenario::Faults => "faults",
+            Scenario::StaleLeader => "stale-leader",
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
         }
@@ -25,7 +28,7 @@ impl Scenario {
 
     pub(crate) fn timers(self) -> Timers {
         match self {
-            Scenario::Faults => Timers::FAST,
+            Scenario::Faults | Scenario::StaleLeader => Timers::FAST,
             Scenario::Standard => Timers::STANDARD,
             Scenario::Wan => Timers::WAN,
         }
@@ -34,7 +37,7 @@ impl Scenario {
     /// The shortest round trip between nodes, in the scenarios that slow the network down.
     pub(crate) fn round_trip(self) -> Option<Duration> {
         match self {
-            Scenario::Faults => None,
+            Scenario::Faults | Scenario::StaleLeader => None,
             Scenario::Standard => Some(Duration::from_millis(50)),
             Scenario::Wan => Some(Duration::from_millis(200)),
         }

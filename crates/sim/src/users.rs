@@ -62,6 +62,8 @@ pub(crate) struct User {
     /// When nothing goes wrong any more, and when all must be over.
     pub(crate) healed: Duration,
     pub(crate) over: Duration,
+    /// When to stop launching, even if jobs are left.
+    pub(crate) last_launch: Duration,
 }
 
 /// The limits of the event whose jobs make up a pool.
@@ -124,6 +126,10 @@ fn limits_of(pool: &str) -> Vec<Limit> {
 }
 
 impl User {
+    fn may_launch(&self) -> bool {
+        turmoil::sim_elapsed().unwrap_or_default() < self.last_launch
+    }
+
     pub(crate) async fn ask(&self, question: Question) -> Answer {
         let first = self.seed % crate::NODES + 1;
         let answer = ask(&self.network, &self.seen, first, &question, PATIENCE).await;
@@ -208,11 +214,10 @@ impl User {
     /// Launches jobs over the time in which things go wrong, then waits for all of them to end.
     pub(crate) async fn launch(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
-        let duration = self.healed - turmoil::sim_elapsed().unwrap_or_default();
         sleep(Duration::from_secs(3)).await;
         let mut launched = Vec::new();
-        let pause_ms = duration.as_millis() as u64 / u64::from(JOBS_PER_USER);
-        for number in 1..=JOBS_PER_USER {
+        let pause_ms = self.healed.as_millis() as u64 / u64::from(JOBS_PER_USER);
+        for number in (1..=JOBS_PER_USER).take_while(|_| self.may_launch()) {
             sleep(Duration::from_millis(random.random_range(1..pause_ms * 2))).await;
             let pool = [STEADY, STEADY, ROLLING, PACED, SHARED][random.random_range(0..5)];
             let launch = Launch {
@@ -321,7 +326,7 @@ impl User {
     pub(crate) async fn call(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         sleep(Duration::from_secs(3)).await;
-        for number in 1..=JOBS_PER_CALLER {
+        for number in (1..=JOBS_PER_CALLER).take_while(|_| self.may_launch()) {
             sleep(Duration::from_millis(random.random_range(100..3_000))).await;
             let launch = Launch {
                 id: format!("{CALLED}-{}-{number}", self.name).into(),
