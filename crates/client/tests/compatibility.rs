@@ -53,6 +53,8 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
         "why" => client.why("j").await.map(json),
         "dry_run" => client.dry_run_batch(Vec::new()).await.map(json),
         "cluster" => client.cluster().await.map(json),
+        "network" => client.cluster_status().await.map(json),
+        "memory" => client.memory().await.map(json),
         "audit" => client.audit(&Default::default()).await.map(json),
         "stats" => client.stats().await.map(json),
         "event" => client.event("e").await.map(json),
@@ -76,6 +78,9 @@ fn samples() -> Value {
     samples["override"] = json!([{"id": "p", "override": requests["override"][1]}]);
     samples["jobs"] = json!([{"items": samples["job"], "after": "x"}]);
     samples["attempt"] = json!([{"state": "active", "attempt": 1, "cancel": true}]);
+    let mut status = samples["cluster"][0].clone();
+    status["network"] = samples["network"][0].take();
+    samples["network"] = json!([status]);
     remove(&mut samples, "/problem");
     samples
 }
