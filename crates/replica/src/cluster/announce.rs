@@ -10,10 +10,12 @@ use super::join::{RETRY_DELAY, exchange, handle_announce};
 use crate::core::Core;
 use crate::format::wire::{Answer, Purpose, Request};
 use crate::model::status::Leadership;
+use crate::peer::connection::PeerError;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// How often a voter checks that there is a leader.
@@ -54,43 +56,46 @@ pub(crate) async fn run(core: &Core, peers: &[String]) {
 
 /// Announces to each reachable node until the leader responds. The error is its rejection.
 async fn round(core: &Core, peers: &[String], join: bool) -> Result<(), String> {
-    let request = Request::Announce {
+    let request = &Request::Announce {
         member: core.own.clone().into(),
         join,
         format_max: core.format_max,
     };
-    let dial = |address: String| async move {
-        let greeted = core.dialer.greet(&address, None, Purpose::Membership).await;
-        (address, greeted)
+    let asked = &Mutex::new(BTreeSet::new());
+    let announce = |address: String| async move {
+        let greeted = core.dialer.greet(&address, None, Purpose::Membership);
+        let (node, connection) = greeted.await?;
+        core.network.addresses.discover(node, &address);
+        // Several addresses may lead to one node.
+        if !asked.lock().await.insert(node) {
+            return Ok::<_, PeerError>(None);
+        }
+        Ok(Some(exchange(&core.dialer, connection, request).await?))
     };
     let mut leadership = core.leadership.subscribe();
     let mut addresses = candidates(core, peers);
     // Concurrent, because an outdated address can take the whole connect timeout.
-    let mut dials: FuturesUnordered<_> = addresses.iter().cloned().map(dial).collect();
+    let mut pending: FuturesUnordered<_> = addresses.iter().cloned().map(announce).collect();
     loop {
-        let dialled = tokio::select! {
-            dialled = dials.next() => dialled,
+        let answer = tokio::select! {
+            answer = pending.next() => answer,
             _ = leadership.changed() => None,
         };
-        let Some((address, greeted)) = dialled else {
+        let Some(answer) = answer else {
             return Ok(());
         };
-        let answer = async {
-            let (node, connection) = greeted?;
-            core.network.addresses.discover(node, &address);
-            exchange(&core.dialer, connection, &request).await
-        };
-        match answer.await {
-            Ok(Answer::AskLeader { leader }) => {
+        match answer {
+            Ok(Some(Answer::AskLeader { leader })) => {
                 if let Some(leader) = leader
                     && addresses.insert(leader.peer.clone())
                 {
-                    dials.push(dial(leader.peer));
+                    pending.push(announce(leader.peer));
                 }
             }
-            Ok(Answer::Refused { why }) => return Err(why),
-            Ok(_) => return Ok(()),
-            Err(error) => tracing::debug!(%error, address, "cannot announce this node"),
+            Ok(Some(Answer::Refused { why })) => return Err(why),
+            Ok(Some(_)) => return Ok(()),
+            Ok(None) => {}
+            Err(error) => tracing::debug!(%error, "cannot announce this node"),
         }
     }
 }

@@ -166,13 +166,21 @@ impl Worker {
         let sent = Instant::now();
         let replacement = async {
             call.reply.closed().await;
-            sleep_until(sent + self.endpoint.dialer.timers.lease()).await;
-            self.endpoint.dial().await
+            let lease = self.endpoint.dialer.timers.lease();
+            let mut next_dial = sent + lease;
+            // A failed dial, as in a DNS outage, is no reason to give up the old connection.
+            loop {
+                sleep_until(next_dial).await;
+                next_dial = Instant::now() + lease;
+                if let Ok(connection) = self.endpoint.dial().await {
+                    return connection;
+                }
+            }
         };
         let answer = tokio::select! {
             biased;
             answer = connection.ask(&call.request, &call.tail) => answer,
-            replacement = replacement => return replacement.ok(),
+            replacement = replacement => return Some(replacement),
         };
         let round_trip = sent.elapsed();
         // Other requests may wait for the peer's disk.
@@ -213,12 +221,14 @@ impl Endpoint {
             addresses.push(self.fallback.clone());
         }
         let mut dials = Vec::new();
-        for address in &addresses {
-            dials.push(Box::pin(self.dialer.open(
-                address,
-                Some(self.to),
-                self.purpose,
-            )));
+        for (rank, address) in addresses.iter().enumerate() {
+            dials.push(Box::pin(async move {
+                // The recorded address comes first, and should win if both work.
+                if rank > 0 {
+                    sleep(self.dialer.timers.heartbeat() * 2).await;
+                }
+                self.dialer.open(address, Some(self.to), self.purpose).await
+            }));
         }
         let (connection, _) = select_ok(dials).await?;
         Ok(connection)
