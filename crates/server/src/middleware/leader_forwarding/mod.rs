@@ -242,7 +242,15 @@ impl RoutedRequest<'_> {
         let response = match answer {
             Ok(bytes) => match ForwardedResponse::decode(&bytes.into()) {
                 Ok(answer) if answer.is_no_leader => return Attempt::Retry(relay(answer, leader)),
-                Ok(answer) => relay(answer, leader),
+                Ok(answer) if self.mode == ResponseMode::LongPoll => relay(answer, leader),
+                Ok(answer) => Box::pin(relay_within_capacity(
+                    self.app,
+                    answer,
+                    leader,
+                    self.is_read,
+                ))
+                .await
+                .into_response(),
                 Err(error) => {
                     tracing::error!(%error, leader = leader.node, "malformed leader response");
                     ApiError::unknown().into_response()
@@ -302,6 +310,23 @@ fn allowed_headers(given: &HeaderMap) -> HeaderMap {
         }
     }
     headers
+}
+
+/// Limits the relayed bytes that slow clients can keep on this node. The response is already in
+/// memory, so it does not wait for capacity. It counts half instead, which leaves room for all that
+/// the leader builds at once.
+async fn relay_within_capacity(
+    app: &AppState,
+    answer: ForwardedResponse,
+    leader: &Member,
+    is_read: bool,
+) -> Result<Response, ApiError> {
+    let bytes = answer.body.len() / 2;
+    match app.capacity.reserve_response(bytes, Instant::now()).await {
+        Ok(reservation) => reservation.attach(relay(answer, leader)).await,
+        Err(overloaded) if is_read => Err(overloaded),
+        Err(_) => Err(ApiError::unknown()),
+    }
 }
 
 /// Converts the leader's response and adds the leader's URL.
