@@ -14,8 +14,9 @@ pub const BUDGET_BYTES_MIN: u64 = 1 << 20;
 /// The largest budget that can be set.
 pub const BUDGET_BYTES_MAX: u64 = 1 << 40;
 
-/// How long the budget spares a finished job, so that its caller can read the result.
-pub(crate) const GRACE_S: u64 = 10;
+/// How long the budget spares a finished job, so that its caller can read the result, or safely
+/// repeat the launch after a failover.
+pub(crate) const GRACE_S: u64 = 60;
 /// The grace period applies only while finished jobs take at most this much.
 pub(crate) const GRACE_BYTES_MAX: u64 = 32 << 20;
 
