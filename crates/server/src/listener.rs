@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -32,6 +33,8 @@ pub enum ServeError {
 
 /// Maximum size of the request line and headers.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// Disconnects a client that stops reading, which frees its buffered response.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Grace period for requests in progress at shutdown.
 const SHUTDOWN_TIMEOUT_MS: u64 = 5_000;
 /// Delay after a transient accept error.
@@ -114,6 +117,9 @@ async fn connection(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
         return;
+    }
+    if let Err(error) = SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT)) {
+        tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT");
     }
     let mut server = http1::Builder::new();
     server
