@@ -1,7 +1,7 @@
 //! Single simulation runs.
 //!
 //! Any change in behaviour can move the seeds at which a planted fault shows. If `cargo xtask faults`
-//! misses one, apply its patch, run `--seeds 1..51` and use a seed that fails.
+//! misses one, apply its patch, run the scenario with `--seeds 1..11` and use a seed that fails.
 
 #![expect(clippy::expect_used, reason = "these are tests")]
 
@@ -18,11 +18,10 @@ fn passes(scenario: &str, seed: u64) {
 
 /// F27: a cut-off leader served old state.
 ///
-/// In this run somebody is told that a job has ended, and then asks one that still takes itself for the
-/// leader, which does not know the job yet.
+/// Clients read jobs from deposed leaders that have not heard of their successors.
 #[test]
 fn f27_a_leader_that_does_not_hear_of_the_next_one_shows_nothing_old() {
-    passes("faults", 26);
+    passes("stale-leader", 2);
 }
 
 #[test]
