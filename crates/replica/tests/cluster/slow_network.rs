@@ -2,7 +2,6 @@
 //! which needs virtual time.
 
 use crate::harness::{Cluster, eventually, launch, propose};
-use fermata_replica::Timers;
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +19,10 @@ struct Conditions {
     dead_below: AtomicU64,
 }
 
+async fn delay(ms: &AtomicU64) {
+    sleep(Duration::from_millis(ms.load(Relaxed))).await;
+}
+
 #[derive(Debug)]
 struct Slow(Arc<Conditions>, Arc<dyn Transport>);
 
@@ -27,14 +30,14 @@ impl Transport for Slow {
     fn connect<'a>(&'a self, address: &'a str) -> Later<'a, Stream> {
         let conditions = Arc::clone(&self.0);
         Box::pin(async move {
-            sleep(Duration::from_millis(conditions.connect_ms.load(Relaxed))).await;
+            delay(&conditions.connect_ms).await;
             let Stream { mut read, write } = self.1.connect(address).await?;
             let number = conditions.connections.fetch_add(1, Relaxed);
             let (delayed, mut relay) = tokio::io::duplex(4_096);
             tokio::spawn(async move {
                 let mut bytes = [0; 4_096];
                 while let Ok(count @ 1..) = read.read(&mut bytes).await {
-                    sleep(Duration::from_millis(conditions.response_ms.load(Relaxed))).await;
+                    delay(&conditions.response_ms).await;
                     let is_alive = number >= conditions.dead_below.load(Relaxed);
                     if is_alive && relay.write_all(&bytes[..count]).await.is_err() {
                         return;
@@ -108,7 +111,6 @@ async fn late_responses_keep_their_connections_and_cause_a_warning() {
     let polling = tokio::spawn(async move {
         loop {
             node.survey().await;
-            sleep(Timers::FAST.heartbeat()).await;
         }
     });
     eventually("the round trip is reported", || {
