@@ -48,6 +48,8 @@ extern crate alloc;
 mod collections;
 mod engine;
 mod explain;
+#[cfg(test)]
+mod memory_tests;
 mod model;
 pub mod query;
 pub mod state;

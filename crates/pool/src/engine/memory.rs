@@ -115,6 +115,3 @@ impl Pool {
         })
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,12 +1,17 @@
 //! Shared parameters and the memory budget (S56, S57).
 
-use super::*;
 use crate::engine::params::params_key;
 use crate::engine::restore::Restore;
 use crate::model::command::{Claim, Command, Entry, Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::job::Params;
+use crate::model::memory::{
+    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, GRACE_S,
+};
+use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Stamp;
+use crate::state::Pool;
+use crate::state::index::usage::Footprint;
 use crate::state::snapshot::Row;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -223,7 +228,7 @@ fn dry_runs_agree_with_launches() {
             assert_eq!(dry_run.pool().memory(), pool.memory());
         }
     }
-    assert!(pool.is_memory_full());
+    assert_eq!(submit(&mut pool, inheriting(400)), FULL);
 }
 
 #[test]
