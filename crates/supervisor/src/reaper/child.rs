@@ -6,7 +6,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::io::Errno;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process_group, wait};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -172,7 +173,7 @@ impl Supervised {
             let program = args.program.to_owned();
             if is_transient(&source) && args.mode != StartMode::Immediate {
                 // The signal terminates this process before the caller can print the error.
-                let _ = writeln!(stderr(), "error: cannot execute {program:?}: {source}");
+                report(&format!("error: cannot execute {program:?}: {source}"));
                 procfs::send(getpid(), SPAWN_FAILED);
             }
             Error::Exec { program, source }
@@ -261,13 +262,11 @@ impl Supervised {
     async fn kill_leftovers(&self, ended: &mut unix::Signal) {
         let names = procfs::own_children().into_iter().filter_map(procfs::name);
         let names: Vec<String> = names.take(LEFTOVER_NAMES_MAX).collect();
-        // Kill first, because the write can block.
         self.kill_descendants(ended).await;
-        let line = match names.is_empty() {
-            true => format!("{LEFTOVER_WARNING}\n"),
-            false => format!("{LEFTOVER_WARNING}: {}\n", names.join(", ")),
-        };
-        let _ = stderr().write_all(line.as_bytes());
+        match names.is_empty() {
+            true => report(LEFTOVER_WARNING),
+            false => report(&format!("{LEFTOVER_WARNING}: {}", names.join(", "))),
+        }
     }
 
     fn reap(&self) -> Reaped {
@@ -340,11 +339,9 @@ impl Supervised {
             // Kill individually, since the process group id may have been reused.
             let left = procfs::kill_descendants([getpid()]);
             if Instant::now() >= until {
-                // Give up even if the message cannot be written.
-                let _ = writeln!(
-                    stderr(),
+                report(&format!(
                     "fermata: cannot kill {left} processes that the command started"
-                );
+                ));
                 return;
             }
             tokio::select! {
@@ -352,6 +349,19 @@ impl Supervised {
                 () = sleep(POLL_INTERVAL) => {}
             }
         }
+    }
+}
+
+/// Writes a line to stderr unless it stays full, because a blocked reaper would hold the slot.
+fn report(line: &str) {
+    let mut output = stderr();
+    let timeout = Timespec {
+        tv_sec: 1,
+        tv_nsec: 0,
+    };
+    let ready = retry_on_intr(|| poll(&mut [PollFd::new(&output, PollFlags::OUT)], Some(&timeout)));
+    if ready == Ok(1) {
+        let _ = output.write_all(format!("{line}\n").as_bytes());
     }
 }
 
