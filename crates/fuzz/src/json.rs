@@ -1,0 +1,39 @@
+//! Launches, batches and limits as JSON.
+
+use std::fmt::Debug;
+
+use fermata_api::decode::decode;
+use fermata_api::jobs::Launches;
+use fermata_api::limits::Limit;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+pub(crate) fn run(input: &[u8]) -> bool {
+    let limit = decode::<Limit>(input).inspect(round_trip);
+    let launches = Launches::decode(input).inspect(|launches| match launches {
+        Launches::One(launch) => round_trip(launch),
+        Launches::Batch(items) => items
+            .iter()
+            .flat_map(|item| &item.request)
+            .for_each(round_trip),
+    });
+    limit.is_ok() || launches.is_ok()
+}
+
+fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
+    let encoded = serde_json::to_vec(value).expect("an accepted value encodes");
+    assert_eq!(decode::<T>(&encoded).as_ref(), Ok(value));
+}
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let requests = include_str!("../../api/tests/data/requests.json");
+    let requests: Value = serde_json::from_str(requests).expect("the samples are JSON");
+    let launches = requests["launch"].as_array().expect("launch samples exist");
+    let limits = requests["event"][1]["limits"]
+        .as_array()
+        .expect("limit samples exist");
+    let combined = [json!({"jobs": launches}), json!({"limits": limits})];
+    let seeds = launches.iter().chain(limits).chain(&combined);
+    seeds.map(|seed| seed.to_string().into_bytes()).collect()
+}
