@@ -6,13 +6,14 @@
 //!
 //! The watch is only a hint. Without it, as with nodes that lack the route, requests time out.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fermata_api::leader::{LEADER_WAIT_S, Leader, LeaderView};
 use fermata_api::{headers, routes};
-use http::Method;
+use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -34,8 +35,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const WAIT: Duration = Duration::from_secs(LEADER_WAIT_S);
 /// Maximum nodes queried at once in search of a follower.
 const CANDIDATES_MAX: usize = 4;
-/// The first delay between searches. It doubles up to [`WAIT`] while they fail.
+/// The first delay between searches. It doubles while they fail.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// An election goes unnoticed during the delay, so only a missing route raises it to [`WAIT`].
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Debug)]
@@ -52,6 +55,8 @@ struct Watcher {
     /// Each slow request holds a receiver.
     known: watch::Sender<Known>,
     subscribed: Notify,
+    /// Whether a node lacked the route during the current search.
+    lacks_route: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +78,7 @@ impl LeaderWatch {
             nodes,
             known: watch::Sender::default(),
             subscribed: Notify::new(),
+            lacks_route: AtomicBool::new(false),
         };
         Self {
             watcher: Arc::new(watcher),
@@ -124,8 +130,14 @@ impl Watcher {
         loop {
             self.needed().await;
             let (began, term) = (Instant::now(), self.term());
-            if let Some(follower) = self.find_follower().await {
-                self.follow(&follower).await;
+            self.lacks_route.store(false, Ordering::Relaxed);
+            match self.find_follower().await {
+                Some(follower) => {
+                    self.follow(&follower).await;
+                    pause = pause.min(PAUSE_MAX);
+                }
+                None if self.lacks_route.load(Ordering::Relaxed) => {}
+                None => pause = pause.min(PAUSE_MAX),
             }
             if self.term() > term || began.elapsed() >= WAIT / 2 {
                 pause = PAUSE_MIN;
@@ -206,6 +218,9 @@ impl Watcher {
         let exchange = async {
             let response = self.http.request(request(&call, url, Duration::ZERO, time));
             let (head, body) = response.await.ok()?.into_parts();
+            if head.status == StatusCode::NOT_FOUND {
+                self.lacks_route.store(true, Ordering::Relaxed);
+            }
             let cluster = head.headers.get(headers::CLUSTER);
             if !head.status.is_success() || self.nodes.origin(url, cluster) != Origin::Ours {
                 return None;

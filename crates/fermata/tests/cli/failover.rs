@@ -21,9 +21,16 @@ fn workers_and_waiting_callers_leave_a_frozen_leader() {
         let nodes = status["nodes"].as_array()?.iter();
         (nodes.filter(|node| node["voter"] == true).count() == 3).then_some(())
     });
-    let start =
-        |name, args: &[&str]| Running::start(cluster.client().args(args), cluster.path(name));
-    let _worker = cluster.worker("w", &[], "true");
+    let nodes = [&cluster.node, &others[0], &others[1]];
+    // The leader may freeze before a client has learned the other nodes from it.
+    let urls = nodes.map(|node| node.url.as_str()).join(",");
+    let start = |name, args: &[&str]| {
+        Running::start(
+            fermata().env("FERMATA_URL", &urls).args(args),
+            cluster.path(name),
+        )
+    };
+    let _worker = cluster.worker("w", &["--url", &urls], "true");
     cluster.json(&["server", "disable", "w"]);
     cluster.json(&["override", "set", "cap:k", "--amount", "0"]);
     let mut exec = start("exec", &["exec", "--key", "k", "--max", "1", "--", "true"]);
@@ -37,7 +44,6 @@ fn workers_and_waiting_callers_leave_a_frozen_leader() {
         (cluster.json(&["job", "list"])["items"].as_array()?.len() == 2).then_some(())
     });
 
-    let nodes = [&cluster.node, &others[0], &others[1]];
     let leader = wait_for("a leader", || {
         usize::try_from(status()["leader"].as_u64()?).ok()
     });
