@@ -65,3 +65,16 @@ fn the_watchdog_still_covers_leftovers() {
     exec.send(Signal::CONT);
     exec.ends(76);
 }
+
+#[test]
+fn a_full_stderr_pipe_does_not_hold_the_slot() {
+    let cluster = Cluster::start();
+    let mut command = cluster.client();
+    command.args(EXEC).args(["--", "sh", "-c", "yes >&2 &"]);
+    let mut exec = command
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    // The pipe stays open and unread.
+    assert!(exec.wait().unwrap().success());
+}
