@@ -33,7 +33,7 @@ pub use reaper::child::{LEFTOVER_WARNING, SPAWN_FAILED};
 pub use reaper::request::ExecRequest;
 pub use reaper::run_reaper;
 pub use sys::lookup::check_executable;
-pub use sys::reexec::{KEEP_COMMAND, WATCH_COMMANDS};
+pub use sys::reexec::{KEEP_COMMAND, PRIVATE_VARIABLES, WATCH_COMMANDS};
 pub use sys::rlimit::{open_file_limit, raise_open_file_limit};
 pub use sys::signals::{ForwardedSignals, ShutdownSignals, is_termination, reset_signals};
 pub use sys::status::{CODE_NOT_RUN, exit_code, is_resource_exhaustion, shell_code};

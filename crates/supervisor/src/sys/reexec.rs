@@ -9,6 +9,21 @@ pub const KEEP_COMMAND: &str = "keep-command";
 /// The internal subcommand that runs a watchdog.
 pub const WATCH_COMMANDS: &str = "watch-commands";
 
+/// Variables that helpers and commands do not inherit: credentials, and the socket through which
+/// they could impersonate this service to systemd.
+pub const PRIVATE_VARIABLES: &[&str] = &[
+    "FERMATA_API_KEY",
+    "FERMATA_API_KEY_FILE",
+    "FERMATA_BOOTSTRAP_KEY",
+    "FERMATA_BOOTSTRAP_KEY_FILE",
+    "FERMATA_TLS_KEY",
+    "NOTIFY_SOCKET",
+    "OTEL_EXPORTER_OTLP_HEADERS",
+    "OTEL_EXPORTER_OTLP_LOGS_HEADERS",
+    "OTEL_EXPORTER_OTLP_METRICS_HEADERS",
+    "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
+];
+
 /// The `argv[0]` of helper processes.
 const PROGRAM: &str = "fermata";
 
@@ -20,5 +35,8 @@ pub(crate) fn helper(subcommand: &str) -> Command {
         .arg(subcommand)
         // Shield the helper from signals to our process group, such as Ctrl-C.
         .process_group(0);
+    for name in PRIVATE_VARIABLES {
+        command.env_remove(name);
+    }
     command
 }
