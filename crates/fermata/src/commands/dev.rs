@@ -57,7 +57,7 @@ pub(crate) struct DevArgs {
 }
 
 pub(crate) fn run(args: DevArgs, printer: Printer) -> Result<(), CommandError> {
-    let _log = args.log.start()?;
+    let _log = args.log.start_for_node()?;
     let (data, temporary) = match args.data {
         Some(data) => (data, None),
         None => temporary_directory()?,
@@ -127,6 +127,7 @@ fn welcome(addresses: &Addresses, data: &Path, is_temporary: bool, printer: Prin
         "\
 {title} {url}
 data in {data}{kept}; worker `{SERVER}`, group `main`; press Ctrl-C to stop
+dashboard: {url}/
 
 In another terminal:
   fermata job submit --params '{{\"hello\": \"world\"}}' --wait end{with_url}

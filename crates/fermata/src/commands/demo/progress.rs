@@ -157,12 +157,14 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
             nodes,
             workers,
         } => {
+            // The first node starts as the leader, which the demo kills.
+            let dashboard = nodes.last().map_or("", String::as_str);
             let nodes: Vec<String> = (1..)
                 .zip(nodes)
                 .map(|(id, url)| format!("{id} {url}"))
                 .collect();
             format!(
-                "  nodes    {}\n  workers  {}\n  data     {}\n",
+                "  nodes    {}\n  workers  {}\n  data     {}\n\n  dashboard: {dashboard}/\n",
                 nodes.join("   "),
                 workers.join(", "),
                 folder.display()
