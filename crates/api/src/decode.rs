@@ -1,8 +1,11 @@
 //! Parses request bodies, and converts parse errors to problems that name the field.
 
+use std::ops::Range;
+
 use serde::Deserialize;
 use serde_json::error::Category;
 
+use crate::excerpt::excerpt;
 use crate::object::Object;
 use crate::problem::{ErrorCode, Problem};
 
@@ -28,6 +31,15 @@ const UNKNOWN: &str = "unknown field `";
 
 /// The prefix of the error for a non-integer field of a limit. The name follows in the same way.
 pub(crate) const NOT_INTEGER: &str = "invalid field `";
+
+/// The text before and after the input in each serde message that quotes it.
+const QUOTES: [(&str, &str); 5] = [
+    (UNKNOWN, "`, there are no fields"),
+    (UNKNOWN, "`, expected "),
+    ("unknown variant `", "`, expected "),
+    ("invalid type: string \"", "\", expected "),
+    ("invalid value: string \"", "\", expected "),
+];
 
 /// Parses a body that holds exactly one JSON value.
 ///
@@ -84,23 +96,39 @@ fn problem(path: &str, error: &serde_json::Error) -> Problem {
 }
 
 /// Converts a serde error message at `path` to a problem. For an unknown, missing or duplicate
-/// field, the field's name is taken from the message.
+/// field, the field's name is taken from the message. Quoted input is reduced to an excerpt.
 #[must_use]
-pub fn fault(path: &str, message: String) -> Problem {
+pub fn fault(path: &str, mut message: String) -> Problem {
     let code = if message.starts_with(UNKNOWN) {
         ErrorCode::UnknownField
     } else {
         ErrorCode::InvalidRequest
     };
-    let named = [UNKNOWN, "missing field `", "duplicate field `", NOT_INTEGER]
-        .into_iter()
-        .find_map(|start| message.strip_prefix(start)?.split('`').next());
+    let input = quoted_input(&message);
+    let named = match input.clone() {
+        Some(name) if code == ErrorCode::UnknownField => Some(&message[name]),
+        _ => [UNKNOWN, "missing field `", "duplicate field `", NOT_INTEGER]
+            .into_iter()
+            .find_map(|start| message.strip_prefix(start)?.split('`').next()),
+    };
     let field = field_at(path, named);
+    if let Some(input) = input {
+        message.replace_range(input.clone(), &excerpt(&message[input]));
+    }
     let problem = Problem::new(code, message);
     match field {
         Some(field) => problem.with_field(field),
         None => problem,
     }
+}
+
+/// Locates the input in a serde message. The input may contain a delimiter, so the last one counts.
+fn quoted_input(message: &str) -> Option<Range<usize>> {
+    let found = QUOTES.into_iter().filter_map(|(before, after)| {
+        let length = message.strip_prefix(before)?.rfind(after)?;
+        Some(before.len()..before.len() + length)
+    });
+    found.max_by_key(|input| input.end)
 }
 
 /// Returns the full path of the field. For a missing or unknown field, `path` may end at the

@@ -8,6 +8,8 @@ use serde::de::{
     Deserialize, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
 };
 
+use crate::excerpt::excerpt;
+
 /// Parses an integer in `MIN..=MAX`:
 /// `#[serde(deserialize_with = "integer::number::<_, _, 1, 100>")]`.
 pub(crate) fn number<'de, D, T, const MIN: u64, const MAX: u64>(
@@ -135,7 +137,7 @@ impl<'de> Deserialize<'de> for MaybeInteger {
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<MaybeInteger, E> {
-                Ok(MaybeInteger(Err(format!("{text:?}"))))
+                Ok(MaybeInteger(Err(format!("\"{}\"", excerpt(text)))))
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<MaybeInteger, A::Error> {

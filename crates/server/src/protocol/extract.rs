@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
 use fermata_api::decode::{decode, fault};
+use fermata_api::excerpt::excerpt;
 use fermata_api::headers;
 use fermata_api::problem::{ErrorCode, Problem};
 use http::header::CONTENT_TYPE;
@@ -100,7 +101,7 @@ async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result<Bytes, Api
     bytes.map_err(|rejection| Problem::new(ErrorCode::InvalidRequest, rejection.body_text()).into())
 }
 
-/// Renders a header value for an error message.
+/// Decodes a header value. An error message should quote only an [`excerpt`] of it.
 pub(crate) fn header_text(value: &HeaderValue) -> Cow<'_, str> {
     String::from_utf8_lossy(value.as_bytes())
 }
@@ -114,7 +115,8 @@ fn is_json(given: &HeaderMap) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = format!(
-        "invalid {CONTENT_TYPE}: got {given}, expected {}",
+        "invalid {CONTENT_TYPE}: got {}, expected {}",
+        excerpt(&given),
         headers::JSON
     );
     let problem = Problem::new(ErrorCode::UnsupportedMediaType, detail);
@@ -131,7 +133,7 @@ pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
         let mut problem = fault(&path, error.into_inner().to_string());
         let given = form_urlencoded::parse(text.as_bytes()).find(|(name, _)| *name == path);
         let given = given.map_or_else(String::new, |(name, value)| {
-            format!("{name} is {value:?}: ")
+            format!("{} is \"{}\": ", excerpt(&name), excerpt(&value))
         });
         problem.detail = format!("invalid query: {given}{}", problem.detail);
         problem
@@ -143,7 +145,8 @@ fn is_utf8(query: &str) -> Result<(), Problem> {
     for pair in query.split('&') {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if percent_decode_str(value).decode_utf8().is_err() {
-            let name = percent_decode_str(name).decode_utf8_lossy();
+            let name = excerpt(&percent_decode_str(name).decode_utf8_lossy());
+            let value = excerpt(value);
             let detail = format!("invalid query: {name} is {value}, expected UTF-8");
             return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(name));
         }
@@ -187,7 +190,7 @@ pub(crate) fn expected(
         if given == "*" && !headers.contains_key(headers::IF_MATCH) && body.is_none() {
             return Ok(says(Some(0), headers::IF_NONE_MATCH));
         }
-        let given = header_text(given);
+        let given = excerpt(&header_text(given));
         let detail =
             format!("invalid If-None-Match: got {given}, expected * and no other revision");
         let problem = Problem::new(ErrorCode::InvalidRequest, detail);
@@ -202,6 +205,7 @@ pub(crate) fn expected(
         .strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'));
     let Some(revision) = digits.and_then(|digits| digits.parse().ok()) else {
+        let given = excerpt(&given);
         let detail =
             format!("invalid If-Match: got {given}, expected a quoted revision such as \"3\"");
         return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(headers::IF_MATCH));
@@ -239,7 +243,8 @@ impl<S: Send + Sync> FromRequestParts<S> for PathNode {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let segment = segment(parts, state).await?;
         let node = segment.parse().map_err(|_| {
-            let detail = format!("invalid id: got {segment:?}, expected a numeric node id");
+            let given = excerpt(&segment);
+            let detail = format!("invalid id: got \"{given}\", expected a numeric node id");
             Problem::new(ErrorCode::InvalidRequest, detail).with_field("id")
         })?;
         Ok(Self(node))
