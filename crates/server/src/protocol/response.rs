@@ -2,10 +2,11 @@
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use fermata_api::auth::Denial;
 use fermata_api::headers;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_replica::{HeardError, MembershipError, ProposeError};
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 
@@ -20,6 +21,8 @@ pub(crate) struct ApiError {
     pub(crate) problem: Box<Problem>,
     /// The request had no effect because this node is not the leader, so it is safe to retry.
     pub(crate) is_no_leader: bool,
+    /// Makes the response a 401 or 403.
+    pub(crate) denial: Option<Denial>,
 }
 
 /// A response extension that carries [`ApiError::is_no_leader`] to the middleware.
@@ -67,6 +70,7 @@ impl From<Problem> for ApiError {
         Self {
             problem: Box::new(problem),
             is_no_leader: false,
+            denial: None,
         }
     }
 }
@@ -117,6 +121,9 @@ impl From<MembershipError> for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        if let Some(denial) = self.denial {
+            return denied(denial, &self.problem);
+        }
         let mut response = problem(&self.problem);
         if self.is_no_leader {
             response.extensions_mut().insert(NoLeader);
@@ -133,6 +140,24 @@ pub(crate) fn problem(problem: &Problem) -> Response {
     if let Some(after_ms) = problem.retry_after_ms {
         let seconds = HeaderValue::from(after_ms.div_ceil(1_000).max(1));
         response.headers_mut().insert(headers::RETRY_AFTER, seconds);
+    }
+    response
+}
+
+/// No released error code has status 401 or 403, so `reason` carries the precise cause.
+fn denied(denial: Denial, problem: &Problem) -> Response {
+    let (status, title) = match denial {
+        Denial::Unauthenticated => (StatusCode::UNAUTHORIZED, "Authentication required"),
+        _ => (StatusCode::FORBIDDEN, "Permission denied"),
+    };
+    let mut body = serde_json::json!(problem);
+    body["status"] = status.as_u16().into();
+    body["title"] = title.into();
+    body["reason"] = serde_json::json!(denial);
+    let mut response = serialize(status, headers::PROBLEM_JSON, &body);
+    if status == StatusCode::UNAUTHORIZED {
+        let challenge = HeaderValue::from_static("Bearer realm=\"fermata\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
     }
     response
 }
