@@ -27,7 +27,7 @@ pub struct JobView<'a> {
 }
 
 /// Selects the jobs that match all given fields.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobFilter {
     /// `delayed`, `queued`, `starting`, `active`, `complete` or `aborted`.
     pub state: Option<StateKind>,
@@ -102,7 +102,7 @@ impl Pool {
         }
     }
 
-    fn view_of(&self, number: JobNumber) -> Option<JobView<'_>> {
+    pub(super) fn view_of(&self, number: JobNumber) -> Option<JobView<'_>> {
         let job = self.jobs.get(&number)?;
         let terms = self.terms.get(&job.terms)?;
         let params = self.params_of(number);
@@ -164,12 +164,37 @@ impl Pool {
         jobs_max: usize,
         rows_max: usize,
     ) -> JobsPage<'_> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rows = self.jobs.range((from, Bound::Unbounded));
+        self.jobs_page(rows.map(|(number, _)| number), filter, jobs_max, rows_max)
+    }
+
+    /// Like [`Pool::jobs`], newest first.
+    #[must_use]
+    pub fn jobs_before(
+        &self,
+        filter: &JobFilter,
+        before: Option<JobNumber>,
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'_> {
+        let until = before.map_or(Bound::Unbounded, Bound::Excluded);
+        let rows = self.jobs.range((Bound::Unbounded, until)).rev();
+        self.jobs_page(rows.map(|(number, _)| number), filter, jobs_max, rows_max)
+    }
+
+    fn jobs_page<'a>(
+        &self,
+        numbers: impl Iterator<Item = &'a JobNumber>,
+        filter: &JobFilter,
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'_> {
         let mut page = JobsPage {
             jobs: Vec::new(),
             next: None,
         };
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        for (looked_at, (number, _)) in self.jobs.range((from, Bound::Unbounded)).enumerate() {
+        for (looked_at, number) in numbers.enumerate() {
             if page.jobs.len() == jobs_max || looked_at == rows_max {
                 return page;
             }

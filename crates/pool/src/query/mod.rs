@@ -6,9 +6,12 @@
 mod cluster;
 mod definitions;
 mod jobs;
+mod metrics;
 pub(crate) mod pools;
+mod scopes;
 
 pub use crate::model::stats::Stats;
 pub use definitions::Stored;
 pub use jobs::{JobCounts, JobFilter, JobView, JobsPage, LeaseView, StateKind};
 pub use pools::{PoolView, WindowView};
+pub use scopes::ScopeView;

@@ -57,7 +57,7 @@ pub struct WindowView<'a> {
 }
 
 /// The range of names after a cursor.
-fn beyond(name: &str) -> (Bound<&str>, Bound<&str>) {
+pub(super) fn beyond(name: &str) -> (Bound<&str>, Bound<&str>) {
     (Bound::Excluded(name), Bound::Unbounded)
 }
 
@@ -68,7 +68,7 @@ impl Pool {
         self.scopes.get(&number).map(|scope| &*scope.name)
     }
 
-    fn pool_view(&self, number: ScopeNumber, at: Instant) -> Option<PoolView<'_>> {
+    pub(super) fn pool_view(&self, number: ScopeNumber, at: Instant) -> Option<PoolView<'_>> {
         let scope = self.scopes.get(&number)?;
         let known = self.index.scopes.get(&number)?;
         if is_bucket_name(&scope.name) {
@@ -116,7 +116,7 @@ impl Pool {
         names.filter_map(move |(_, number)| self.pool_view(*number, at))
     }
 
-    fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
+    pub(super) fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
         let at = at.max(self.now());
         let scope = self.scopes.get(&number)?;
         let sizes = scope.sizes.as_ref();

@@ -1,0 +1,120 @@
+//! One view of both pools and buckets, for monitoring. No view reads more than a queue's head.
+
+use super::jobs::JobView;
+use super::pools::{PoolView, beyond};
+use crate::model::job::{Difference, JobNumber, ScopeNumber};
+use crate::model::job_spec::Rules;
+use crate::model::limits::Style;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use alloc::vec::Vec;
+
+/// A pool or bucket.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ScopeView<'a> {
+    /// Counts and limits. A bucket has only a window and an override.
+    pub pool: PoolView<'a>,
+    /// The event that names the pool, or else that of its head or newest job spec.
+    pub event: Option<&'a str>,
+    /// The limits on which the pool's jobs disagree (S35).
+    pub differences: Vec<Difference>,
+    /// If the head waits for a rate: the starts that a new window of that rate allows.
+    pub allowance_after_reset: Option<u32>,
+}
+
+impl ScopeView<'_> {
+    /// The starts counted by the open window, or the tokens missing from a token bucket.
+    #[must_use]
+    pub fn used(&self) -> Option<u32> {
+        let window = self.pool.window.as_ref()?;
+        Some(match window.settings.style {
+            Style::Fixed | Style::Sliding => window.count,
+            Style::TokenBucket => window.max.saturating_sub(window.count),
+        })
+    }
+}
+
+impl Pool {
+    /// Looks up a pool or bucket.
+    #[must_use]
+    pub fn scope_view(&self, name: &str, at: Instant) -> Option<ScopeView<'_>> {
+        self.view_of_scope(*self.index.scope_names.get(name)?, at)
+    }
+
+    /// Lists pools and buckets after the cursor, in name order. Idle ones that await removal are
+    /// included, so each item takes bounded time.
+    pub fn scope_views(&self, after: &str, at: Instant) -> impl Iterator<Item = ScopeView<'_>> {
+        let names = self.index.scope_names.range::<str, _>(beyond(after));
+        names.filter_map(move |(_, number)| self.view_of_scope(*number, at))
+    }
+
+    /// The starting and active jobs of a pool, in launch order.
+    pub fn running_jobs(&self, name: &str) -> impl Iterator<Item = JobView<'_>> {
+        let number = self.index.scope_names.get(name);
+        let known = number.and_then(|number| self.index.scopes.get(number));
+        let numbers = known.into_iter().flat_map(|known| known.running.iter());
+        numbers.filter_map(|number| self.view_of(JobNumber(number)))
+    }
+
+    /// Visits the names of the pool and the buckets that a job's starts count against.
+    pub fn visit_scopes_of(&self, id: &str, mut visit: impl FnMut(&str)) {
+        let Some(job) = self.number_of_job(id).and_then(|it| self.jobs.get(&it)) else {
+            return;
+        };
+        let spec = self.interned(job);
+        visit(&Pool::pool_name_of(job, &spec));
+        for bucket in &spec.rules.buckets {
+            visit(&bucket.name);
+        }
+    }
+
+    fn view_of_scope(&self, number: ScopeNumber, at: Instant) -> Option<ScopeView<'_>> {
+        let scope = self.scopes.get(&number)?;
+        let pool = self.pool_view(number, at).unwrap_or_else(|| PoolView {
+            name: &scope.name,
+            running: 0,
+            waiting: 0,
+            delayed: 0,
+            head: None,
+            amount: None,
+            queue: None,
+            rate: None,
+            sizes: scope.sizes.as_ref(),
+            window: self.window_view(number, at),
+        });
+        let mut view = ScopeView {
+            pool,
+            event: scope.name.strip_prefix("event:"),
+            differences: Vec::new(),
+            allowance_after_reset: None,
+        };
+        let members = &self.index.members;
+        let head = scope.head.and_then(|head| self.jobs.get(&head.job));
+        let terms = head.map(|job| job.terms);
+        if let Some(terms) = terms.or_else(|| members.newest_spec(number))
+            && let Some(spec) = self.index.interner.get(terms)
+        {
+            view.event = view.event.or(spec.terms.event.as_deref());
+            let differences = members.differences(number, terms, &spec.rules);
+            view.differences = differences.into_iter().map(|(_, it)| it).collect();
+            if let Some((_, Gate::Rate(rate))) = view.pool.head {
+                view.allowance_after_reset = self.new_window_allowance(rate, &spec.rules);
+            }
+        }
+        Some(view)
+    }
+
+    /// The starts allowed by a window that a job with these rules opens (S26).
+    fn new_window_allowance(&self, number: ScopeNumber, rules: &Rules) -> Option<u32> {
+        let scope = self.scopes.get(&number)?;
+        let bucket = rules.buckets.iter().find(|it| it.name == scope.name);
+        let settings = bucket.map(|it| it.settings).or(rules.rate)?;
+        let settings = settings.under(scope.sizes.as_ref());
+        Some(match settings.style {
+            Style::Fixed | Style::Sliding => settings.rate,
+            Style::TokenBucket => settings.burst,
+        })
+    }
+}

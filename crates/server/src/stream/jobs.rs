@@ -1,0 +1,49 @@
+//! The `jobs` topic: a filtered page of jobs, newest first.
+
+use fermata_api::jobs::JobView;
+use fermata_pool::job::JobNumber;
+use fermata_pool::query::JobFilter;
+use fermata_replica::Replica;
+use serde::Serialize;
+use tokio::task::yield_now;
+
+use crate::convert::to_api::{self, Detail};
+
+const JOBS_PER_STEP: usize = 1_000;
+const STEPS_MAX: usize = 20;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct JobSelection {
+    pub(super) filter: JobFilter,
+    pub(super) before: Option<JobNumber>,
+    pub(super) limit: usize,
+}
+
+#[derive(Serialize)]
+pub(super) struct JobsEvent {
+    items: Vec<JobView>,
+    /// The cursor for older jobs.
+    before: Option<u64>,
+}
+
+pub(super) async fn read(replica: &Replica, selection: &JobSelection) -> JobsEvent {
+    let mut items = Vec::new();
+    let mut before = selection.before;
+    for _ in 0..STEPS_MAX {
+        let missing = selection.limit - items.len();
+        before = replica.read(|pool| {
+            let page = pool.jobs_before(&selection.filter, before, missing, JOBS_PER_STEP);
+            let jobs = page.jobs.iter();
+            items.extend(jobs.map(|job| to_api::job(pool, job, Detail::Brief)));
+            page.next
+        });
+        if before.is_none() || items.len() == selection.limit {
+            break;
+        }
+        yield_now().await;
+    }
+    JobsEvent {
+        items,
+        before: before.map(|number| number.0),
+    }
+}

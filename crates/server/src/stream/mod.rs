@@ -1,0 +1,96 @@
+//! `GET /v1/stream`: server-sent events from this node's own state.
+//!
+//! Each event replaces the previous one of its topic, so changes coalesce and a client that
+//! reconnects needs no cursor. One task, the publisher, reads the state for all streams and encodes
+//! each distinct topic once. It sleeps while there are no streams.
+//!
+//! # Caveats
+//!
+//! - The state is read in short steps, so the rows of one event may reflect different log entries.
+
+mod detail;
+mod history;
+mod jobs;
+mod publisher;
+mod reader;
+mod row;
+mod starts;
+mod table;
+mod topic;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get};
+use futures_util::{StreamExt, stream};
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::protocol::extract::Query;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+use reader::Reader;
+use topic::StreamQuery;
+
+const STREAMS_MAX: usize = 128;
+
+/// The handler's link to the publisher.
+#[derive(Clone)]
+struct Streams {
+    slots: Arc<Semaphore>,
+    new_readers: mpsc::Sender<Reader>,
+}
+
+/// Spawns the publisher, which ends at shutdown, and returns the route that it serves.
+pub(crate) fn start(app: &AppState) -> MethodRouter<AppState> {
+    let (new_readers, receiver) = mpsc::channel(STREAMS_MAX);
+    tokio::spawn(publisher::run(app.clone(), receiver));
+    let slots = Arc::new(Semaphore::new(STREAMS_MAX));
+    get(open).route_layer(Extension(Streams { slots, new_readers }))
+}
+
+async fn open(
+    State(app): State<AppState>,
+    Extension(streams): Extension<Streams>,
+    principal: Principal,
+    Query(query): Query<StreamQuery>,
+) -> Result<Response, ApiError> {
+    let (reader, mut events) = Reader::new(query.topics()?);
+    if app.is_detached() {
+        return Err(ApiError::no_leader(
+            "this node is stopping or is not a member",
+        ));
+    }
+    let slot = streams.slots.try_acquire_owned().map_err(|_| too_many())?;
+    streams
+        .new_readers
+        .try_send(reader)
+        .map_err(|_| too_many())?;
+    let events = stream::poll_fn(move |context| {
+        // The slot lasts as long as the body, so it also limits the memory of stalled streams.
+        let _slot = &slot;
+        events.poll_recv(context)
+    });
+    let events = events.take_until(async move {
+        app.access_ended(&principal).await;
+    });
+    let headers = [
+        ("content-type", "text/event-stream"),
+        ("cache-control", "no-store, no-transform"),
+        ("x-content-type-options", "nosniff"),
+        // Turns off nginx's response buffering.
+        ("x-accel-buffering", "no"),
+    ];
+    let body = Body::from_stream(events.map(Ok::<_, Infallible>));
+    Ok((headers, body).into_response())
+}
+
+fn too_many() -> ApiError {
+    ApiError::overloaded(&format!(
+        "this node already serves {STREAMS_MAX} streams; close one or use another node"
+    ))
+}

@@ -1,0 +1,190 @@
+//! The task that reads the state for all streams.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use fermata_api::time::Timestamp;
+use fermata_pool::id::is_bucket_name;
+use fermata_replica::{Leadership, Replica};
+use serde::Serialize;
+use tokio::sync::{OnceCell, mpsc};
+use tokio::task::yield_now;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::detail::PoolEvent;
+use super::history::{HISTORY_S, History};
+use super::jobs;
+use super::reader::Reader;
+use super::starts::Starts;
+use super::table::Table;
+use super::topic::Topic;
+use crate::convert::{rates, to_api};
+use crate::state::AppState;
+
+const TICK: Duration = Duration::from_millis(500);
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// A refresh is followed by a pause this many times as long, which limits its share of the CPU.
+const PAUSE_FACTOR: u32 = 30;
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// How long the history is still recorded after the last stream has closed.
+const LINGER: Duration = Duration::from_secs(HISTORY_S.unsigned_abs());
+const STALE_AFTER: Duration = Duration::from_secs(3);
+
+/// Serves readers until shutdown, and then ends their streams by dropping them.
+pub(super) async fn run(app: AppState, mut new_readers: mpsc::Receiver<Reader>) {
+    let mut closing = app.closing.clone();
+    let serve = async {
+        while let Some(first) = new_readers.recv().await {
+            let starts = Starts::default();
+            let mut publisher = Publisher::new(&app);
+            tokio::select! {
+                () = starts.collect(app.replica.events()) => return,
+                () = publisher.serve(first, &mut new_readers, &starts) => {}
+            }
+        }
+    };
+    tokio::select! {
+        () = serve => {}
+        _ = closing.wait_for(|closing| *closing) => {}
+    }
+}
+
+struct Publisher<'a> {
+    app: &'a AppState,
+    readers: Vec<Reader>,
+    history: History,
+    /// Read at most once per refresh, however many streams open in between.
+    table: OnceCell<Table>,
+    next_refresh: Instant,
+}
+
+impl<'a> Publisher<'a> {
+    fn new(app: &'a AppState) -> Self {
+        Self {
+            app,
+            readers: Vec::new(),
+            history: History::default(),
+            table: OnceCell::new(),
+            next_refresh: Instant::now(),
+        }
+    }
+
+    /// Returns after [`LINGER`] without readers, or when the node leaves the cluster.
+    async fn serve(&mut self, first: Reader, new: &mut mpsc::Receiver<Reader>, starts: &Starts) {
+        let [mut ticks, mut heartbeats] = [TICK, HEARTBEAT].map(|period| {
+            let mut timer = interval(period);
+            timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            timer.reset();
+            timer
+        });
+        self.add(first).await;
+        let mut last_used = Instant::now();
+        while last_used.elapsed() < LINGER && !self.app.is_detached() {
+            tokio::select! {
+                Some(reader) = new.recv() => self.add(reader).await,
+                _ = heartbeats.tick() => {
+                    let status = status(&self.app.replica);
+                    for reader in &mut self.readers {
+                        reader.send(&status);
+                    }
+                }
+                _ = ticks.tick() => {
+                    self.history.update(&self.app.replica, starts.take()).await;
+                    if Instant::now() >= self.next_refresh {
+                        self.refresh().await;
+                    }
+                }
+            }
+            self.readers.retain(Reader::is_open);
+            if !self.readers.is_empty() {
+                last_used = Instant::now();
+            }
+        }
+    }
+
+    async fn add(&mut self, mut reader: Reader) {
+        reader.send(&status(&self.app.replica));
+        self.publish(std::slice::from_mut(&mut reader)).await;
+        self.readers.push(reader);
+    }
+
+    async fn refresh(&mut self) {
+        let begun = Instant::now();
+        self.table = OnceCell::new();
+        let mut readers = std::mem::take(&mut self.readers);
+        self.publish(&mut readers).await;
+        self.readers = readers;
+        self.next_refresh = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
+    }
+
+    async fn publish(&mut self, readers: &mut [Reader]) {
+        for topic in distinct_topics(readers) {
+            let event = self.event(&topic).await;
+            for reader in &mut *readers {
+                reader.offer(&topic, &event);
+            }
+            yield_now().await;
+        }
+    }
+
+    async fn event(&mut self, topic: &Topic) -> Bytes {
+        let replica = &self.app.replica;
+        let table = self.table.get_or_init(|| Table::read(replica));
+        match topic {
+            Topic::Pools(selection) => encode("pools", &table.await.select(selection)),
+            Topic::Pool { id, limit } => {
+                let mut event = if is_bucket_name(id) {
+                    PoolEvent::of_bucket(table.await, id, *limit)
+                } else {
+                    PoolEvent::of_pool(replica, id, *limit)
+                };
+                event.history = self.history.watch(id, event.row.as_ref(), replica.now());
+                encode("pool", &event)
+            }
+            Topic::Jobs(selection) => encode("jobs", &jobs::read(replica, selection).await),
+            Topic::Stats => encode("stats", &replica.read(rates::stats)),
+        }
+    }
+}
+
+fn distinct_topics(readers: &[Reader]) -> Vec<Topic> {
+    let mut topics = Vec::new();
+    let open = readers.iter().filter(|reader| reader.is_open());
+    for topic in open.flat_map(Reader::topics) {
+        if !topics.contains(topic) {
+            topics.push(topic.clone());
+        }
+    }
+    topics
+}
+
+fn status(replica: &Replica) -> Bytes {
+    #[derive(Serialize)]
+    struct Status {
+        now: Timestamp,
+        age_ms: u128,
+        has_leader: bool,
+        stale: bool,
+    }
+
+    let age = replica.copy_age();
+    let has_leader = *replica.leadership().borrow() != Leadership::Unknown;
+    let status = Status {
+        now: to_api::time(replica.now()),
+        age_ms: age.as_millis(),
+        has_leader,
+        stale: !has_leader || age > STALE_AFTER,
+    };
+    encode("status", &status)
+}
+
+/// Compact JSON has no line breaks, so it fits one `data` line.
+fn encode(name: &str, data: &impl Serialize) -> Bytes {
+    let mut event = format!("event: {name}\ndata: ").into_bytes();
+    if let Err(error) = serde_json::to_writer(&mut event, data) {
+        tracing::error!(%error, name, "cannot serialize the event");
+        return Bytes::new();
+    }
+    event.extend_from_slice(b"\n\n");
+    event.into()
+}

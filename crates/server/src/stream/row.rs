@@ -1,0 +1,118 @@
+//! One pool or bucket as the stream shows it. Times are absolute, so an idle row does not change.
+
+use fermata_api::limits::Style;
+use fermata_api::pools::{Gate, LimitsInForce, Override};
+use fermata_api::time::Timestamp;
+use fermata_pool::Pool;
+use fermata_pool::query::ScopeView;
+use fermata_pool::time::{Boundaries, Instant};
+use serde::Serialize;
+
+use crate::convert::{rates, to_api};
+
+#[derive(Clone, Serialize)]
+pub(super) struct Row {
+    pub(super) id: String,
+    pub(super) event: Option<String>,
+    pub(super) running: u64,
+    /// For a bucket, the jobs in the queues that it blocks.
+    pub(super) queued: u64,
+    delayed: u64,
+    pub(super) limits: LimitsInForce,
+    pub(super) window: Option<Window>,
+    waits_for: Option<Gate>,
+    r#override: Option<Override>,
+    mismatches: Vec<String>,
+    /// Assumes that servers have room, and that queued jobs have the limits of their queue's head.
+    pub(super) starts_after_reset: u64,
+    /// The starts allowed by a new window of the rate that blocks the head.
+    #[serde(skip)]
+    pub(super) allowance_after_reset: u64,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct Window {
+    pub(super) used: u32,
+    pub(super) max: u32,
+    pub(super) window_s: u32,
+    style: Style,
+    pub(super) expires_at: Option<Timestamp>,
+}
+
+impl Row {
+    /// Returns `None` if there is no open window, unfinished job or override.
+    pub(super) fn new(state: &Pool, mut view: ScopeView<'_>, at: Instant) -> Option<Self> {
+        let used = view.used().unwrap_or(0);
+        // Without a window, the conversion makes no forecast and never uses the calendar.
+        let window = view.pool.window.take();
+        view.pool.rate = view.pool.rate.or(window.as_ref().map(|it| it.settings));
+        let pool = rates::pool(state, &view.pool, (at, &Boundaries::utc));
+        let jobs = pool.running + pool.waiting + pool.delayed;
+        if jobs == 0 && window.is_none() && pool.r#override.is_none() {
+            return None;
+        }
+        let differences = view.differences.iter();
+        let mut mismatches: Vec<_> = differences
+            .map(|it| {
+                format!(
+                    "jobs disagree on {}: {} and {}",
+                    it.what, it.ours, it.theirs
+                )
+            })
+            .collect();
+        if window.as_ref().is_some_and(|it| it.settings_differ) {
+            mismatches.push("some jobs have a different rate than the open window".to_owned());
+        }
+        let mut row = Self {
+            id: pool.id,
+            event: view.event.map(str::to_owned),
+            running: pool.running,
+            queued: pool.waiting,
+            delayed: pool.delayed,
+            limits: pool.limits,
+            window: window.map(|window| Window {
+                used,
+                max: window.max,
+                window_s: window.settings.window_s,
+                style: to_api::style(window.settings.style),
+                expires_at: window.expires_at.map(to_api::time),
+            }),
+            waits_for: pool.waits_for,
+            r#override: pool.r#override,
+            mismatches,
+            starts_after_reset: 0,
+            allowance_after_reset: view.allowance_after_reset.unwrap_or(0).into(),
+        };
+        // A reset wakes only the heads that wait for that window (S32).
+        if row.waits_for == Some(Gate::Window) {
+            row.starts_after_reset = row.startable(row.allowance_after_reset);
+        }
+        Some(row)
+    }
+
+    /// The bucket that the head waits for.
+    pub(super) fn blocking_bucket(&self) -> Option<&str> {
+        match &self.waits_for {
+            Some(Gate::Rate { id }) => Some(id),
+            _ => None,
+        }
+    }
+
+    /// How many queued jobs fit the free slots and a rate with `allowance` starts left.
+    pub(super) fn startable(&self, allowance: u64) -> u64 {
+        let amount = self.limits.amount.unwrap_or(u64::MAX);
+        let free_slots = amount.saturating_sub(self.running);
+        self.queued.min(free_slots).min(allowance)
+    }
+
+    /// The starts that a new window of the row's own rate allows.
+    pub(super) fn full_allowance(&self) -> Option<u64> {
+        self.limits.rate.map(|it| it.burst.unwrap_or(it.count))
+    }
+
+    /// The starts that the row's own rate allows now.
+    pub(super) fn allowance(&self) -> Option<u64> {
+        let left = self.window.map(|it| it.max.saturating_sub(it.used));
+        left.map(u64::from).or_else(|| self.full_allowance())
+    }
+}

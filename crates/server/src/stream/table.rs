@@ -1,0 +1,236 @@
+//! The `pools` topic: a copy of all rows, which is searched and sorted outside the state lock.
+
+use std::cmp::Ordering;
+use std::collections::HashMap;
+use std::sync::OnceLock;
+
+use fermata_replica::Replica;
+use serde::{Deserialize, Serialize};
+use tokio::task::yield_now;
+
+use super::row::Row;
+
+pub(super) const ROWS_MAX: usize = 50_000;
+const ROWS_PER_STEP: usize = 250;
+/// Per-job pools can be as numerous as jobs, so they are the first to be left out.
+const SCAN_ORDER: [&str; 5] = ["event:", "cap:", "rate:", "node:", "job:"];
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Selection {
+    /// In lower case.
+    pub(super) search: String,
+    pub(super) sort: Sort,
+    pub(super) order: Order,
+    pub(super) offset: usize,
+    pub(super) limit: usize,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Sort {
+    #[default]
+    Id,
+    Event,
+    Usage,
+    Window,
+    Expires,
+    Running,
+    Queued,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Order {
+    #[default]
+    Asc,
+    Desc,
+}
+
+#[derive(Serialize)]
+pub(super) struct PoolsEvent<'a> {
+    total: usize,
+    matched: usize,
+    truncated: bool,
+    starts_after_reset: u64,
+    rows: Vec<&'a Row>,
+}
+
+#[derive(Default)]
+pub(super) struct Table {
+    /// In id order.
+    rows: Vec<Row>,
+    /// The id and event of each row in lower case, built by the first search.
+    search_texts: OnceLock<Vec<String>>,
+    is_truncated: bool,
+    /// The queued jobs that may start if all windows are reset.
+    starts_after_reset: u64,
+}
+
+/// The sum of the queues that one bucket blocks.
+#[derive(Default)]
+struct Blocked {
+    queued: u64,
+    allowance: u64,
+    startable: u64,
+    /// Like `startable`, if the pools' own windows are reset too.
+    startable_after_reset_all: u64,
+}
+
+impl Table {
+    pub(super) async fn read(replica: &Replica) -> Self {
+        let mut table = Self::default();
+        let mut budget = ROWS_MAX;
+        for prefix in SCAN_ORDER {
+            let mut cursor = Some(prefix.to_owned());
+            while let Some(after) = cursor {
+                cursor = table.read_step(replica, prefix, &after, &mut budget);
+                yield_now().await;
+            }
+        }
+        table.rows.sort_by(|a, b| a.id.cmp(&b.id));
+        table.sum_blocked_queues();
+        table
+    }
+
+    /// Copies some rows, and returns a cursor if more may have the prefix.
+    fn read_step(
+        &mut self,
+        replica: &Replica,
+        prefix: &str,
+        after: &str,
+        budget: &mut usize,
+    ) -> Option<String> {
+        let at = replica.now();
+        self.rows.reserve(ROWS_PER_STEP);
+        replica.read(|pool| {
+            let mut views = pool.scope_views(after, at);
+            let mut last = "";
+            for _ in 0..ROWS_PER_STEP {
+                let view = views.next().filter(|it| it.pool.name.starts_with(prefix))?;
+                self.is_truncated = *budget == 0;
+                *budget = budget.checked_sub(1)?;
+                last = view.pool.name;
+                self.rows.extend(Row::new(pool, view, at));
+            }
+            Some(last.to_owned())
+        })
+    }
+
+    /// A bucket has no queue of its own, so its row sums the pools that wait for it.
+    fn sum_blocked_queues(&mut self) {
+        let mut buckets: HashMap<usize, Blocked> = HashMap::new();
+        for row in &self.rows {
+            self.starts_after_reset += row.starts_after_reset;
+            if let Some(bucket) = row.blocking_bucket().and_then(|id| self.position(id)) {
+                let startable = |own: Option<u64>| row.startable(own.unwrap_or(u64::MAX));
+                let blocked = buckets.entry(bucket).or_default();
+                blocked.queued += row.queued;
+                blocked.allowance = blocked.allowance.max(row.allowance_after_reset);
+                blocked.startable += startable(row.allowance());
+                blocked.startable_after_reset_all += startable(row.full_allowance());
+            }
+        }
+        for (bucket, blocked) in buckets {
+            let row = &mut self.rows[bucket];
+            row.queued = blocked.queued;
+            row.starts_after_reset = blocked.startable.min(blocked.allowance);
+            self.starts_after_reset += blocked.startable_after_reset_all.min(blocked.allowance);
+        }
+    }
+
+    fn position(&self, id: &str) -> Option<usize> {
+        self.rows
+            .binary_search_by(|row| row.id.as_str().cmp(id))
+            .ok()
+    }
+
+    pub(super) fn get(&self, id: &str) -> Option<&Row> {
+        self.rows.get(self.position(id)?)
+    }
+
+    /// The first pools that wait for a bucket.
+    pub(super) fn blocked_by(&self, bucket: &str, limit: usize) -> Vec<&str> {
+        let rows = self.rows.iter();
+        let blocked = rows.filter(|row| row.blocking_bucket() == Some(bucket));
+        blocked.map(|row| row.id.as_str()).take(limit).collect()
+    }
+
+    pub(super) fn select(&self, selection: &Selection) -> PoolsEvent<'_> {
+        let mut found = self.search(&selection.search);
+        let matched = found.len();
+        // Ties keep the id order, so that rows do not jump between events.
+        let compare = |a: &usize, b: &usize| {
+            selection
+                .compare(&self.rows[*a], &self.rows[*b])
+                .then(a.cmp(b))
+        };
+        let end = selection.offset + selection.limit;
+        if end < matched {
+            found.select_nth_unstable_by(end, compare);
+            found.truncate(end);
+        }
+        found.sort_unstable_by(compare);
+        let page = found.into_iter().skip(selection.offset);
+        PoolsEvent {
+            total: self.rows.len(),
+            matched,
+            truncated: self.is_truncated,
+            starts_after_reset: self.starts_after_reset,
+            rows: page.map(|position| &self.rows[position]).collect(),
+        }
+    }
+
+    /// Returns the positions of the matching rows.
+    fn search(&self, search: &str) -> Vec<usize> {
+        let all = 0..self.rows.len();
+        if search.is_empty() {
+            return all.collect();
+        }
+        let texts = self.search_texts.get_or_init(|| {
+            let text = |row: &Row| [row.id.as_str(), row.event.as_deref().unwrap_or("")].join("\n");
+            self.rows
+                .iter()
+                .map(|row| text(row).to_lowercase())
+                .collect()
+        });
+        all.filter(|it| texts[*it].contains(search)).collect()
+    }
+}
+
+impl Selection {
+    fn compare(&self, a: &Row, b: &Row) -> Ordering {
+        let (order, rows) = (self.order, [a, b]);
+        match self.sort {
+            Sort::Id => order.compare(rows.map(|row| Some(&row.id))),
+            Sort::Event => order.compare(rows.map(|row| row.event.as_ref())),
+            Sort::Usage => order.compare(rows.map(usage_ppm)),
+            Sort::Window => order.compare(rows.map(window_s)),
+            Sort::Expires => order.compare(rows.map(|row| row.window?.expires_at)),
+            Sort::Running => order.compare(rows.map(|row| Some(row.running))),
+            Sort::Queued => order.compare(rows.map(|row| Some(row.queued))),
+        }
+    }
+}
+
+impl Order {
+    /// Missing values come last in both directions.
+    fn compare<T: Ord>(self, [a, b]: [Option<T>; 2]) -> Ordering {
+        a.is_none().cmp(&b.is_none()).then_with(|| match self {
+            Self::Asc => a.cmp(&b),
+            Self::Desc => b.cmp(&a),
+        })
+    }
+}
+
+/// A window that allows no starts counts as full.
+fn usage_ppm(row: &Row) -> Option<u64> {
+    const FULL: u64 = 1_000_000;
+    let window = row.window?;
+    let usage = (u64::from(window.used) * FULL).checked_div(window.max.into());
+    Some(usage.unwrap_or(FULL))
+}
+
+fn window_s(row: &Row) -> Option<u64> {
+    let open = row.window.map(|window| u64::from(window.window_s));
+    open.or(row.limits.rate.map(|rate| rate.window_s))
+}
