@@ -1,4 +1,12 @@
-//! Resource limits of the HTTP server.
+//! Resource limits and optional features of the HTTP server.
+
+mod allowed_hosts;
+mod auth;
+
+use fermata_tls::{Identity, Trust};
+
+pub use allowed_hosts::{AllowedHosts, InvalidHost};
+pub use auth::{Auth, AuthConfigError, AuthMode, PublicUrl};
 
 /// Resource limits of the HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,3 +31,50 @@ impl Default for Config {
         }
     }
 }
+
+/// Optional features of the HTTP server. All are off by default.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Turns API keys on.
+    pub auth: Option<Auth>,
+    /// Browser origins that are accepted in addition to the cluster's own.
+    pub public_urls: Vec<PublicUrl>,
+    /// The node's certificate. The caller runs [`Identity::watch`] to reload it.
+    pub tls: Option<Identity>,
+    /// TLS on the client port, which needs `tls`.
+    pub client_tls: TlsMode,
+    /// The hosts that start actions may reach.
+    pub start_action_hosts: AllowedHosts,
+    /// The CAs that `https://` start actions trust.
+    pub start_action_trust: Trust,
+    /// Maximum number of pools with their own metrics.
+    pub metrics_pools: usize,
+}
+
+/// How a port uses TLS. Adjacent modes interoperate, which allows a roll-out without downtime.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TlsMode {
+    /// Only plain text.
+    #[default]
+    Off,
+    /// Accepts both, but dials and advertises plain text.
+    Allowed,
+    /// Accepts both, but dials and advertises TLS.
+    Preferred,
+    /// Only TLS.
+    Required,
+}
+
+impl TlsMode {
+    /// Whether the node dials and advertises TLS.
+    #[must_use]
+    pub fn is_preferred(self) -> bool {
+        matches!(self, Self::Preferred | Self::Required)
+    }
+}
+
+/// Marks a request that arrived over TLS.
+#[derive(Clone, Copy)]
+pub(crate) struct OverTls;

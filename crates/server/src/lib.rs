@@ -3,27 +3,27 @@
 //! The server makes no decisions about jobs. It converts requests to commands for the replica, and
 //! outcomes to responses. Each module imports only from those listed after it:
 //!
-//! - `listener`, `routes`: connections and routing.
+//! - `listener`, `tls`, `routes`: connections, handshakes and routing.
 //! - `middleware`: load shedding, long polls, format checks and leader forwarding.
-//! - `handlers`, `telemetry`: the endpoints.
+//! - `handlers`, `stream`, `dashboard`, `telemetry`: the endpoints.
 //! - `start_actions`: HTTP requests that the leader sends before it offers an attempt.
 //! - `state`: the replica handle, capacity limits, notifications and the leader's bookkeeping.
 //! - `protocol`, `idempotency`: extractors, responses, job ids and request fingerprints.
-//! - `convert`, `config`: conversion between stored and HTTP types; resource limits.
+//! - `convert`, `config`: conversion between stored and HTTP types; limits and options.
 //!
 //! Tasks run on the runtime that calls [`serve`]. The binary uses a dedicated one, so that HTTP
 //! load cannot starve Raft.
 //!
 //! # Caveats
 //!
-//! - There is no authentication: anyone who can connect can do everything. The binary listens on
-//!   loopback by default.
+//! - Authentication and TLS are off unless [`Options`] turns them on.
 //! - A retry must spell its numbers the same way: `1` and `1.0` are different requests (S40).
 
 #![forbid(unsafe_code)]
 
 mod config;
 mod convert;
+mod dashboard;
 mod handlers;
 mod idempotency;
 mod listener;
@@ -32,7 +32,9 @@ mod protocol;
 mod routes;
 mod start_actions;
 mod state;
+mod stream;
 mod telemetry;
+mod tls;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -51,14 +53,19 @@ use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
-pub use config::Config;
+pub use config::{
+    AllowedHosts, Auth, AuthConfigError, AuthMode, Config, InvalidHost, Options, PublicUrl, TlsMode,
+};
+pub use fermata_replica::RATE_SPANS_TARGET;
 pub use listener::ServeError;
+pub use middleware::observe::REQUEST_SPANS_TARGET;
+pub use tls::peers::PeerTransport;
 
 /// The types needed to open the replica that [`serve`] takes.
 pub mod member {
     pub use fermata_replica::{
-        Config, FORMAT_LATEST, Member, NodeId, Options, Replica, ReplicaError, Start, Timer,
-        Timers, TimersError, Timing, UpgradePolicy, Zone,
+        Config, FORMAT_LATEST, MEMBERS_MAX, Member, NodeId, Options, Replica, ReplicaError, Start,
+        Timer, Timers, TimersError, Timing, UpgradePolicy, Zone, automatic_id,
     };
 }
 
@@ -75,10 +82,26 @@ pub async fn serve(
     config: Config,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), ServeError> {
+    serve_with(listener, replica, config, Options::default(), shutdown).await
+}
+
+/// Like [`serve`], with optional features such as authentication and TLS.
+///
+/// # Errors
+/// As [`serve`].
+pub async fn serve_with(
+    listener: TcpListener,
+    replica: Replica,
+    config: Config,
+    options: Options,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), ServeError> {
     let (close, closing) = watch::channel(false);
-    let app = AppState::new(replica.clone(), &config, closing);
+    let app = AppState::new(replica.clone(), &config, options.clone(), closing);
     let router = routes::router(&app);
     let notifications = tokio::spawn(app.notifications.clone().follow(replica.clone()));
+    let keys = tokio::spawn(middleware::auth::maintain(app.clone()));
+    let metrics = tokio::spawn(telemetry::metrics::follow(app.clone()));
     let actions = tokio::spawn(start_actions::run(app));
     let forwarded = router.clone();
     // The replica invokes this on its own threads, so move the work to the server's runtime.
@@ -87,8 +110,18 @@ pub async fn serve(
         let answer = runtime.spawn(answer_forwarded(forwarded.clone(), call));
         Box::pin(async move { answer.await.unwrap_or_default() })
     }));
-    let served = listener::listen(listener, router, config.connections_max, shutdown, close).await;
+    let served = listener::listen(
+        listener,
+        router,
+        config.connections_max,
+        &options,
+        shutdown,
+        close,
+    )
+    .await;
     notifications.abort();
+    keys.abort();
+    metrics.abort();
     actions.abort();
     served
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
+use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::SERVER_IDLE_MS_MAX;
+use fermata_api::problem::{ErrorCode, Problem};
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -20,8 +22,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::config::{Options, OverTls};
 use crate::protocol::actor::Actor;
+use crate::protocol::response::ApiError;
 use crate::routes;
+use crate::tls::clients::{ClientAcceptor, Protocol};
 
 /// A fatal error of the HTTP server.
 #[derive(Debug, thiserror::Error)]
@@ -45,10 +50,12 @@ pub(crate) async fn listen(
     listener: TcpListener,
     router: Router,
     connections_max: usize,
+    options: &Options,
     shutdown: impl Future<Output = ()> + Send,
     close: watch::Sender<bool>,
 ) -> Result<(), ServeError> {
     let slots = Arc::new(Semaphore::new(connections_max));
+    let acceptor = Arc::new(ClientAcceptor::new(options));
     let mut connections = JoinSet::new();
     let mut shutdown = std::pin::pin!(shutdown);
     let served = loop {
@@ -59,9 +66,9 @@ pub(crate) async fn listen(
         };
         match accepted {
             Ok(Some((stream, from, slot))) => {
-                let actor = Actor::at(from.ip());
-                let connection = connection(stream, router.clone(), actor, close.subscribe(), slot);
-                connections.spawn(connection);
+                let (acceptor, router) = (Arc::clone(&acceptor), router.clone());
+                let closing = close.subscribe();
+                connections.spawn(connection(stream, from, acceptor, router, closing, slot));
             }
             Ok(None) => {}
             Err(error) => break Err(error),
@@ -109,8 +116,9 @@ fn is_fatal(error: &std::io::Error) -> bool {
 
 async fn connection(
     stream: TcpStream,
+    from: SocketAddr,
+    acceptor: Arc<ClientAcceptor>,
     router: Router,
-    actor: Actor,
     mut closing: watch::Receiver<bool>,
     _place: OwnedSemaphorePermit,
 ) {
@@ -121,6 +129,19 @@ async fn connection(
     if let Err(error) = SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT)) {
         tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT");
     }
+    let mut closed = std::pin::pin!(async move {
+        // A dropped sender also means shutdown.
+        let _ = closing.wait_for(|closing| *closing).await.map(|_| ());
+    });
+    let accepted = tokio::select! {
+        biased;
+        accepted = acceptor.accept(stream, from.ip()) => accepted,
+        () = &mut closed => None,
+    };
+    let Some((stream, protocol)) = accepted else {
+        return;
+    };
+    let actor = Actor::at(from.ip());
     let mut server = http1::Builder::new();
     server
         .timer(TokioTimer::new())
@@ -129,14 +150,18 @@ async fn connection(
     let service = service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(actor.clone());
-        let answered = routes::handle(router.clone(), request);
-        async { Ok::<_, Infallible>(answered.await) }
+        if protocol == Protocol::Https {
+            request.extensions_mut().insert(OverTls);
+        }
+        let router = router.clone();
+        async move {
+            Ok::<_, Infallible>(match protocol {
+                Protocol::Http | Protocol::Https => routes::handle(router, request).await,
+                Protocol::RejectedHttp => tls_required(),
+            })
+        }
     });
     let mut served = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
-    let closed = async move {
-        // A dropped sender also means shutdown.
-        let _ = closing.wait_for(|closing| *closing).await.map(|_| ());
-    };
     let result = tokio::select! {
         result = served.as_mut() => result,
         () = closed => {
@@ -148,4 +173,9 @@ async fn connection(
         // The client is gone, so the error can only be logged.
         tracing::debug!(%error, "connection failed");
     }
+}
+
+fn tls_required() -> Response {
+    let detail = "this port requires TLS: use https:// instead of http://";
+    ApiError::from(Problem::new(ErrorCode::InvalidRequest, detail)).into_response()
 }

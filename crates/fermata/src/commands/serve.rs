@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::config::settings::{PartialSettings, Settings};
+use crate::config::secrets::key_variable;
+use crate::config::settings::{BOOTSTRAP_KEY_VARIABLE, BootstrapKey, PartialSettings, Settings};
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer, print};
 use crate::process::node;
@@ -12,6 +13,9 @@ use crate::process::node;
 Each setting can be a flag (--peer-listen), an environment variable (FERMATA_PEER_LISTEN) or a key
 in the configuration file (peer_listen), in that order of precedence. Without --bootstrap or --join,
 the node rejoins the cluster recorded in its data directory.
+
+To listen beyond loopback, a node needs a bootstrap key and peer TLS, or else --insecure.
+`fermata certs` creates the certificates.
 
 On SIGTERM or SIGINT, the node transfers leadership, finishes open requests and exits. A second
 signal makes it exit immediately, without losing acknowledged writes.
@@ -29,23 +33,25 @@ pub(crate) struct ServeArgs {
     /// TOML configuration file
     #[arg(long, env = "FERMATA_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print the effective settings as a configuration file and exit
+    /// Validate the settings, keys and certificates, print the settings without secrets and exit
     #[arg(long)]
     check: bool,
     #[command(flatten)]
-    given: PartialSettings,
+    given: Box<PartialSettings>,
 }
 
 pub(crate) fn run(args: ServeArgs, printer: Printer) -> Result<(), CommandError> {
+    let mut given = *args.given;
+    given.bootstrap_key = key_variable(BOOTSTRAP_KEY_VARIABLE)?.map(BootstrapKey);
     let in_file = args
         .config
         .as_deref()
         .map(PartialSettings::read)
         .transpose()?;
-    let settings = args.given.or(in_file.unwrap_or_default()).settings()?;
-    let _log = settings.log().start()?;
+    let settings = given.or(in_file.unwrap_or_default()).settings()?;
+    let _log = settings.log().start_for_node()?;
     if args.check {
-        settings.time_zone.log_warning();
+        settings.log_warnings();
         return show(&settings, printer);
     }
     node::run(&settings, |_, mut ending| async move {

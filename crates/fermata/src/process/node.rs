@@ -12,10 +12,11 @@ use std::future::Future;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_server::ServeError;
-use fermata_server::member::{Config, FORMAT_LATEST, Replica, Timing};
+use fermata_server::member::{Config, FORMAT_LATEST, Replica, Timing, automatic_id};
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -25,6 +26,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
+use super::notify;
 use super::open_files;
 use super::runtime::block_on;
 use crate::config::settings::Settings;
@@ -53,7 +55,7 @@ pub(crate) fn run<B>(
 where
     B: Future<Output = Result<(), CommandError>>,
 {
-    settings.time_zone.log_warning();
+    settings.log_warnings();
     let http = http_runtime()?;
     let ended = block_on(async {
         let mut signals = ShutdownSignals::new()?;
@@ -65,6 +67,8 @@ where
                 return Ok(());
             }
         };
+        // Not tied to a quorum: the first node to restart after an outage has none.
+        notify::ready(&format!("serving at {}", node.addresses.client_url));
         node.serve(signals, companion).await
     });
     // Do not wait for HTTP tasks that outlived the shutdown timeout.
@@ -106,8 +110,14 @@ impl Node {
         let listener = listener.map_err(listen_error)?;
         let client_address = listener.local_addr().map_err(listen_error)?;
         let client_url = with_port(&settings.advertise, client_address.port());
+        let id = settings.id.map_or_else(|| automatic_id(&settings.data), Ok);
+        let id = id.map_err(CommandError::replica)?;
+        let options = settings.server_options();
+        if let Some(identity) = options.tls.clone() {
+            http.spawn(identity.watch());
+        }
         let member = Config {
-            node: settings.id,
+            node: id,
             data: settings.data.clone(),
             peer_listen: settings.peer_listen,
             peer_advertise: settings.peer_advertise.clone(),
@@ -118,16 +128,18 @@ impl Node {
             start: settings.start(),
             format_max: FORMAT_LATEST,
         };
-        let replica = Replica::open_with(member, settings.options()?)
+        let transport = Arc::new(settings.security.peer_transport());
+        let replica = Replica::open_with_transport(member, settings.options()?, transport)
             .await
             .map_err(CommandError::replica)?;
         let (close_http, closing) = oneshot::channel();
-        let serving = fermata_server::serve(listener, replica.clone(), config, async {
-            // A dropped sender also stops the server.
-            let _ = closing.await;
-        });
+        let serving =
+            fermata_server::serve_with(listener, replica.clone(), config, options, async {
+                // A dropped sender also stops the server.
+                let _ = closing.await;
+            });
         let addresses = Addresses {
-            node: settings.id,
+            node: id,
             pid: std::process::id(),
             client_url,
             client_address,
@@ -141,7 +153,6 @@ impl Node {
             close_http,
         };
         let Addresses {
-            node: id,
             client_address: clients,
             peer_address: peers,
             ..
@@ -176,6 +187,7 @@ impl Node {
                         return Err(CommandError::Interrupted);
                     }
                     info!(signal, "shutting down; signal again to exit immediately");
+                    notify::stopping();
                 }
             }
         };

@@ -19,7 +19,6 @@
 //!   next attempt.
 //! - A failure that ends the job is proposed only once. If that proposal fails without a leader
 //!   change, the attempt stays pending until `start_timeout`.
-//! - Only `http://` is supported. Use a local proxy for TLS.
 
 mod sender;
 
@@ -128,8 +127,8 @@ struct Runner {
 impl Runner {
     fn new(app: AppState) -> Self {
         Self {
+            http: Http::new(&app.options),
             app,
-            http: Http::new(),
             claim: None,
             queues: BTreeMap::new(),
             requests: JoinSet::new(),

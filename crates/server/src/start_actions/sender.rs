@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::iter::successors;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -9,6 +10,7 @@ use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
 use fermata_api::headers;
 use fermata_api::servers::StartNotice;
 use fermata_pool::command::StartAction;
+use fermata_tls::{Connector, handshake_failure};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response};
 use http_body_util::BodyExt;
@@ -17,6 +19,8 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::timeout;
+
+use crate::config::{AllowedHosts, Options};
 
 /// How long an unused connection is kept.
 const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
@@ -53,21 +57,26 @@ impl Failure {
 
 #[derive(Clone)]
 pub(super) struct Http {
-    client: Client<HttpConnector, Body>,
+    client: Client<Connector, Body>,
     /// Opens a new connection for every request.
-    unpooled: Client<HttpConnector, Body>,
+    unpooled: Client<Connector, Body>,
+    hosts: Arc<AllowedHosts>,
 }
 
 impl Http {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(options: &Options) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT));
+        // Otherwise the request can wait for the acknowledgement of the TLS handshake.
+        connector.set_nodelay(true);
+        let connector = options.start_action_trust.connector(connector);
         let mut builder = Client::builder(TokioExecutor::new());
         let builder = builder.pool_timer(TokioTimer::new());
         let builder = builder.pool_idle_timeout(IDLE_MAX);
         Self {
-            client: builder.build(connector),
-            unpooled: builder.pool_max_idle_per_host(0).build_http(),
+            client: builder.build(connector.clone()),
+            unpooled: builder.pool_max_idle_per_host(0).build(connector),
+            hosts: Arc::new(options.start_action_hosts.clone()),
         }
     }
 
@@ -79,6 +88,9 @@ impl Http {
         match self.client.request(request()?).await {
             Ok(response) => Ok(response),
             Err(_) => self.unpooled.request(request()?).await.map_err(|error| {
+                if let Some(reason) = handshake_failure(&error) {
+                    return format!("TLS handshake failed: {reason}");
+                }
                 let causes = successors(Some(&error as &dyn Error), |&error| error.source());
                 let causes: Vec<String> = causes.map(ToString::to_string).collect();
                 causes.join(": ")
@@ -98,6 +110,9 @@ pub(super) async fn send(
     action: &StartAction,
     time: Duration,
 ) -> Result<(), Failure> {
+    // The action may be older than the list, or saved by a leader with a different one.
+    let allowed = http.hosts.check(&action.url);
+    allowed.map_err(|problem| Failure::new(problem.detail))?;
     let url = endpoint(&action.url);
     match timeout(time, http.request(|| request(notice, action))).await {
         Ok(Ok(response)) if response.status().is_success() => Ok(()),
