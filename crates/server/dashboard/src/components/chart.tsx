@@ -1,0 +1,98 @@
+import { useLayoutEffect, useRef } from "preact/hooks";
+import uPlot from "uplot";
+import { theme } from "../state/theme";
+import type { Tone } from "./values";
+
+const HEIGHT = 230;
+const INTEGER_STEPS = [0, 1, 2, 3, 4, 5, 6, 7].flatMap((power) =>
+  [1, 2, 5].map((n) => n * 10 ** power),
+);
+const clock = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
+const compact = new Intl.NumberFormat("en", { notation: "compact" });
+
+export interface Series {
+  label: string;
+  values: (number | null)[];
+  tone: Tone;
+  shape: "area" | "bars" | "limit";
+}
+
+function options(element: HTMLElement, series: Series[]): uPlot.Options {
+  const style = getComputedStyle(element);
+  const color = (name: string) => style.getPropertyValue(`--${name}`).trim();
+  const axis = {
+    stroke: color("muted"),
+    font: `12px ${style.fontFamily}`,
+    grid: { stroke: color("line"), width: 1 },
+    ticks: { show: false },
+  };
+  return {
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [10, 28, 0, 0],
+    cursor: { y: false, drag: { x: false } },
+    scales: {
+      x: { range: (_, min, max) => [Math.min(min, max - 60), max] },
+      y: { range: (_, _min, max) => [0, Math.max(1, max * 1.1)] },
+    },
+    axes: [
+      {
+        ...axis,
+        size: 32,
+        space: 90,
+        values: (_, ticks) => ticks.map((s) => clock.format(s * 1000)),
+      },
+      { ...axis, incrs: INTEGER_STEPS, values: (_, ticks) => ticks.map((n) => compact.format(n)) },
+    ],
+    series: [
+      { label: "Time", value: (_, s) => (s ? clock.format(s * 1000) : "") },
+      ...series.map(({ label, tone, shape }): uPlot.Series => ({
+        label,
+        stroke: color(tone),
+        width: shape === "bars" ? 1 : 2,
+        fill: { area: `${color(tone)}22`, bars: color(tone), limit: undefined }[shape],
+        dash: shape === "limit" ? [6, 5] : undefined,
+        points: { show: false },
+        paths:
+          shape === "bars"
+            ? uPlot.paths.bars?.({ size: [0.6, 12] })
+            : uPlot.paths.stepped?.({ align: 1 }),
+        value: (_, value) => value ?? "",
+      })),
+    ],
+  };
+}
+
+export function Chart({
+  label,
+  times,
+  series,
+}: {
+  label: string;
+  times: number[];
+  series: Series[];
+}) {
+  const ref = useRef<HTMLDivElement>(null);
+  const plot = useRef<uPlot>(null);
+  const data: uPlot.AlignedData = [times, ...series.map(({ values }) => values)];
+  useLayoutEffect(() => {
+    const element = ref.current!;
+    const chart = new uPlot(options(element, series), data, element);
+    plot.current = chart;
+    let frame = 0;
+    const observer = new ResizeObserver(() => {
+      // Resizing inside the callback could trigger it again within the same frame.
+      frame = requestAnimationFrame(() =>
+        chart.setSize({ width: element.clientWidth, height: HEIGHT }),
+      );
+    });
+    observer.observe(element);
+    return () => {
+      observer.disconnect();
+      cancelAnimationFrame(frame);
+      chart.destroy();
+    };
+  }, [theme.use(), series.map(({ label }) => label).join()]);
+  useLayoutEffect(() => plot.current?.setData(data), [times]);
+  return <div class="chart" ref={ref} role="img" aria-label={label} />;
+}

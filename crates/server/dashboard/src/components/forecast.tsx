@@ -1,0 +1,106 @@
+import type { Forecast, Gate } from "../api/types";
+import { describeOverride, number, plural, words } from "../format";
+import { Badge, Countdown, Link } from "./values";
+
+function Jobs({ label, ids }: { label: string; ids?: string[] }) {
+  return ids?.length ? (
+    <small class="actions">
+      {label}
+      {ids.slice(0, 5).map((id) => (
+        <Link key={id} to="jobs" id={id} />
+      ))}
+      {ids.length > 5 && "and others"}
+    </small>
+  ) : null;
+}
+
+function GateUsage({ gate }: { gate: Gate }) {
+  switch (gate.gate) {
+    case "slot":
+      return (
+        <>
+          <b>Concurrency</b>: {number(gate.running)} running,{" "}
+          {gate.amount == null ? "no limit" : `${number(gate.amount)} allowed`}
+          {!gate.open && <Jobs label="Held by" ids={gate.holders} />}
+        </>
+      );
+    case "rate":
+      return (
+        <>
+          <b>Rate</b>: {number(gate.window?.count ?? 0)} of {number(gate.max)}{" "}
+          {gate.window?.style === "token_bucket" ? "tokens left" : "starts used"} in{" "}
+          <Link to="pools" id={gate.id} />
+          <Jobs label="Behind" ids={gate.ahead} />
+        </>
+      );
+    case "server": {
+      const servers = gate.servers.map(({ id, online, enabled, room }) => {
+        if (!online || !enabled) return `${id} is ${online ? "disabled" : "offline"}`;
+        return room == null ? `${id} has room` : `${id} has ${number(room)} free`;
+      });
+      return (
+        <>
+          <b>Server</b>: {servers.join(", ") || "none matches the job's targets"}
+        </>
+      );
+    }
+  }
+}
+
+function Outcome({ forecast }: { forecast: Forecast }) {
+  const { state, reason, server, position, earliest_at, earliest_is_exact, aborts_at } = forecast;
+  if (reason) {
+    return (
+      <p class="notice bad">
+        The job will be aborted
+        {aborts_at && (
+          <>
+            {" "}
+            in <Countdown at={aborts_at} />
+          </>
+        )}
+        : {words(reason).toLowerCase()}.
+      </p>
+    );
+  }
+  if (state !== "queued" && state !== "delayed") {
+    return <p class="notice good">The job starts now{server && ` on ${server}`}.</p>;
+  }
+  const place = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
+  return (
+    <p class="notice warn">
+      The job {state === "delayed" ? "is delayed" : place}.{" "}
+      {earliest_at ? (
+        <>
+          It starts in <Countdown at={earliest_at} />
+          {earliest_is_exact ? "." : " at the earliest."}
+        </>
+      ) : (
+        "Its start depends on other jobs, a server or an override."
+      )}
+    </p>
+  );
+}
+
+/** Explains a wait, or the result of a dry run. */
+export function ForecastView({ forecast }: { forecast: Forecast }) {
+  return (
+    <div class="stack">
+      <Outcome forecast={forecast} />
+      {forecast.gates.map((gate, index) => (
+        <div class="gate" key={index}>
+          <Badge tone={gate.open ? "good" : "warn"}>{gate.open ? "Open" : "Blocked"}</Badge>
+          <div>
+            <GateUsage gate={gate} />
+            {gate.opens_at && (
+              <small>
+                Opens in <Countdown at={gate.opens_at} />
+              </small>
+            )}
+            {gate.override && <small>Override: {describeOverride(gate.override)}</small>}
+          </div>
+        </div>
+      ))}
+    </div>
+  );
+}

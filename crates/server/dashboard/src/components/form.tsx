@@ -1,0 +1,192 @@
+import { type ComponentChildren, createContext } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type ApiError, toApiError } from "../api/http";
+import type { Scalar } from "../api/types";
+import { per, WINDOWS, words } from "../format";
+import { refresh } from "../state/poll";
+
+const FormError = createContext<ApiError | undefined>(undefined);
+
+export interface FormProps {
+  submit: string;
+  onSubmit: () => Promise<unknown>;
+  danger?: boolean;
+  readOnly?: boolean;
+  /** An error from elsewhere than submitting, such as a preview. */
+  error?: ApiError;
+  buttons?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+/** Shows a server error at the field that it names, or else above the buttons. */
+export function Form(props: FormProps) {
+  const form = useRef<HTMLFormElement>(null);
+  const [failure, setFailure] = useState<ApiError>();
+  const [busy, setBusy] = useState(false);
+  const [atField, setAtField] = useState(false);
+  const error = failure ?? props.error;
+  useLayoutEffect(() => {
+    const field = form.current?.querySelector<HTMLElement>("[aria-invalid=true]");
+    setAtField(Boolean(field));
+    if (failure) field?.focus();
+  }, [error]);
+  function submit(event: Event) {
+    event.preventDefault();
+    if (busy) return;
+    setBusy(true);
+    setFailure(undefined);
+    void props
+      .onSubmit()
+      .then(refresh, (cause) => setFailure(toApiError(cause)))
+      .finally(() => setBusy(false));
+  }
+  return (
+    <form ref={form} onSubmit={submit} onInput={() => setFailure(undefined)} class="stack">
+      <FormError.Provider value={error}>
+        <fieldset class="stack" disabled={props.readOnly}>
+          {props.children}
+        </fieldset>
+      </FormError.Provider>
+      {error && !atField && (
+        <p class="notice bad" role="alert">
+          {error.message}
+        </p>
+      )}
+      {!props.readOnly && (
+        <div class="actions end">
+          {props.buttons}
+          <button class={props.danger ? "danger" : "primary"} aria-disabled={busy}>
+            {props.submit}
+          </button>
+        </div>
+      )}
+    </form>
+  );
+}
+
+export type Options = [value: Scalar, label: string][];
+
+export interface FieldSpec {
+  label: string;
+  kind?: "integer" | "password" | "json" | "checkbox";
+  options?: Options;
+  placeholder?: string;
+  hint?: string;
+  required?: boolean;
+}
+
+interface FieldProps extends FieldSpec {
+  /** The field's path in server errors, such as `limits[0].rate`. */
+  name: string;
+  value: Scalar;
+  onChange: (value: Scalar) => void;
+}
+
+export function Field({ name, label, kind, options, hint, value, onChange, ...rest }: FieldProps) {
+  const id = useId();
+  const error = useContext(FormError);
+  const invalid = error?.field?.replace(/\[\d+\]$/, "") === name;
+  const note = invalid ? error?.message : hint;
+  const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
+  const text = {
+    ...common,
+    ...rest,
+    value: String(value ?? ""),
+    spellcheck: false,
+    onInput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
+      // Anything else is sent as typed, and the server says what is allowed.
+      const isInteger = kind === "integer" && /^-?\d{1,15}$/.test(value);
+      onChange(isInteger ? Number(value) : value || undefined);
+    },
+  };
+  let control;
+  if (options) {
+    control = (
+      <select
+        {...common}
+        value={String(value ?? "")}
+        onInput={(event) => onChange(options[event.currentTarget.selectedIndex]?.[0])}
+      >
+        {options.map(([option, title]) => (
+          <option key={title} value={String(option ?? "")}>
+            {title}
+          </option>
+        ))}
+      </select>
+    );
+  } else if (kind === "checkbox") {
+    control = (
+      <input
+        {...common}
+        type="checkbox"
+        checked={Boolean(value)}
+        onInput={(event) => onChange(event.currentTarget.checked)}
+      />
+    );
+  } else if (kind === "json") {
+    control = <textarea {...text} rows={3} />;
+  } else if (kind === "password") {
+    control = <input {...text} type="password" autocomplete="current-password" autofocus />;
+  } else {
+    control = <input {...text} type="text" autocomplete="off" autocapitalize="off" />;
+  }
+  return (
+    <div class={`field ${kind ?? ""}`}>
+      <label for={id}>{label}</label>
+      {control}
+      {note && (
+        <small id={`${id}-note`} role={invalid ? "alert" : undefined}>
+          {note}
+        </small>
+      )}
+    </div>
+  );
+}
+
+export type Specs = Record<string, FieldSpec | false>;
+
+/** Edits the listed fields of an object and keeps the others. */
+export function Fields<T extends object>({
+  specs,
+  prefix = "",
+  value,
+  onChange,
+}: {
+  specs: Specs;
+  prefix?: string;
+  value: T;
+  onChange: (value: T) => void;
+}) {
+  return (
+    <div class="fields">
+      {Object.entries(specs).map(
+        ([name, spec]) =>
+          spec && (
+            <Field
+              key={name}
+              {...spec}
+              name={prefix + name}
+              value={value[name as keyof T] as Scalar}
+              onChange={(next) => onChange({ ...value, [name]: next })}
+            />
+          ),
+      )}
+    </div>
+  );
+}
+
+export const integer = (label: string, placeholder?: string, hint?: string): FieldSpec => ({
+  label,
+  kind: "integer",
+  placeholder,
+  hint,
+});
+
+/** The four usual windows, and the current one if it has another length. */
+export function windowOptions(current: Scalar, unset: string): Options {
+  const options: Options = [...WINDOWS].map(([seconds, name]) => [seconds, `Per ${words(name)}`]);
+  if (typeof current === "number" && !WINDOWS.has(current)) {
+    options.push([current, words(per(current))]);
+  }
+  return [[undefined, unset], ...options];
+}

@@ -1,0 +1,55 @@
+import type { Pool } from "../api/types";
+import { describeOverride } from "../format";
+import { Badge, Countdown } from "./values";
+
+const WAITS: Record<string, string> = {
+  slot: "Slots full",
+  window: "Throttled",
+  rate: "Throttled",
+  server: "No free server",
+};
+
+function State({ pool }: { pool: Pool }) {
+  const { override, waits_for, window } = pool;
+  if (override?.amount === 0 || (override?.count === 0 && pool.limits.rate)) {
+    return <Badge tone="bad">Paused</Badge>;
+  }
+  if (waits_for) {
+    return (
+      <Badge tone={waits_for.gate === "server" ? "bad" : "warn"}>
+        {WAITS[waits_for.gate] ?? "Waiting"}
+      </Badge>
+    );
+  }
+  if (window && window.used >= window.max) return <Badge tone="warn">At limit</Badge>;
+  return <Badge tone="good">OK</Badge>;
+}
+
+export function PoolStatus({ pool }: { pool: Pool }) {
+  const { override, mismatches, waits_for } = pool;
+  return (
+    <>
+      <div class="badges">
+        <State pool={pool} />
+        {override && <Badge tone="info">Override</Badge>}
+        {mismatches.length > 0 && <Badge tone="bad">Mismatch</Badge>}
+      </div>
+      {waits_for?.id && <small>by {waits_for.id}</small>}
+      {override && (
+        <small>
+          {describeOverride(override)}
+          {override.expires_at && (
+            <>
+              {" "}
+              for <Countdown at={override.expires_at} />
+            </>
+          )}
+          {override.note && ` · ${override.note}`}
+        </small>
+      )}
+      {mismatches.map((text) => (
+        <small key={text}>{text}</small>
+      ))}
+    </>
+  );
+}

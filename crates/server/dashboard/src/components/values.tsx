@@ -1,0 +1,127 @@
+import type { ComponentChildren } from "preact";
+import { duration, number, words } from "../format";
+import { useNow } from "../state/clock";
+import { href } from "../state/route";
+
+export type Tone = "good" | "warn" | "bad" | "info" | "neutral";
+
+export function Badge({
+  tone = "neutral",
+  children,
+}: {
+  tone?: Tone;
+  children: ComponentChildren;
+}) {
+  return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+export function JobState({
+  job,
+}: {
+  job: { state: string; code?: number; reason?: string; cancel?: boolean };
+}) {
+  if (job.state === "aborted") return <Badge tone="bad">{words(job.reason ?? "aborted")}</Badge>;
+  if (job.state === "complete") {
+    return job.code ? (
+      <Badge tone="bad">Failed ({job.code})</Badge>
+    ) : (
+      <Badge tone="good">Succeeded</Badge>
+    );
+  }
+  if (job.cancel) return <Badge tone="warn">Stopping</Badge>;
+  const waits = job.state === "queued" || job.state === "delayed";
+  return <Badge tone={waits ? "warn" : "info"}>{words(job.state)}</Badge>;
+}
+
+export function Link({ to, id }: { to: string; id?: string | null }) {
+  return id ? (
+    <a class="id" href={href(to, id)}>
+      {id}
+    </a>
+  ) : (
+    <span class="muted">–</span>
+  );
+}
+
+export function Ratio({ value, max }: { value: number; max?: number }) {
+  return (
+    <span class="nowrap">
+      <b>{number(value)}</b>
+      {max != null && <span class="muted"> / {number(max)}</span>}
+    </span>
+  );
+}
+
+export function Bar({
+  label,
+  value,
+  max,
+  tone,
+}: {
+  label: string;
+  value: number;
+  max: number;
+  tone?: Tone;
+}) {
+  const share = max ? Math.min(1, value / max) : 1;
+  return (
+    <div
+      class={`bar ${tone ?? (share === 1 ? "warn" : "info")}`}
+      role="meter"
+      aria-label={label}
+      aria-valuenow={value}
+      aria-valuemax={max}
+    >
+      <div style={{ width: `${share * 100}%` }} />
+    </div>
+  );
+}
+
+export function Usage(props: { label: string; value: number; max: number }) {
+  return (
+    <div class="usage">
+      <Ratio {...props} />
+      <Bar {...props} />
+    </div>
+  );
+}
+
+type At = { at?: string | null };
+
+export function Countdown({ at }: At) {
+  const now = useNow();
+  return at ? (
+    <time dateTime={at} title={at}>
+      {duration((Date.parse(at) - now) / 1000)}
+    </time>
+  ) : (
+    <>–</>
+  );
+}
+
+export function Ago({ at }: At) {
+  const now = useNow();
+  return at ? (
+    <time dateTime={at} title={at}>
+      {duration((now - Date.parse(at)) / 1000)} ago
+    </time>
+  ) : (
+    <>–</>
+  );
+}
+
+const dates = new Intl.DateTimeFormat("en", {
+  dateStyle: "medium",
+  timeStyle: "medium",
+  hourCycle: "h23",
+});
+
+export function Time({ at }: At) {
+  return at ? (
+    <time dateTime={at} title={at}>
+      {dates.format(new Date(at))}
+    </time>
+  ) : (
+    <>–</>
+  );
+}

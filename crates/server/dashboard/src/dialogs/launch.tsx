@@ -1,0 +1,94 @@
+import { useEffect, useRef, useState } from "preact/hooks";
+import { ApiError, request } from "../api/http";
+import type { EventDefinition, Forecast, Job } from "../api/types";
+import { DialogButton, FormDialog } from "../components/dialog";
+import { ForecastView } from "../components/forecast";
+import { Fields, integer } from "../components/form";
+import { usePoll } from "../state/poll";
+import { href } from "../state/route";
+import { useCanSubmit } from "../state/session";
+
+interface Draft {
+  event: string;
+  params?: string;
+}
+
+/** Inserts params as typed, so that large numbers keep their digits. */
+function body({ params, ...fields }: Draft) {
+  const text = JSON.stringify(fields);
+  if (!params?.trim()) return text;
+  try {
+    JSON.parse(params);
+  } catch (error) {
+    throw new ApiError(`Not valid JSON: ${(error as Error).message}`, 400, "params");
+  }
+  return `${text.slice(0, -1)},"params":${params}}`;
+}
+
+// crypto.randomUUID is not available over plain HTTP.
+const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
+
+function LaunchDialog({ event }: { event: EventDefinition }) {
+  const [draft, setDraft] = useState<Draft>({ event: event.id });
+  const [settled, setSettled] = useState(draft);
+  const key = useRef(newKey());
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(draft), 400);
+    return () => clearTimeout(timer);
+  }, [draft]);
+  const preview = usePoll(JSON.stringify(settled), async () =>
+    request<Forecast>("POST", "jobs?dry_run=true", body(settled)),
+  );
+  async function launch() {
+    try {
+      const { data } = await request<Job>("POST", "jobs", body(draft), {
+        "Idempotency-Key": key.current,
+      });
+      location.hash = href("jobs", data.id);
+    } catch (error) {
+      // After any other failure the job may exist, and the same key prevents a duplicate.
+      if (error instanceof ApiError && error.retryWith === "new_id") key.current = newKey();
+      throw error;
+    }
+  }
+  return (
+    <FormDialog
+      title={`Launch ${event.id}`}
+      submit="Launch"
+      done="Job launched"
+      onSubmit={launch}
+      error={settled === draft ? preview.error : undefined}
+    >
+      {event.type === "workflow" && (
+        <p class="notice info">
+          Your code must confirm and renew a workflow job, or it is aborted.
+        </p>
+      )}
+      <Fields
+        value={draft}
+        onChange={setDraft}
+        specs={{
+          priority: integer("Priority", "From the event"),
+          delay_s: integer("Delay (seconds)", "0"),
+          params: { label: "Parameters (JSON)", kind: "json", placeholder: "From the event" },
+        }}
+      />
+      <div class="preview stack">
+        <h3>Dry run: if you launch now</h3>
+        {preview.data && !preview.error ? (
+          <ForecastView forecast={preview.data.data} />
+        ) : (
+          <p class="muted">{preview.error ? "No preview is available." : "Checking…"}</p>
+        )}
+      </div>
+    </FormDialog>
+  );
+}
+
+export function LaunchButton({ event }: { event: EventDefinition }) {
+  return useCanSubmit(event.id) && event.enabled ? (
+    <DialogButton label="Launch">
+      <LaunchDialog event={event} />
+    </DialogButton>
+  ) : null;
+}

@@ -1,0 +1,52 @@
+import { request, resource } from "../api/http";
+import type { Pool } from "../api/types";
+import { FormDialog } from "../components/dialog";
+import { plural } from "../format";
+import { useStream } from "../state/stream";
+
+function Consequence({ starts }: { starts?: number }) {
+  return (
+    <>
+      <p class="notice warn">
+        {starts == null
+          ? "Counting the queued jobs that may start…"
+          : `${plural(starts, "queued job")} may start at once.`}
+      </p>
+      <p>
+        A reset restores the full allowance now, although the service behind the limit still counts
+        the earlier starts.
+      </p>
+    </>
+  );
+}
+
+export function ResetDialog({ pool }: { pool: Pool }) {
+  const live = useStream(["pool"], { pool: pool.id, limit: 1 }).pool;
+  return (
+    <FormDialog
+      title={`Reset ${pool.id}?`}
+      submit="Reset pool"
+      done="Pool reset"
+      danger
+      onSubmit={() => request("DELETE", resource("windows", pool.id))}
+    >
+      <Consequence starts={(live ? live.row : pool)?.starts_after_reset ?? 0} />
+    </FormDialog>
+  );
+}
+
+export function ResetAllDialog() {
+  const { pools } = useStream(["pools"], { limit: 1 });
+  return (
+    <FormDialog
+      title="Reset all rate windows?"
+      submit="Reset all windows"
+      done="All windows reset"
+      danger
+      onSubmit={() => request("DELETE", "windows")}
+    >
+      <Consequence starts={pools?.starts_after_reset} />
+      {pools?.truncated && <p>There are too many pools to count, so more jobs may start.</p>}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,75 @@
+import "uplot/dist/uPlot.min.css";
+import "./styles/theme.css";
+import "./styles/layout.css";
+import "./styles/controls.css";
+import "./styles/data.css";
+import { render } from "preact";
+import { useErrorBoundary } from "preact/hooks";
+import { Empty, LoadState } from "./components/layout";
+import { Shell } from "./components/shell";
+import { usePoll } from "./state/poll";
+import { route } from "./state/route";
+import { refreshSession, session } from "./state/session";
+import { useStream } from "./state/stream";
+import { ClusterView } from "./views/cluster";
+import { EventView } from "./views/event";
+import { EventsView } from "./views/events";
+import { JobView } from "./views/job";
+import { JobsView } from "./views/jobs";
+import { LoginView } from "./views/login";
+import { PoolView } from "./views/pool";
+import { PoolsView } from "./views/pools";
+import { SystemView } from "./views/system";
+
+function View({ section, id }: { section: string; id: string }) {
+  const failure: unknown = useErrorBoundary((error) => console.error(error))[0];
+  if (failure) return <Empty title="This page failed">Reload it to try again.</Empty>;
+  switch (section) {
+    case "pools":
+      return id ? <PoolView id={id} /> : <PoolsView />;
+    case "jobs":
+      return id ? <JobView id={id} /> : <JobsView />;
+    case "events":
+      return id ? <EventView id={id} /> : <EventsView />;
+    case "cluster":
+      return <ClusterView />;
+    case "system":
+      return <SystemView id={id} />;
+    default:
+      return (
+        <Empty title="Page not found">
+          Go to the <a href="#/pools">rate limit pools</a>.
+        </Empty>
+      );
+  }
+}
+
+/** Feeds the clock and the stale banner on pages without a stream of their own. */
+function Heartbeat() {
+  useStream(["stats"]);
+  return null;
+}
+
+function Connecting() {
+  return (
+    <main>
+      <LoadState {...usePoll("session", refreshSession)} />
+    </main>
+  );
+}
+
+function App() {
+  const current = session.use();
+  const { section, id, path } = route.use();
+  if (!current) return <Connecting />;
+  if (!current.role || section === "login") return <LoginView />;
+  const hasStream = section === "pools" || (section === "system" && !id);
+  return (
+    <Shell>
+      {!hasStream && <Heartbeat />}
+      <View key={path} section={section} id={id} />
+    </Shell>
+  );
+}
+
+render(<App />, document.getElementById("app")!);

@@ -1,0 +1,25 @@
+import { type Query, resource, withQuery } from "../api/http";
+import { createStore } from "./store";
+
+function parse() {
+  const [path = "", search] = location.hash.slice(2).split("?");
+  const [section, id = ""] = path.split("/");
+  const query = Object.fromEntries(new URLSearchParams(search));
+  try {
+    return { path, section: section || "pools", id: decodeURIComponent(id), query };
+  } catch {
+    return { path, section: "unknown", id: "", query };
+  }
+}
+
+export const route = createStore(parse());
+addEventListener("hashchange", () => route.set(parse()));
+
+export const href = (section: string, id: string) => `#/${resource(section, id)}`;
+
+/** Keeps filters in the URL, so that a view can be bookmarked. */
+export function setQuery(changes: Query) {
+  const { path, query } = route.get();
+  history.replaceState(null, "", withQuery(`#/${path}`, { ...query, ...changes }));
+  route.set(parse());
+}

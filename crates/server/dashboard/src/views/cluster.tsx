@@ -1,0 +1,167 @@
+import { request, resource, withQuery } from "../api/http";
+import type { Cluster, ClusterNode, Server } from "../api/types";
+import { Confirm } from "../components/dialog";
+import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
+import { byId, type Column, PagedTable, Table } from "../components/table";
+import { Ago, Badge, type Tone, Usage } from "../components/values";
+import { number, words } from "../format";
+import { usePoll } from "../state/poll";
+import { useIsAdmin } from "../state/session";
+
+const ROLE_TONES: Record<string, Tone> = { leader: "info", candidate: "warn", unreachable: "bad" };
+
+const NODE_COLUMNS: Column<ClusterNode>[] = [
+  {
+    title: "Node",
+    cell: (node) => (
+      <>
+        <b>Node {node.id}</b>
+        <small>{node.client_url}</small>
+      </>
+    ),
+  },
+  { title: "Role", cell: ({ role }) => <Badge tone={ROLE_TONES[role]}>{words(role)}</Badge> },
+  { title: "Applied index", kind: "numeric", cell: (node) => number(node.applied) },
+  { title: "Lag (entries)", kind: "numeric", cell: (node) => number(node.lag) },
+  { title: "Clock skew (ms)", kind: "numeric", cell: (node) => number(node.clock_skew_ms) },
+  { title: "Time zone", cell: (node) => node.time_zone ?? "–" },
+  { title: "Version", cell: (node) => node.version ?? "–" },
+];
+
+const NODE_ACTIONS: Column<ClusterNode> = {
+  title: "Actions",
+  kind: "buttons",
+  cell: ({ id, role, voter }) =>
+    role === "follower" &&
+    voter && (
+      <Confirm
+        label="Make leader"
+        title={`Transfer leadership to node ${id}?`}
+        done="Leadership transferred"
+        onSubmit={() => request("POST", "cluster/transfer", { to: id })}
+      >
+        Launches pause briefly. Running jobs continue.
+      </Confirm>
+    ),
+};
+
+function serverStatus({ draining, enabled, online }: Server) {
+  if (draining && online) return <Badge tone="warn">Draining</Badge>;
+  if (!enabled) return <Badge>Disabled</Badge>;
+  return online ? <Badge tone="good">Online</Badge> : <Badge tone="bad">Offline</Badge>;
+}
+
+const SERVER_COLUMNS: Column<Server>[] = [
+  {
+    title: "Server",
+    cell: ({ id }) => (
+      <a class="id" href={withQuery("#/jobs", { server: id, state: "active" })}>
+        {id}
+      </a>
+    ),
+  },
+  { title: "Status", cell: serverStatus },
+  { title: "Groups", cell: ({ groups }) => groups.join(", ") || "–" },
+  {
+    title: "Load",
+    cell: ({ weight, max_jobs }) =>
+      max_jobs ? (
+        <Usage label="Load" value={weight} max={max_jobs} />
+      ) : (
+        `${number(weight)}, no limit`
+      ),
+  },
+  { title: "Running", kind: "numeric", cell: (server) => number(server.active + server.starting) },
+  { title: "Last poll", kind: "numeric", cell: (server) => <Ago at={server.seen_at} /> },
+];
+
+const SERVER_ACTIONS: Column<Server> = {
+  title: "Actions",
+  kind: "buttons",
+  cell({ id, enabled, groups, max_jobs, revision }) {
+    const path = resource("servers", id);
+    return enabled ? (
+      <Confirm
+        label="Drain"
+        title={`Drain ${id}?`}
+        done="Drain requested"
+        onSubmit={() => request("POST", `${path}/drain`)}
+      >
+        The server gets no new jobs. Its worker finishes the running ones and exits.
+      </Confirm>
+    ) : (
+      <Confirm
+        label="Enable"
+        title={`Enable ${id}?`}
+        done="Server enabled"
+        onSubmit={() => request("PUT", path, { groups, max_jobs, revision, enabled: true })}
+      >
+        The server gets jobs again once its worker is running.
+      </Confirm>
+    );
+  },
+};
+
+function Summary({ cluster }: { cluster: Cluster }) {
+  const { nodes, leader } = cluster;
+  const reachable = nodes.filter((node) => node.role !== "unreachable").length;
+  const warnings = [
+    ...cluster.warnings.map(({ detail }) => detail),
+    ...(cluster.network?.peers.flatMap(({ warning }) => warning ?? []) ?? []),
+  ];
+  const health = reachable === nodes.length ? "Healthy" : "Degraded";
+  return (
+    <>
+      {warnings.map((text) => (
+        <p key={text} class="notice warn">
+          {text}
+        </p>
+      ))}
+      <div class="tiles">
+        <Tile label="Quorum" value={cluster.has_quorum ? health : "Lost"}>
+          as seen by node {cluster.node}
+        </Tile>
+        <Tile label="Leader" value={leader ? `Node ${leader}` : "None"}>
+          term {number(cluster.term)}
+        </Tile>
+        <Tile label="Reachable nodes" value={`${reachable} of ${nodes.length}`} />
+        <Tile label="State format" value={cluster.format} />
+      </div>
+    </>
+  );
+}
+
+export function ClusterView() {
+  const admin = useIsAdmin();
+  const cluster = usePoll<Cluster>("cluster");
+  return (
+    <>
+      <PageHeader title="Cluster and servers" />
+      <LoadState {...cluster} />
+      {cluster.data && (
+        <>
+          <Summary cluster={cluster.data} />
+          <Card title="Nodes">
+            <Table
+              rows={cluster.data.nodes}
+              rowKey={byId}
+              columns={[...NODE_COLUMNS, admin && NODE_ACTIONS]}
+            />
+          </Card>
+        </>
+      )}
+      <Card title="Servers">
+        <PagedTable
+          path="servers"
+          rowKey={byId}
+          columns={[...SERVER_COLUMNS, admin && SERVER_ACTIONS]}
+          empty={
+            <Empty title="No servers yet" command="fermata worker --server worker-1 -- ./run-job">
+              Start a worker to run jobs:
+            </Empty>
+          }
+        />
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,110 @@
+import { useState } from "preact/hooks";
+import { ApiError, request, resource, toApiError } from "../api/http";
+import type { EventDefinition } from "../api/types";
+import { DialogButton, FormDialog } from "../components/dialog";
+import { Fields } from "../components/form";
+import { Empty, PageHeader } from "../components/layout";
+import { byId, type Column, PagedTable } from "../components/table";
+import { Badge, Link } from "../components/values";
+import { LaunchButton } from "../dialogs/launch";
+import { describeLimit, plural } from "../format";
+import { href } from "../state/route";
+import { useIsAdmin } from "../state/session";
+
+const COLUMNS: Column<EventDefinition>[] = [
+  {
+    title: "Event",
+    cell: (event) => (
+      <>
+        <Link to="events" id={event.id} />
+        <small>{event.title}</small>
+      </>
+    ),
+  },
+  {
+    title: "Type",
+    cell: ({ type, nodes = [] }) =>
+      type === "workflow" ? `Workflow, ${plural(nodes.length, "node")}` : "Event",
+  },
+  {
+    title: "Status",
+    cell: ({ enabled }) => (enabled ? <Badge tone="good">Enabled</Badge> : <Badge>Disabled</Badge>),
+  },
+  {
+    title: "Limits",
+    kind: "wide",
+    cell({ limits, category }) {
+      const [first = "None of its own", ...others] = limits
+        .filter((limit) => limit.enabled)
+        .map(describeLimit);
+      if (category) others.push(`Category ${category}`);
+      return (
+        <>
+          {first}
+          <small>{others.join(" · ")}</small>
+        </>
+      );
+    },
+  },
+];
+
+function NewEventDialog() {
+  const [draft, setDraft] = useState({ id: "" });
+  async function create() {
+    try {
+      await request("PUT", resource("events", draft.id), draft, { "If-None-Match": "*" });
+    } catch (error) {
+      if (toApiError(error).status !== 412) throw error;
+      throw new ApiError("An event with this ID already exists.", 412, "id");
+    }
+    location.hash = href("events", draft.id);
+  }
+  return (
+    <FormDialog title="New event" submit="Create" done="Event created" onSubmit={create}>
+      <Fields
+        value={draft}
+        onChange={setDraft}
+        specs={{ id: { label: "ID", required: true }, title: { label: "Title" } }}
+      />
+    </FormDialog>
+  );
+}
+
+export function EventsView() {
+  const admin = useIsAdmin();
+  const actions: Column<EventDefinition> = {
+    title: "Actions",
+    kind: "buttons",
+    cell: (event) => (
+      <>
+        <LaunchButton event={event} />
+        <a class="button" href={href("events", event.id)}>
+          {admin ? "Edit" : "View"}
+        </a>
+      </>
+    ),
+  };
+  return (
+    <>
+      <PageHeader title="Events" subtitle="Job definitions and their limits">
+        {admin && (
+          <DialogButton label="New event" primary>
+            <NewEventDialog />
+          </DialogButton>
+        )}
+      </PageHeader>
+      <div class="card">
+        <PagedTable
+          path="events"
+          columns={[...COLUMNS, actions]}
+          rowKey={byId}
+          empty={
+            <Empty title="No events yet" command="fermata event apply -f events.json">
+              {admin ? "Select New event, or run:" : "Ask an administrator to run:"}
+            </Empty>
+          }
+        />
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,134 @@
+import { get, request, resource } from "../api/http";
+import { fieldText } from "../api/json";
+import type { Forecast, Job } from "../api/types";
+import { Confirm } from "../components/dialog";
+import { ForecastView } from "../components/forecast";
+import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
+import { Table } from "../components/table";
+import { Badge, JobState, Link, Time } from "../components/values";
+import { describeLimit, words } from "../format";
+import { usePoll } from "../state/poll";
+import { useCanSubmit } from "../state/session";
+
+async function load(path: string) {
+  const { data: job, text } = await request<Job>("GET", path);
+  const waits = job.state === "queued" || job.state === "delayed";
+  const why = waits ? await get<Forecast>(`${path}/why`) : undefined;
+  return { job, why, params: fieldText(text, "params") };
+}
+
+function Details({ job, params }: { job: Job; params?: string }) {
+  return (
+    <>
+      <div class="columns">
+        <Card title="Launch">
+          <Facts
+            items={{
+              Event: <Link to="events" id={job.event} />,
+              Pool: <Link to="pools" id={job.pool} />,
+              Priority: job.priority,
+              Launched: <Time at={job.launched_at} />,
+              Due: <Time at={job.due_at} />,
+              Workflow: job.workflow && (
+                <>
+                  <Link to="jobs" id={job.workflow.job} />, node {job.workflow.node}
+                </>
+              ),
+            }}
+          />
+        </Card>
+        <Card title="Attempts" aside={job.attempt > 1 && "Earlier attempts are in the meta log"}>
+          <Facts
+            items={{
+              "Latest attempt": job.attempt || "None yet",
+              Executor: job.server ?? words(job.executor),
+              "Exit code": job.code,
+              Started: <Time at={job.started_at} />,
+              Confirmed: <Time at={job.active_at} />,
+              Ended: <Time at={job.ended_at} />,
+            }}
+          />
+        </Card>
+        <Card title="Limits">
+          <Table
+            rows={job.limits}
+            rowKey={(_, index) => index}
+            empty={
+              <p class="body muted">
+                {job.pool
+                  ? "This job has no limits."
+                  : "Limits are resolved when the job becomes due."}
+              </p>
+            }
+            columns={[
+              { title: "Limit", cell: ({ limit }) => describeLimit(limit) },
+              { title: "Source", cell: ({ source }) => <Badge>{words(source)}</Badge> },
+            ]}
+          />
+        </Card>
+        <Card title="Parameters">
+          {params ? <pre tabIndex={0}>{params}</pre> : <p class="body muted">None</p>}
+        </Card>
+      </div>
+      <Card title="Output">
+        {job.description ? (
+          <pre tabIndex={0}>{job.description}</pre>
+        ) : (
+          <p class="body muted">
+            {job.ended_at ? "The job reported no output." : "Output appears when the job ends."}
+          </p>
+        )}
+      </Card>
+      <Card title="Meta log">
+        <ol class="log">
+          {job.meta?.map(({ at, text }, index) => (
+            <li key={index}>
+              <Time at={at} />
+              <span>{text}</span>
+            </li>
+          )) ?? <li class="muted">No entries</li>}
+        </ol>
+      </Card>
+    </>
+  );
+}
+
+export function JobView({ id }: { id: string }) {
+  const path = resource("jobs", id);
+  const state = usePoll(path, load);
+  const { job, why, params } = state.data ?? {};
+  const canCancel = useCanSubmit(job?.event) && job && !job.ended_at && !job.cancel;
+  return (
+    <>
+      <PageHeader title={id} parent="jobs" subtitle={job && <JobState job={job} />}>
+        {canCancel && (
+          <Confirm
+            label="Cancel job"
+            title={`Cancel ${id}?`}
+            done="Cancellation requested"
+            onSubmit={() => request("POST", `${path}/cancel`)}
+          >
+            A waiting job is aborted. A running job is told to stop, and keeps its slot until it
+            does.
+          </Confirm>
+        )}
+      </PageHeader>
+      {state.error?.status === 404 ? (
+        <Empty title="Job not found">
+          Finished jobs are removed after the retention period. Check the ID, or{" "}
+          <a href="#/jobs">list all jobs</a>.
+        </Empty>
+      ) : (
+        <LoadState {...state} />
+      )}
+      {why && (
+        <Card title="Why it waits">
+          <div class="body">
+            <ForecastView forecast={why} />
+          </div>
+        </Card>
+      )}
+      {job && <Details job={job} params={params} />}
+    </>
+  );
+}

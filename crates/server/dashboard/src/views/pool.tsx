@@ -1,0 +1,182 @@
+import { withQuery } from "../api/http";
+import type { Pool, Topics } from "../api/types";
+import { Chart, type Series } from "../components/chart";
+import { DialogButton } from "../components/dialog";
+import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
+import { PoolStatus } from "../components/pool-status";
+import { byId, Table } from "../components/table";
+import { Ago, Countdown, JobState, Link, Ratio } from "../components/values";
+import { OverrideDialog } from "../dialogs/override";
+import { ResetDialog } from "../dialogs/reset";
+import { number, per, words } from "../format";
+import { useIsAdmin } from "../state/session";
+import { useStream } from "../state/stream";
+
+const JOBS_MAX = 25;
+
+function Summary({ pool }: { pool: Pool }) {
+  const { window, limits } = pool;
+  const rate = window ?? limits.rate;
+  return (
+    <>
+      <div>
+        <PoolStatus pool={pool} />
+      </div>
+      <div class="tiles">
+        <Tile
+          label="Starts"
+          value={
+            rate && (
+              <Ratio
+                value={window?.used ?? 0}
+                max={window?.max ?? limits.rate?.burst ?? limits.rate?.count}
+              />
+            )
+          }
+        >
+          {rate
+            ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s)}`
+            : "No rate limit"}
+        </Tile>
+        <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
+          {window ? "until the full allowance is back" : "No open window"}
+        </Tile>
+        <Tile
+          label="Running"
+          value={
+            pool.id.startsWith("rate:") ? undefined : (
+              <Ratio value={pool.running} max={limits.amount} />
+            )
+          }
+        />
+        <Tile label="Queued" value={<Ratio value={pool.queued} max={limits.queue} />}>
+          {number(pool.delayed)} delayed
+        </Tile>
+      </div>
+    </>
+  );
+}
+
+function Charts({ history, row }: Topics["pool"]) {
+  const series: Series[] = [
+    { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
+    { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
+  ];
+  // One sample per second says nothing about a one-second window.
+  if ((row?.window ?? row?.limits.rate)?.window_s !== 1) {
+    series.unshift({
+      label: "Starts in window",
+      values: history.used,
+      tone: "info",
+      shape: "area",
+    });
+  }
+  return (
+    <div class="columns">
+      <Card title="Starts against the limit" aside="Up to 5 minutes">
+        <Chart label="Chart of starts against the limit" times={history.at_s} series={series} />
+      </Card>
+      <Card title="Backlog">
+        <Chart
+          label="Chart of queued and running jobs"
+          times={history.at_s}
+          series={[
+            { label: "Queued", values: history.queued, tone: "warn", shape: "area" },
+            { label: "Running", values: history.running, tone: "info", shape: "area" },
+          ]}
+        />
+      </Card>
+    </div>
+  );
+}
+
+function Jobs({ queue, running, row }: Topics["pool"]) {
+  const shown = (total = 0) => total > JOBS_MAX && `First ${JOBS_MAX} of ${number(total)}`;
+  return (
+    <div class="columns">
+      <Card title="Queue" aside={shown(row?.queued)}>
+        <Table
+          rows={queue}
+          rowKey={byId}
+          empty={<Empty title="No queued jobs">Jobs wait here when a limit blocks them.</Empty>}
+          columns={[
+            { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
+            { title: "Position", kind: "numeric", cell: (_, index) => index + 1 },
+            { title: "Priority", kind: "numeric", cell: (job) => job.priority },
+            { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
+          ]}
+        />
+      </Card>
+      <Card title="Running jobs" aside={shown(row?.running)}>
+        <Table
+          rows={running}
+          rowKey={byId}
+          empty={<Empty title="No running jobs">Jobs appear here when they start.</Empty>}
+          columns={[
+            { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
+            { title: "State", cell: (job) => <JobState job={job} /> },
+            { title: "Server", cell: (job) => job.server ?? "Caller" },
+            { title: "Started", kind: "numeric", cell: (job) => <Ago at={job.started_at} /> },
+          ]}
+        />
+      </Card>
+    </div>
+  );
+}
+
+export function PoolView({ id }: { id: string }) {
+  const admin = useIsAdmin();
+  const { pool } = useStream(["pool"], { pool: id, limit: JOBS_MAX });
+  const isBucket = id.startsWith("rate:");
+  return (
+    <>
+      <PageHeader title={id} parent="pools">
+        {!isBucket && (
+          <a class="button" href={withQuery("#/jobs", { pool: id })}>
+            All jobs
+          </a>
+        )}
+        {admin && pool?.row?.window && (
+          <DialogButton label="Reset">
+            <ResetDialog pool={pool.row} />
+          </DialogButton>
+        )}
+        {admin && pool && (
+          <DialogButton label="Override">
+            <OverrideDialog id={id} current={pool.row?.override} />
+          </DialogButton>
+        )}
+      </PageHeader>
+      <LoadState data={pool} />
+      {pool && (
+        <>
+          {pool.row ? (
+            <Summary pool={pool.row} />
+          ) : (
+            <p class="notice info">
+              This pool has no window, jobs or override now. <a href="#/events">Launch an event</a>{" "}
+              that uses it.
+            </p>
+          )}
+          <Charts {...pool} />
+          {isBucket ? (
+            <Card title="Waiting pools">
+              <Table
+                rows={pool.blocked_pools}
+                rowKey={(name) => name}
+                columns={[{ title: "Pool", cell: (name) => <Link to="pools" id={name} /> }]}
+                empty={
+                  <Empty title="No waiting pools">
+                    Pools appear here when this rate blocks them.
+                  </Empty>
+                }
+              />
+            </Card>
+          ) : (
+            <Jobs {...pool} />
+          )}
+        </>
+      )}
+    </>
+  );
+}

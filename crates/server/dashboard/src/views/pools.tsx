@@ -1,0 +1,173 @@
+import type { Pool, Stats } from "../api/types";
+import { DialogButton } from "../components/dialog";
+import { Filter } from "../components/filter";
+import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
+import { PoolStatus } from "../components/pool-status";
+import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table";
+import { Countdown, Link, Ratio, Usage } from "../components/values";
+import { OverrideDialog } from "../dialogs/override";
+import { ResetDialog } from "../dialogs/reset";
+import { number, per, words } from "../format";
+import { route, setQuery } from "../state/route";
+import { useIsAdmin } from "../state/session";
+import { useStream } from "../state/stream";
+
+const SEARCH_BYTES_MAX = 256;
+
+const COLUMNS: Column<Pool>[] = [
+  { title: "Pool or key", sort: "id", cell: (pool) => <Link to="pools" id={pool.id} /> },
+  { title: "Event", sort: "event", cell: (pool) => <Link to="events" id={pool.event} /> },
+  {
+    title: "Starts",
+    sort: "usage",
+    cell({ window, limits: { rate } }) {
+      const max = window?.max ?? rate?.burst ?? rate?.count;
+      return max == null ? (
+        <span class="muted">No rate limit</span>
+      ) : (
+        <Usage label="Starts" value={window?.used ?? 0} max={max} />
+      );
+    },
+  },
+  {
+    title: "Window",
+    sort: "window",
+    cell(pool) {
+      const rate = pool.window ?? pool.limits.rate;
+      return rate ? (
+        <span class="nowrap">
+          {words(per(rate.window_s))}
+          <small>{words(rate.style)}</small>
+        </span>
+      ) : (
+        "–"
+      );
+    },
+  },
+  {
+    title: "Expires in",
+    sort: "expires",
+    kind: "numeric",
+    cell: (pool) => <Countdown at={pool.window?.expires_at} />,
+  },
+  {
+    title: "Running",
+    sort: "running",
+    kind: "numeric",
+    cell: (pool) =>
+      pool.id.startsWith("rate:") ? "–" : <Ratio value={pool.running} max={pool.limits.amount} />,
+  },
+  {
+    title: "Queued",
+    sort: "queued",
+    kind: "numeric",
+    cell: (pool) => <Ratio value={pool.queued} />,
+  },
+  { title: "Status", kind: "wide", cell: (pool) => <PoolStatus pool={pool} /> },
+];
+
+const ACTIONS: Column<Pool> = {
+  title: "Actions",
+  kind: "buttons",
+  cell: (pool) => (
+    <>
+      {pool.window && (
+        <DialogButton label="Reset">
+          <ResetDialog pool={pool} />
+        </DialogButton>
+      )}
+      <DialogButton label="Override">
+        <OverrideDialog id={pool.id} current={pool.override} />
+      </DialogButton>
+    </>
+  ),
+};
+
+function Totals({ pools, stats }: { pools?: number; stats?: Stats }) {
+  return (
+    <div class="tiles">
+      <Tile label="Active pools" value={pools}>
+        with a window, jobs or an override
+      </Tile>
+      <Tile label="Running" value={stats && stats.jobs.active + stats.jobs.starting}>
+        {number(stats?.jobs.starting)} starting
+      </Tile>
+      <Tile label="Queued" value={stats?.jobs.queued}>
+        {number(stats?.jobs.delayed)} delayed
+      </Tile>
+      <Tile label="Started" value={stats?.started}>
+        {number(stats?.rates.throttled)} throttled · {number(stats?.rates.skipped)} skipped
+      </Tile>
+    </div>
+  );
+}
+
+export function PoolsView() {
+  const admin = useIsAdmin();
+  const { query } = route.use();
+  // The URL can hold anything, and EventSource cannot report a rejected query.
+  const sort = COLUMNS.find((column) => column.sort === query.sort)?.sort ?? "id";
+  const order = query.order === "desc" ? "desc" : "asc";
+  const page = /^\d{1,3}$/.test(query.page ?? "") ? Number(query.page) : 0;
+  const typed = query.search?.trim() ?? "";
+  const search = typed.slice(
+    0,
+    new TextEncoder().encodeInto(typed, new Uint8Array(SEARCH_BYTES_MAX)).read,
+  );
+  const offset = page * PAGE_SIZE;
+  const { pools, stats } = useStream(["pools", "stats"], {
+    search,
+    sort,
+    order,
+    offset,
+    limit: PAGE_SIZE,
+  });
+  function onSort(by: string) {
+    const descending = by === sort ? order === "asc" : ["usage", "running", "queued"].includes(by);
+    setQuery({ sort: by, order: descending ? "desc" : "asc", page: undefined });
+  }
+  const empty = pools?.total ? (
+    <Empty title="No pools match">
+      Change the search, or <a href="#/pools">show all pools</a>.
+    </Empty>
+  ) : (
+    <Empty title="No active pools" command="fermata exec --key demo --rate 10/60 -- echo hello">
+      A pool appears when a job uses it. <a href="#/events">Launch an event</a>, or run:
+    </Empty>
+  );
+  return (
+    <>
+      <PageHeader title="Rate limit pools">
+        <Filter name="search" label="Search pools and events" />
+      </PageHeader>
+      <Totals pools={pools?.total} stats={stats} />
+      {pools?.truncated && (
+        <p class="notice warn">
+          There are too many pools to search and sort them all. Use <code>fermata pool list</code>{" "}
+          for the rest.
+        </p>
+      )}
+      <div class="card pools">
+        <LoadState data={pools} />
+        {pools && (
+          <>
+            <Table
+              columns={[...COLUMNS, admin && ACTIONS]}
+              rows={pools.rows}
+              rowKey={byId}
+              empty={empty}
+              sorting={{ by: sort, descending: order === "desc", onSort }}
+            />
+            <Pager
+              label={`Page ${page + 1} · ${number(pools.matched)} pools`}
+              previous={page ? () => setQuery({ page: page - 1 }) : undefined}
+              next={
+                offset + PAGE_SIZE < pools.matched ? () => setQuery({ page: page + 1 }) : undefined
+              }
+            />
+          </>
+        )}
+      </div>
+    </>
+  );
+}
