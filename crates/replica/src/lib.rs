@@ -15,13 +15,20 @@
 //!
 //! # Limitations
 //!
-//! - Peers are not authenticated.
+//! - Only the transport authenticates peers ([`Replica::open_with_transport`]).
 //! - Reads on a follower may be stale ([`Replica::copy_age`]).
 
 #![forbid(unsafe_code)]
 
 pub mod format;
 pub mod store;
+
+/// Backups, and new clusters from a backup or a surviving node.
+pub mod backup {
+    pub use crate::format::backup::{Header, Verifier};
+    pub use crate::node::backup::{Backup, BackupError};
+    pub use crate::store::rebuild::{FIRST_INDEX_MAX, Rebuilt, recover, restore};
+}
 
 mod cluster;
 mod core;
@@ -52,6 +59,7 @@ pub use crate::model::timers::{Timer, Timers, TimersError};
 pub use crate::node::renewals::Arrival;
 pub use crate::node::replica::{Replica, SnapshotTaken};
 pub use crate::peer::forward::ForwardedHandler;
+pub use crate::store::data_dir::automatic_id;
 pub use crate::store::state_machine::CopyEvent;
 pub use crate::store::state_machine::spans::RATE_SPANS_TARGET;
 // Lets callers fill in `Config` without depending on the calendar crate.

@@ -10,6 +10,7 @@
 use super::membership::{
     CHANGE_TIMEOUT, admit, change, check, has_caught_up, id_reuse_error, is_leader, promote,
 };
+use super::replacement::remove_predecessors;
 use crate::core::Core;
 use crate::format::log::MemberRecord;
 use crate::format::raft::NodeId;
@@ -81,7 +82,7 @@ pub(crate) async fn cluster_of(dialer: &Dialer, peers: &[String]) -> Option<u128
 }
 
 /// Returns the cluster id, or the leader's reason for rejection.
-async fn seek_at(
+pub(super) async fn seek_at(
     dialer: &Dialer,
     peer: &str,
     format_max: u32,
@@ -131,7 +132,7 @@ pub(super) async fn exchange(
 }
 
 /// Responds to a discovery request.
-pub(crate) fn handle_seek(core: &Core, from: NodeId, format_max: u32) -> Answer {
+pub(crate) async fn handle_seek(core: &Core, from: NodeId, format_max: u32) -> Answer {
     let known = core.members().membership().get_node(&from).is_some();
     let has_log = core
         .raft
@@ -152,11 +153,22 @@ pub(crate) fn handle_seek(core: &Core, from: NodeId, format_max: u32) -> Answer 
     let refusal = forgot
         .or_else(gone)
         .or_else(|| format_error(core, format_max));
+    // A node that stored the id of a cluster without a quorum could not join its successor.
+    let leader = if is_leader(core) && (refusal.is_some() || has_quorum(core).await) {
+        core.leader()
+    } else {
+        core.other_leader()
+    };
     Answer::Cluster {
         cluster: core.cluster,
-        leader: core.leader().map(Into::into),
+        leader: leader.map(Into::into),
         refusal,
     }
+}
+
+async fn has_quorum(core: &Core) -> bool {
+    let confirmed = timeout(core.timers.request_timeout(), core.read_index.confirm());
+    matches!(confirmed.await, Ok(Ok(())))
 }
 
 /// An error if the cluster's format is newer than `format_max`.
@@ -189,6 +201,17 @@ pub(crate) async fn handle_announce(
         return Answer::Refused { why };
     }
     let known = core.member(member.node);
+    let is_joining = match known {
+        None => join && id_reuse_error(core, member.node).is_none(),
+        Some(_) => core.members().voter_ids().all(|voter| voter != member.node),
+    };
+    if core.replaces_members
+        && is_joining
+        && let Err(error) = remove_predecessors(core, &member).await
+    {
+        tracing::debug!(%error, node = member.node, "cannot replace the old member yet");
+        return Answer::Announced { votes: false };
+    }
     let done = match known {
         None if !join => return reject_removed(core, member.node).await,
         None => admit_joiner(core, &member).await,

@@ -97,6 +97,7 @@ pub(crate) fn check(member: &Member) -> Result<(), String> {
         .map(|(_, port)| port.parse::<u16>());
     if !matches!(port, Some(Ok(1..))) {
         let peer = &member.peer;
+        let peer: String = peer.chars().take(64).collect();
         return Err(format!("invalid peer: got {peer:?}, expected host:port"));
     }
     for (field, value) in [("peer", &member.peer), ("client_url", &member.client_url)] {

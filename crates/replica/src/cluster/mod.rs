@@ -2,8 +2,11 @@
 
 pub(crate) mod announce;
 pub(crate) mod divergence;
+pub(crate) mod formation;
 pub(crate) mod join;
 pub(crate) mod membership;
 pub(crate) mod peer_status;
+pub(crate) mod progress;
+mod replacement;
 pub(crate) mod upgrade;
 pub(crate) mod warnings;

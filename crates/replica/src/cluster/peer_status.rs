@@ -160,6 +160,8 @@ impl Status {
         let members = membership.nodes().map(|(&node, at)| {
             let matched = matched(node);
             let last = metrics.last_log_index.map_or(0, |index| index + 1);
+            // Counting from 0 would include the indexes that a restore skipped.
+            let held = matched.or(metrics.purged.map(|id| id.index));
             MemberStatus {
                 member: Member::at(node, at),
                 voter: voters.contains(&node),
@@ -171,7 +173,7 @@ impl Status {
                 } else {
                     core.report(node)
                 },
-                lag: known.then(|| last.saturating_sub(matched.map_or(0, |index| index + 1))),
+                lag: known.then(|| last.saturating_sub(held.map_or(0, |index| index + 1))),
             }
         });
         let (applied, (digest, format, stamp_us, step_s)) = core.state.read_applied(|pool| {

@@ -57,6 +57,8 @@ pub(crate) struct Core {
     /// The newest state format that this node supports.
     pub(crate) format_max: u32,
     pub(crate) upgrade: UpgradePolicy,
+    /// Whether a joining node replaces a dead member with the same peer address.
+    pub(crate) replaces_members: bool,
     pub(crate) raft: Raft,
     pub(crate) state: Arc<Shared>,
     pub(crate) recovery: Recovery,
@@ -108,6 +110,7 @@ pub(crate) struct Parts {
     pub(crate) timers: Timers,
     pub(crate) format_max: u32,
     pub(crate) upgrade: UpgradePolicy,
+    pub(crate) replaces_members: bool,
     pub(crate) raft: Raft,
     pub(crate) state: Arc<Shared>,
     pub(crate) recovery: Recovery,
@@ -130,6 +133,7 @@ impl Core {
             timers: parts.timers,
             format_max: parts.format_max,
             upgrade: parts.upgrade,
+            replaces_members: parts.replaces_members,
             raft: parts.raft,
             state: parts.state,
             recovery: parts.recovery,

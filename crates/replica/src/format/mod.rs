@@ -15,8 +15,10 @@
 //! | Partial snapshot outline | sled | [`record`] | 1 | 1 | [`record`] |
 //! | Stale directory marker | sled | [`record`] | 1 | 1 | [`record`] |
 //! | Snapshot row | Chunk stream | Format in the header row | 1 | 2 | Stream checksum, state digest |
+//! | Backup | File | Byte after the magic | 1 | 1 | Header and stream checksums, state digest |
 //! | Peer frame | Network | First byte | 1 | 1 | Frame checksum |
 
+pub(crate) mod backup;
 mod frame;
 pub mod log;
 pub mod raft;

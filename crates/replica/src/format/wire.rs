@@ -177,6 +177,8 @@ pub enum Request {
     },
     /// Asks whether the peer allows a newer format. Since format 2.
     Format,
+    /// Asks the leader for each member's replication lag. Since format 2.
+    Lag,
 }
 
 /// The formats that a node supports, and whether it allows an automatic upgrade.
@@ -334,6 +336,15 @@ pub enum Answer {
         /// The request id, unique per connection.
         number: u64,
     },
+    /// The response to [`Request::Seek`] from an empty node that has no cluster. Since format 2.
+    Waiting {
+        /// A random id of the responding process.
+        process: u128,
+        /// The sorted addresses of the nodes that it expects.
+        addresses: Vec<String>,
+    },
+    /// The response to [`Request::Lag`]: node ids and their lag in entries.
+    Lag(Vec<(u64, u64)>),
 }
 
 impl Request {

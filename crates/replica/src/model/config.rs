@@ -66,6 +66,7 @@ impl From<Timing> for Timers {
 pub struct Options {
     pub(crate) timers: Option<Timers>,
     pub(crate) upgrade: UpgradePolicy,
+    pub(crate) bootstrap_expect: Option<usize>,
 }
 
 impl Options {
@@ -73,6 +74,15 @@ impl Options {
     #[must_use]
     pub const fn with_timers(mut self, timers: Timers) -> Self {
         self.timers = Some(timers);
+        self
+    }
+
+    /// Lets the `nodes` listed in [`Start::Join`] found a cluster if all of them are empty. Opening
+    /// an empty node then waits without a timeout. As leader, this node also removes a dead member
+    /// when a new one joins at its peer address.
+    #[must_use]
+    pub const fn with_bootstrap_expect(mut self, nodes: usize) -> Self {
+        self.bootstrap_expect = Some(nodes);
         self
     }
 

@@ -142,7 +142,7 @@ pub enum ReplicaError {
     #[error(
         "state diverged at entry {index}: this node has digest {own:016x} and no quorum agrees on \
          a digest, so all nodes stop. Keep the data directories and create a new cluster \
-         from your definitions"
+         from a backup or your definitions"
     )]
     NoMajorityState {
         /// The log index of the comparison.

@@ -105,7 +105,7 @@ pub struct MemberStatus {
     pub voter: bool,
     /// The last index known to be on its disk. Leader only.
     pub matched: Option<u64>,
-    /// Replication lag in entries. Leader only.
+    /// Replication lag in entries. A follower knows it only in a survey.
     pub lag: Option<u64>,
     /// Its recent status report; always current for the local node.
     pub report: Option<Report>,

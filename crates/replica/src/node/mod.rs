@@ -1,5 +1,7 @@
 //! Node startup and the public [`Replica`](replica::Replica) handle.
 
+pub(crate) mod backup;
+mod monitoring;
 mod open;
 pub(crate) mod renewals;
 pub(crate) mod replica;

@@ -1,5 +1,6 @@
 //! Node startup: binds the peer address, opens the store and spawns the tasks.
 
+use crate::cluster::formation::{self, Formation};
 use crate::cluster::{announce, divergence, join, membership};
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
@@ -7,7 +8,7 @@ use crate::core::{Core, Parts, Raft, TransferRequest};
 use crate::format::raft::TypeConfig;
 use crate::leader::driver::Driver;
 use crate::leader::read_index;
-use crate::model::config::{Config, Member, Options, Start, UpgradePolicy};
+use crate::model::config::{Config, Member, Options, Start};
 use crate::model::error::ReplicaError;
 use crate::peer::connection::{Dialer, Identity};
 use crate::peer::forward::Forwards;
@@ -16,12 +17,11 @@ use crate::platform::environment::{Accept, Environment};
 use crate::platform::runtime::random;
 use crate::platform::time::Clocks;
 use crate::rpc::listener;
-use crate::store::Disk;
 use crate::store::data_dir::Owner;
 use crate::store::state_machine::StateMachine;
+use crate::store::{Disk, DiskMonitor};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogStorage;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -41,6 +41,7 @@ const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 pub(crate) struct Opened {
     pub(crate) core: Arc<Core>,
     pub(crate) peer_address: SocketAddr,
+    pub(crate) disk_monitor: Option<DiskMonitor>,
     pub(crate) flush: Flush,
 }
 
@@ -79,47 +80,58 @@ pub(crate) async fn open<D: Disk>(
         Start::Join { peers } => peers.clone(),
         Start::Bootstrap | Start::Restart => Vec::new(),
     };
+    let formation = options
+        .bootstrap_expect
+        .map(|expect| Formation::new(expect, &peers, &dialer))
+        .transpose()
+        .map_err(|why| ReplicaError::Invalid { why })?;
     // Nodes often share one list of join addresses.
     peers.retain(|peer| *peer != own.peer && peer.parse() != Ok(peer_address));
-    let cluster = match (found, &config.start) {
-        (Some(cluster), Start::Join { .. }) => {
-            ensure_same_cluster(&config, cluster, &dialer, &peers).await?;
-            cluster
+    let existing = match (found, &formation, &config.start) {
+        (Some(cluster), ..) => {
+            ensure_same_cluster(&config, cluster, formation.as_ref(), &dialer, &peers).await?;
+            Some(cluster)
         }
-        (Some(cluster), _) => cluster,
-        (None, Start::Bootstrap) => random(),
-        (None, Start::Join { .. }) => join::seek(&dialer, &peers, config.format_max).await?,
-        (None, Start::Restart) => {
+        (None, Some(formation), _) => {
+            Box::pin(formation.discover(&*listener, config.format_max)).await?
+        }
+        (None, None, Start::Bootstrap) => None,
+        (None, None, Start::Join { .. }) => {
+            Some(join::seek(&dialer, &peers, config.format_max).await?)
+        }
+        (None, None, Start::Restart) => {
             return Err(ReplicaError::NothingThere {
                 folder: config.data,
             });
         }
     };
+    let cluster = existing.unwrap_or_else(random);
     let owner = Owner {
         cluster,
         node: config.node,
     };
     let (log, machine) = disk.open(owner)?;
-    let bootstraps = config.start == Start::Bootstrap;
+    let bootstraps = existing.is_none() || config.start == Start::Bootstrap;
     let kept = log.clone();
     let context = Context {
         dialer: dialer.of(cluster),
         cluster,
         time: Clocks::new(environment.wall),
     };
-    let (core, tasks) = assemble(&config, options.upgrade, own, context, log, machine).await?;
+    let (core, tasks) = assemble(&config, options, own, context, log, machine).await?;
     core.raft.run();
     if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
-        let members = BTreeMap::from([(core.node, core.own.to_node())]);
-        // Fails only for a non-empty log, which was checked above.
-        if let Err(error) = core.raft.initialize(members).await {
-            tracing::warn!(%error, "cluster is already bootstrapped");
-        }
+        formation::initialize(&core).await;
     }
     tasks.spawn(&core, listener, peers);
+    if let Some(formation) = formation.filter(|_| found.is_some()) {
+        let core = Arc::clone(&core);
+        tokio::spawn(async move { formation.resume(&core).await });
+    }
     Ok(Opened {
         core,
         peer_address,
+        disk_monitor: D::monitor(&kept),
         flush: Box::new(move || {
             let log = kept.clone();
             Box::pin(async move { D::flush(&log).await })
@@ -137,10 +149,15 @@ struct Context {
 async fn ensure_same_cluster(
     config: &Config,
     own: u128,
+    formation: Option<&Formation>,
     dialer: &Dialer,
     peers: &[String],
 ) -> Result<(), ReplicaError> {
-    match join::cluster_of(dialer, peers).await {
+    let theirs = match formation {
+        Some(formation) => formation.successor_of(own, peers).await,
+        None => join::cluster_of(dialer, peers).await,
+    };
+    match theirs {
         Some(theirs) if theirs != own => Err(ReplicaError::Foreign {
             file: config.data.clone(),
             what: "cluster",
@@ -181,7 +198,7 @@ struct Tasks {
 
 async fn assemble(
     config: &Config,
-    upgrade: UpgradePolicy,
+    options: Options,
     own: Member,
     context: Context,
     log: impl RaftLogStorage<TypeConfig>,
@@ -212,7 +229,8 @@ async fn assemble(
         zone: config.time_zone.clone(),
         timers: dialer.timers,
         format_max: config.format_max,
-        upgrade,
+        upgrade: options.upgrade,
+        replaces_members: options.bootstrap_expect.is_some(),
         raft,
         state,
         recovery,

@@ -9,10 +9,11 @@
 //! first for a linearizable read. After [`Replica::shutdown`], the data directory is unlocked when
 //! the last clone is dropped.
 
+use super::backup::BACKUPS_MAX;
 use super::open::{Flush, Opened, open};
 use super::threads::Threads;
 use crate::cluster::upgrade::{self, FormatBlocker};
-use crate::cluster::{membership, peer_status};
+use crate::cluster::{membership, peer_status, progress};
 use crate::core::proposal_queue::Proposed;
 use crate::core::{Core, clock};
 use crate::format::raft::NodeId;
@@ -22,9 +23,9 @@ use crate::model::request_error::{ForwardError, MembershipError, ProposeError};
 use crate::model::status::{Leadership, RoundTrip, Status};
 use crate::model::timers::Timers;
 use crate::peer::forward::ForwardedHandler;
-use crate::platform::environment::Environment;
+use crate::platform::environment::{Environment, Transport};
 use crate::store::state_machine::CopyEvent;
-use crate::store::{Disk, Folder};
+use crate::store::{Disk, DiskMonitor, Folder};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_FIRST;
@@ -37,7 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::runtime;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Semaphore, broadcast, watch};
 
 /// A durable snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +58,10 @@ pub struct Replica {
 pub(super) struct Inner {
     pub(super) core: Arc<Core>,
     peer_address: SocketAddr,
+    pub(super) disk_monitor: Option<DiskMonitor>,
     flush: Flush,
-    runtime: runtime::Handle,
+    pub(super) runtime: runtime::Handle,
+    pub(super) backups: Arc<Semaphore>,
     /// `None` when running on the caller's runtime.
     _threads: Option<Threads>,
 }
@@ -77,9 +80,23 @@ impl Replica {
     /// # Errors
     /// As [`Replica::open`].
     pub async fn open_with(config: Config, options: Options) -> Result<Replica, ReplicaError> {
+        Replica::open_with_transport(config, options, Environment::machine().transport).await
+    }
+
+    /// Like [`Replica::open_with`], with a custom peer transport such as TLS.
+    ///
+    /// # Errors
+    /// As [`Replica::open`].
+    pub async fn open_with_transport(
+        config: Config,
+        options: Options,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Replica, ReplicaError> {
+        let mut environment = Environment::machine();
+        environment.transport = transport;
         let (threads, runtime) = Threads::start()?;
         let folder = Folder(config.data.clone());
-        let opening = runtime.spawn(open(config, options, Environment::machine(), folder));
+        let opening = runtime.spawn(open(config, options, environment, folder));
         let opened = opening.await.map_err(|_| ReplicaError::Stopped)??;
         Ok(Replica::of(opened, runtime, Some(threads)))
     }
@@ -116,8 +133,10 @@ impl Replica {
             inner: Arc::new(Inner {
                 core: opened.core,
                 peer_address: opened.peer_address,
+                disk_monitor: opened.disk_monitor,
                 flush: opened.flush,
                 runtime,
+                backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
                 _threads: threads,
             }),
         }
@@ -284,14 +303,11 @@ impl Replica {
     /// Polls all peers, then returns the status once each has responded or timed out.
     pub async fn survey(&self) -> Status {
         let core = Arc::clone(&self.inner.core);
-        let asking = self
-            .inner
-            .runtime
-            .spawn(async move { peer_status::poll_all(&core).await });
-        if asking.await.is_err() {
-            tracing::error!("peer status poll was aborted");
-        }
-        self.status()
+        let asking = self.inner.runtime.spawn(async move {
+            peer_status::poll_all(&core).await;
+            progress::status_with_lag(&core).await
+        });
+        asking.await.unwrap_or_else(|_| self.status())
     }
 
     /// The timers in use.
@@ -340,7 +356,7 @@ impl Replica {
     pub async fn take_snapshot(&self) -> Result<SnapshotTaken, ReplicaError> {
         let core = &self.inner.core;
         let wanted = *core.state.applied().borrow();
-        let mut metrics = core.raft.metrics();
+        let metrics = core.raft.metrics();
         loop {
             let taken = metrics.borrow_watched().snapshot.map(|id| id.index);
             if let Some(index) = taken.filter(|index| *index >= wanted) {
@@ -352,9 +368,10 @@ impl Replica {
             asked.map_err(|cause| ReplicaError::Core {
                 cause: Box::new(cause),
             })?;
-            while metrics.borrow_watched().snapshot.map(|id| id.index) == taken {
-                metrics.changed().await.map_err(|_| ReplicaError::Stopped)?;
-            }
+            // An earlier build of the same index changes nothing, hence the timeout.
+            let wait = core.raft.wait(Some(Duration::from_secs(1)));
+            let built = wait.metrics(|it| it.snapshot.map(|id| id.index) != taken, "snapshot");
+            let _ = built.await;
         }
     }
 

@@ -7,8 +7,7 @@
 //! Every node keeps its vote, heartbeat and append connections open to every peer, because a new
 //! leader's lease can be shorter than the time to connect.
 //!
-//! There is no authentication or encryption, so the peer address must be on a private network. TLS
-//! would go between the stream and the framing (`Connection::over`).
+//! Authentication and encryption are up to the transport.
 
 pub(crate) mod acknowledged;
 mod addresses;
@@ -17,3 +16,4 @@ pub(crate) mod connection;
 pub(crate) mod forward;
 pub(crate) mod network;
 pub(crate) mod pre_vote;
+mod queries;

@@ -8,8 +8,7 @@ use super::pre_vote::PreVoteTieBreaker;
 use crate::format::log::MembershipRecord;
 use crate::format::raft::{Membership, Node, NodeId, TypeConfig, Vote};
 use crate::format::wire::{
-    Answer, Candidacy, FormatSupport, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
-    Standing,
+    Answer, Candidacy, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline, Standing,
 };
 use crate::store::snapshot::SnapshotReader;
 use crate::store::state_machine::Snapshot;
@@ -143,23 +142,16 @@ impl Network {
     }
 
     /// Sends a request that is not part of Raft, with a timeout.
-    async fn query(&self, to: NodeId, node: &Node, request: Request) -> Result<Reply, PeerError> {
+    pub(super) async fn query(
+        &self,
+        to: NodeId,
+        node: &Node,
+        request: Request,
+    ) -> Result<Reply, PeerError> {
         let channel = self.channel(to, node, Purpose::Votes);
         let timeout = self.dialer.timers.request_timeout();
         let reply = tokio::time::timeout(timeout, channel.ask(request, Vec::new())).await;
         reply.map_err(std::io::Error::from)?
-    }
-
-    /// Whether a peer allows a newer format.
-    pub(crate) async fn format_support(
-        &self,
-        to: NodeId,
-        node: &Node,
-    ) -> Result<FormatSupport, PeerError> {
-        match self.query(to, node, Request::Format).await?.answer {
-            Answer::Format(support) => Ok(support),
-            other => Err(PeerError::unexpected(&other)),
-        }
     }
 
     /// Sends the local `digest` at `index` and returns the peer's, if it has one.

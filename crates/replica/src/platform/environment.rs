@@ -110,14 +110,21 @@ impl Accept for TcpListener {
 
 /// Disables Nagle's algorithm for small frames, and enables keepalive to detect dead peers on idle
 /// connections.
-fn split(stream: TcpStream) -> io::Result<Stream> {
+///
+/// # Errors
+/// The operating system rejects an option.
+pub fn configure_socket(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    SockRef::from(&stream).set_tcp_keepalive(
+    SockRef::from(stream).set_tcp_keepalive(
         &TcpKeepalive::new()
             .with_time(KEEPALIVE_AFTER)
             .with_interval(KEEPALIVE_EVERY)
             .with_retries(KEEPALIVE_PROBES),
-    )?;
+    )
+}
+
+fn split(stream: TcpStream) -> io::Result<Stream> {
+    configure_socket(&stream)?;
     let (read, write) = stream.into_split();
     Ok(Stream {
         read: Box::new(read),

@@ -4,7 +4,7 @@
 
 use super::snapshot::receive_snapshots;
 use super::{forward, rollback};
-use crate::cluster::{divergence, join, peer_status, upgrade};
+use crate::cluster::{divergence, join, peer_status, progress, upgrade};
 use crate::core::Core;
 use crate::format::raft::{NodeId, TypeConfig};
 use crate::format::wire::{self, Answer, Candidacy, Greeting, Hello, Purpose, Request};
@@ -186,7 +186,8 @@ async fn dispatch(
         }
         Request::Standing => Ok(Answer::Stands(peer_status::local_status(core))),
         Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
-        Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max)),
+        Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max).await),
+        Request::Lag => Ok(progress::handle_lag(core)),
         Request::Announce {
             member,
             join,

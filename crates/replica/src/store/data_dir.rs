@@ -7,8 +7,10 @@ use super::state_machine::StateMachine;
 use crate::format::raft::NodeId;
 use crate::format::snapshot::Identity;
 use crate::model::error::ReplicaError;
+use crate::platform::runtime::random;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,6 +19,39 @@ pub(super) const LOG: &str = "log";
 pub(super) const LOCK: &str = "LOCK";
 /// The identity of the data directory.
 pub(super) const IDENTITY: &str = "IDENTITY";
+/// Exists from before a restore changes anything until it has finished.
+pub(super) const RESTORING: &str = "restore.partial";
+/// A complete recovered store that is being moved into place.
+pub(super) const RECOVERED: &str = "recover.ready";
+/// Generated node ids: short enough to type, and unlikely ever to repeat in one cluster.
+const AUTOMATIC_IDS: Range<NodeId> = 10_000_000..100_000_000;
+
+/// The node id in a data directory, or a random one if it has none. Opening the node stores it.
+///
+/// # Errors
+/// The directory's identity is corrupt or unreadable.
+pub fn automatic_id(directory: &Path) -> Result<NodeId, ReplicaError> {
+    let Range { start, end } = AUTOMATIC_IDS;
+    Ok(match Store::identity(directory)? {
+        Some(identity) => identity.node,
+        None => start + random::<NodeId>() % (end - start),
+    })
+}
+
+/// Keeps a half-built directory from being taken for an empty or damaged one.
+pub(super) fn ensure_not_rebuilding(directory: &Path) -> Result<(), ReplicaError> {
+    for (marker, command) in [(RESTORING, "restore"), (RECOVERED, "recover")] {
+        if directory.join(marker).exists() {
+            return Err(ReplicaError::Invalid {
+                why: format!(
+                    "`fermata {command}` has not finished in {}: wait for it, or run it again",
+                    directory.display()
+                ),
+            });
+        }
+    }
+    Ok(())
+}
 
 /// The expected owner of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +80,7 @@ pub(super) struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    fn take(folder: &Path) -> Result<DirectoryLock, ReplicaError> {
+    pub(super) fn take(folder: &Path) -> Result<DirectoryLock, ReplicaError> {
         let path = folder.join(LOCK);
         let file = OpenOptions::new()
             .create(true)
@@ -76,6 +111,7 @@ impl Store {
     /// The identity file is corrupt or unreadable.
     pub fn identity(folder: &Path) -> Result<Option<Identity>, ReplicaError> {
         ensure_directory(folder)?;
+        ensure_not_rebuilding(folder)?;
         let path = folder.join(LOG).join(IDENTITY);
         match fs::read(&path) {
             Ok(bytes) => match Identity::from_bytes(&bytes) {
@@ -252,7 +288,7 @@ impl Subdirectories {
         let identity = Identity {
             cluster: owner.cluster,
             node: owner.node,
-            store: crate::platform::runtime::random(),
+            store: random(),
         };
         database.set_identity(&identity, false)?;
         let log = LogStore::open(&self.log, lock)?;
@@ -266,7 +302,7 @@ impl Subdirectories {
 }
 
 /// Reports a non-directory path as a configuration error instead of a disk failure.
-fn ensure_directory(path: &Path) -> Result<(), ReplicaError> {
+pub(super) fn ensure_directory(path: &Path) -> Result<(), ReplicaError> {
     if path.exists() && !path.is_dir() {
         return Err(ReplicaError::Invalid {
             why: format!(
@@ -285,7 +321,7 @@ fn hex(id: u128) -> String {
 /// Writes a file atomically and durably.
 #[expect(
     clippy::disallowed_methods,
-    reason = "the only durable rename: the file is synced before it, the directory after"
+    reason = "the file is synced before it, the directory after"
 )]
 fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), ReplicaError> {
     let partial = folder.join(format!("{name}.partial"));

@@ -110,6 +110,7 @@ pub async fn inspect(folder: &Path, scratch: &Path) -> Result<Inspection, Replic
         });
     }
     let _lock = lock(folder)?;
+    data_dir::ensure_not_rebuilding(folder)?;
     copy(folder, scratch)?;
     let found = inspect_copy(folder, scratch).await;
     found.map_err(|error| of_original(error, folder, scratch))
@@ -139,7 +140,7 @@ async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, Repli
         bytes: files.values().sum(),
         ..LogFound::default()
     };
-    replay(&mut store, &mut log)
+    replay(&mut store, &mut log, Replay::Committed)
         .await
         .map_err(ReplicaError::io("reading the log in", scratch))?;
     let (applied, membership) = store
@@ -181,7 +182,7 @@ fn lock(folder: &Path) -> Result<Option<File>, ReplicaError> {
     Ok(Some(file))
 }
 
-fn copy(from: &Path, to: &Path) -> Result<(), ReplicaError> {
+pub(super) fn copy(from: &Path, to: &Path) -> Result<(), ReplicaError> {
     fs::create_dir_all(to).map_err(ReplicaError::io("creating", to))?;
     let entries = fs::read_dir(from).map_err(ReplicaError::io("reading", from))?;
     for entry in entries {
@@ -281,14 +282,29 @@ fn snapshots(
     Ok((found, flaw))
 }
 
-/// Reads every entry, and applies those that are committed and not yet in the snapshot.
-async fn replay(store: &mut Store, found: &mut LogFound) -> io::Result<()> {
+/// Which entries to apply.
+#[derive(Clone, Copy)]
+pub(super) enum Replay {
+    Committed,
+    All,
+}
+
+/// Reads every entry, and applies the selected ones that are not yet in the snapshot.
+pub(super) async fn replay(
+    store: &mut Store,
+    found: &mut LogFound,
+    which: Replay,
+) -> io::Result<()> {
     let state = store.log.get_log_state().await?;
     let committed = store.log.read_committed().await?;
     let (applied, _) = store.machine.applied_state().await?;
     found.purged = state.last_purged_log_id.map(Into::into);
     found.last = state.last_log_id.map(Into::into);
     found.committed = committed.map(Into::into);
+    let until = match which {
+        Replay::Committed => committed,
+        Replay::All => state.last_log_id,
+    };
     let mut next = state.last_purged_log_id.map_or(0, |id| id.index + 1);
     let end = state.last_log_id.map_or(0, |id| id.index + 1);
     while next < end {
@@ -300,7 +316,7 @@ async fn replay(store: &mut Store, found: &mut LogFound) -> io::Result<()> {
         found.entries += entries.len() as u64;
         let due = entries
             .into_iter()
-            .filter(|entry| Some(entry.log_id) > applied && Some(entry.log_id) <= committed);
+            .filter(|entry| Some(entry.log_id) > applied && Some(entry.log_id) <= until);
         apply(&mut store.machine, due.collect()).await?;
     }
     Ok(())
@@ -311,7 +327,7 @@ async fn apply(machine: &mut StateMachine, entries: Vec<LogEntry>) -> io::Result
     machine.apply(futures_util::stream::iter(entries)).await
 }
 
-fn counted(pool: &Pool, applied: Option<LogId>) -> StateFound {
+pub(super) fn counted(pool: &Pool, applied: Option<LogId>) -> StateFound {
     let now = pool.stamp().at;
     let count = |count: usize| count as u64;
     StateFound {
@@ -327,7 +343,7 @@ fn counted(pool: &Pool, applied: Option<LogId>) -> StateFound {
 }
 
 /// Rewrites an error's path from the copy to the original.
-fn of_original(error: ReplicaError, folder: &Path, scratch: &Path) -> ReplicaError {
+pub(super) fn of_original(error: ReplicaError, folder: &Path, scratch: &Path) -> ReplicaError {
     let original = |path: PathBuf| match path.strip_prefix(scratch) {
         Ok(rest) if rest.as_os_str().is_empty() => folder.to_path_buf(),
         Ok(rest) => folder.join(rest),

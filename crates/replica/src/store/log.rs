@@ -16,6 +16,7 @@
 //! which is rejected as corruption.
 
 use super::data_dir::DirectoryLock;
+use super::monitor::{DiskMonitor, SyncTimer};
 use crate::format::log::{LogId, StoredPayload, Vote, payload_bytes};
 use crate::format::raft::{self, LogEntry, TypeConfig};
 use crate::model::error::ReplicaError;
@@ -76,14 +77,19 @@ impl raft_log::Types for LogTypes {
 pub struct Flushed(Option<Waiting>);
 
 enum Waiting {
-    Raft(IOFlushed<TypeConfig>),
+    Raft(IOFlushed<TypeConfig>, Option<SyncTimer>),
     Call(oneshot::Sender<io::Result<()>>),
 }
 
 impl Flushed {
     fn respond(&mut self, result: io::Result<()>) {
         match self.0.take() {
-            Some(Waiting::Raft(callback)) => callback.io_completed(result),
+            Some(Waiting::Raft(callback, timer)) => {
+                if let Some(timer) = timer {
+                    timer.finish();
+                }
+                callback.io_completed(result);
+            }
             // The receiver may have been dropped.
             Some(Waiting::Call(sender)) => drop(sender.send(result)),
             None => {}
@@ -111,6 +117,7 @@ fn stopped() -> io::Error {
 #[derive(Clone, Debug)]
 pub struct LogStore {
     log: Arc<RwLock<RaftLog<LogTypes>>>,
+    pub(super) monitor: DiskMonitor,
     _lock: Arc<DirectoryLock>,
 }
 
@@ -147,6 +154,7 @@ impl LogStore {
             .map_err(ReplicaError::io("syncing", folder))?;
         Ok(LogStore {
             log: Arc::new(RwLock::new(log)),
+            monitor: DiskMonitor::new(folder),
             _lock: Arc::clone(lock),
         })
     }
@@ -359,7 +367,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let flushed = Flushed(Some(Waiting::Raft(callback)));
+        let flushed = Flushed(Some(Waiting::Raft(callback, self.monitor.start_sync())));
         let mut log = self.write();
         log.append(
             entries

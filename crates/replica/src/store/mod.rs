@@ -23,12 +23,15 @@ pub mod state_machine;
 pub(crate) mod data_dir;
 mod database;
 mod inspection;
+mod monitor;
 mod partial_snapshot;
+pub(crate) mod rebuild;
 mod restore;
 
 pub use data_dir::{Owner, Store};
 pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect};
 pub use log::LogStore;
+pub use monitor::{DiskMonitor, DiskUsage};
 pub use snapshot::{Generations, Recovery, SnapshotReader, SnapshotWriter};
 
 use self::state_machine::StateMachine;
@@ -56,6 +59,11 @@ pub trait Disk: Send + 'static {
     /// It is locked, incomplete, corrupt or another node's. Nothing is changed then.
     fn open(self, owner: Owner) -> Result<(Self::Log, StateMachine), ReplicaError>;
 
+    /// Measures the storage, if it is a real directory.
+    fn monitor(_log: &Self::Log) -> Option<DiskMonitor> {
+        None
+    }
+
     /// Waits until all log writes are durable.
     fn flush(log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send;
 }
@@ -75,6 +83,10 @@ impl Disk for Folder {
     fn open(self, owner: Owner) -> Result<(LogStore, StateMachine), ReplicaError> {
         let store = Store::open(&self.0, owner)?;
         Ok((store.log, store.machine))
+    }
+
+    fn monitor(log: &LogStore) -> Option<DiskMonitor> {
+        Some(log.monitor.clone())
     }
 
     fn flush(log: &LogStore) -> impl Future<Output = io::Result<()>> + Send {

@@ -27,12 +27,20 @@ impl RowRestore {
     }
 
     pub(crate) fn finish(self, manifest: &Manifest) -> Result<Pool, String> {
-        let found = (self.rows, self.bytes, self.checksum.finalize());
+        let found = (self.rows, self.bytes, self.checksum.clone().finalize());
         let wanted = (manifest.rows, manifest.bytes, manifest.checksum);
-        if found != wanted || !self.reader.is_empty() {
+        if found != wanted {
             return Err(format!(
                 "invalid (rows, bytes, checksum): got {found:?}, expected {wanted:?}"
             ));
+        }
+        self.into_pool()
+    }
+
+    /// Ends a stream whose length and checksum the caller has verified.
+    pub(crate) fn into_pool(self) -> Result<Pool, String> {
+        if !self.reader.is_empty() {
+            return Err("the last row is truncated".to_owned());
         }
         self.restore.finish().map_err(|why| why.to_string())
     }

@@ -3,8 +3,10 @@
 #![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
 
 mod addresses;
+mod backups;
 mod clocks;
 mod divergence;
+mod formation;
 mod forwarding;
 mod harness;
 mod leases;

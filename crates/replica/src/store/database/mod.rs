@@ -433,7 +433,7 @@ pub(super) fn key_number(key: &[u8]) -> u64 {
     clippy::disallowed_methods,
     reason = "opening is blocking anyway, and a lock release has no notification"
 )]
-fn await_closed(folder: &Path) -> Result<(), ReplicaError> {
+pub(super) fn await_closed(folder: &Path) -> Result<(), ReplicaError> {
     if !exists(folder) {
         return Ok(());
     }

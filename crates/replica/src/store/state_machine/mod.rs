@@ -113,6 +113,11 @@ impl Shared {
         self.lock().history.at(index)
     }
 
+    /// The newest durable snapshot.
+    pub(crate) fn snapshot(&self) -> Option<Snapshot> {
+        self.lock().current()
+    }
+
     /// The last applied index and its digest.
     pub(crate) fn last_digest(&self) -> Option<(u64, u64)> {
         self.lock().history.last()
@@ -231,6 +236,20 @@ impl StateMachine {
     #[must_use]
     pub fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared)
+    }
+
+    /// Takes the pool, with the last applied entry.
+    pub(super) fn into_state(self) -> (Option<LogId>, Pool) {
+        let mut machine = self.shared.lock();
+        (machine.applied, std::mem::take(&mut machine.pool))
+    }
+
+    /// Sets the state of a new store. It is durable only after a snapshot.
+    pub(super) fn seed(&self, pool: Pool, applied: LogId, membership: StoredMembership) {
+        let mut machine = self.shared.lock();
+        machine.pool = pool;
+        machine.applied = Some(applied);
+        machine.membership = membership;
     }
 
     /// The snapshot store.

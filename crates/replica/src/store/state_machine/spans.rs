@@ -21,12 +21,13 @@ pub(crate) fn emit(checks: &[RateCheck]) {
             Style::Sliding => "sliding",
             Style::TokenBucket => "token_bucket",
         };
+        // OpenTelemetry would export unsigned numbers as strings.
         let span = tracing::info_span!(
             target: RATE_SPANS_TARGET,
             "rate_limit_check",
             rate_limit.key = &*check.key,
-            rate_limit.count = check.count,
-            rate_limit.window_seconds = check.window_s,
+            rate_limit.count = i64::from(check.count),
+            rate_limit.window_seconds = i64::from(check.window_s),
             rate_limit.style = style,
             rate_limit.outcome = check.outcome.word(),
         );

@@ -1,0 +1,96 @@
+//! Replication progress as seen from any node: the members' lag, and catching up for a read.
+
+use crate::core::Core;
+use crate::format::raft::NodeId;
+use crate::format::wire::Answer;
+use crate::model::status::Status;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::{sleep, timeout};
+
+/// The first format whose binaries understand `Request::Lag`.
+const LAG_REQUEST_SINCE: u32 = 2;
+
+/// Responds to a lag request. The list is empty unless this node is the leader.
+pub(crate) fn handle_lag(core: &Core) -> Answer {
+    let members = Status::of(core).members.into_iter();
+    Answer::Lag(
+        members
+            .filter_map(|it| Some((it.member.node, it.lag?)))
+            .collect(),
+    )
+}
+
+/// This node's status, with the lag filled in on a follower too. Expects recent status reports.
+pub(crate) async fn status_with_lag(core: &Core) -> Status {
+    let leader = core.other_leader();
+    let Some((report, leader)) = leader.and_then(|it| Some((core.report(it.node)?, it))) else {
+        return Status::of(core);
+    };
+    let mut lags = BTreeMap::new();
+    if report.format_max >= LAG_REQUEST_SINCE
+        && let Ok(known) = core.network.lag(leader.node, &leader.to_node()).await
+    {
+        lags.extend(known);
+    }
+    let mut status = Status::of(core);
+    for member in &mut status.members {
+        // An older leader cannot be asked, but the reports cover the reachable members.
+        let last_log = member.report.as_ref().and_then(|it| it.last_log);
+        let estimate = || Some(report.last_log?.saturating_sub(last_log?));
+        member.lag = lags.get(&member.member.node).copied().or_else(estimate);
+    }
+    status
+}
+
+/// Waits until this node has applied every write that was acknowledged before the call. Never
+/// returns without a quorum.
+pub(crate) async fn catch_up(core: &Core) {
+    let mut applied = core.state.applied();
+    let mut target = u64::MAX;
+    loop {
+        // Asked repeatedly, because a new leader may discard the end of a log.
+        let index = if core.other_leader().is_some() {
+            quorum_last_index(core).await
+        } else {
+            core.read_index.confirm().await.ok().map(|()| 0)
+        };
+        target = target.min(index.unwrap_or(u64::MAX));
+        let reached = applied.wait_for(|applied| *applied >= target);
+        if matches!(timeout(core.timers.lease(), reached).await, Ok(Ok(_))) {
+            return;
+        }
+        sleep(core.timers.heartbeat()).await;
+    }
+}
+
+/// The highest log index in a quorum that includes the leader, which bounds every committed entry.
+/// Unlike asking for a read index, this works with a leader of any release.
+async fn quorum_last_index(core: &Core) -> Option<u64> {
+    let leader = core.other_leader()?.node;
+    let members = core.members();
+    let mut last = core.raft.metrics().borrow_watched().last_log_index;
+    let mut responded: BTreeSet<NodeId> = BTreeSet::from([core.node]);
+    let mut pending = FuturesUnordered::new();
+    for (&node, at) in members.nodes() {
+        if node != core.node {
+            pending.push(async move { (node, core.network.standing(node, at).await) });
+        }
+    }
+    while let Some((node, response)) = pending.next().await {
+        let Ok((standing, _)) = response else {
+            continue;
+        };
+        responded.insert(node);
+        last = last.max(standing.last_log).max(standing.applied);
+        let mut configs = members.get_joint_config().iter();
+        if responded.contains(&leader)
+            && configs.all(|voters| 2 * voters.intersection(&responded).count() > voters.len())
+        {
+            return last;
+        }
+    }
+    None
+}

@@ -1,0 +1,32 @@
+//! Status requests that only peers with format 2 or later understand.
+
+use super::connection::PeerError;
+use super::network::Network;
+use crate::format::raft::{Node, NodeId};
+use crate::format::wire::{Answer, FormatSupport, Request};
+
+impl Network {
+    /// Whether a peer allows a newer format.
+    pub(crate) async fn format_support(
+        &self,
+        to: NodeId,
+        node: &Node,
+    ) -> Result<FormatSupport, PeerError> {
+        match self.query(to, node, Request::Format).await?.answer {
+            Answer::Format(support) => Ok(support),
+            other => Err(PeerError::unexpected(&other)),
+        }
+    }
+
+    /// Each member's lag, according to the leader `to`.
+    pub(crate) async fn lag(
+        &self,
+        to: NodeId,
+        node: &Node,
+    ) -> Result<Vec<(NodeId, u64)>, PeerError> {
+        match self.query(to, node, Request::Lag).await?.answer {
+            Answer::Lag(members) => Ok(members),
+            other => Err(PeerError::unexpected(&other)),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Measures the data directory, for metrics.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use std::{fmt, fs, io};
+
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+type SyncObserver = Arc<dyn Fn(Duration) + Send + Sync>;
+
+/// Reports the size of a node's data directory and the latency of its log.
+#[derive(Clone)]
+pub struct DiskMonitor {
+    log_dir: PathBuf,
+    observer: Arc<OnceLock<SyncObserver>>,
+}
+
+/// The space that a node uses and has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskUsage {
+    /// Space allocated to the write-ahead log.
+    pub log_bytes: u64,
+    /// Space allocated to the snapshot database.
+    pub state_bytes: u64,
+    /// Space on the log's file system that an unprivileged process can still use.
+    pub available_bytes: u64,
+    /// The size of that file system.
+    pub capacity_bytes: u64,
+}
+
+/// Times one append until it is durable.
+pub(super) struct SyncTimer {
+    observer: SyncObserver,
+    started: Instant,
+}
+
+impl SyncTimer {
+    pub(super) fn finish(self) {
+        (self.observer)(self.started.elapsed());
+    }
+}
+
+impl DiskMonitor {
+    pub(super) fn new(log_dir: &Path) -> Self {
+        Self {
+            log_dir: log_dir.to_owned(),
+            observer: Arc::default(),
+        }
+    }
+
+    /// Calls `observer` with the time that each log append took to become durable. It runs on the
+    /// log's writer thread and must not block. Only the first observer is kept.
+    pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
+        self.observer.get_or_init(|| Arc::new(observer));
+    }
+
+    pub(super) fn start_sync(&self) -> Option<SyncTimer> {
+        Some(SyncTimer {
+            observer: Arc::clone(self.observer.get()?),
+            started: Instant::now(),
+        })
+    }
+
+    /// Measures the directory. This blocks on the file system.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn usage(&self) -> io::Result<DiskUsage> {
+        let file_system = rustix::fs::statvfs(&self.log_dir)?;
+        Ok(DiskUsage {
+            log_bytes: allocated_bytes(&self.log_dir)?,
+            state_bytes: allocated_bytes(&self.log_dir.with_file_name(super::database::FOLDER))?,
+            available_bytes: file_system.f_bavail.saturating_mul(file_system.f_frsize),
+            capacity_bytes: file_system.f_blocks.saturating_mul(file_system.f_frsize),
+        })
+    }
+}
+
+impl fmt::Debug for DiskMonitor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("DiskMonitor").field(&self.log_dir).finish()
+    }
+}
+
+fn allocated_bytes(dir: &Path) -> io::Result<u64> {
+    let mut total = 0;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        total += match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path())?,
+            Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
+            // The stores delete files at any time.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(total)
+}

@@ -1,0 +1,106 @@
+//! Reads and verifies the state that a new cluster starts from.
+
+use crate::format::backup::{Verifier, damaged};
+use crate::format::log::LogId;
+use crate::format::snapshot::{Identity, stream_format};
+use crate::model::error::ReplicaError;
+use crate::store::data_dir::{LOG, Owner, Store};
+use crate::store::database;
+use crate::store::inspection::{self, LogFound, Replay};
+use crate::store::restore::RowRestore;
+use fermata_pool::Pool;
+use fermata_pool::format::FORMAT_LATEST;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+const PIECE_BYTES: u64 = 256 << 10;
+
+/// The state of the old cluster.
+pub(super) struct Source {
+    pub(super) cluster: u128,
+    pub(super) last: LogId,
+    /// When the state was current, in Unix microseconds.
+    pub(super) at_us: i64,
+    pub(super) pool: Box<Pool>,
+}
+
+/// Reads the file once, so it may be a pipe.
+pub(super) fn read_backup(path: &Path) -> Result<Source, ReplicaError> {
+    let source = File::open(path)
+        .map_err(Into::into)
+        .and_then(|file| decode(&file));
+    source.map_err(|error| ReplicaError::Invalid {
+        why: format!("cannot restore {}: {error}", path.display()),
+    })
+}
+
+fn decode(file: &File) -> Result<Source, Box<dyn std::error::Error>> {
+    let (mut verifier, mut rows) = (Verifier::default(), RowRestore::default());
+    let (mut piece, mut format) = (Vec::new(), None);
+    // Reported last, since a wrong checksum or a newer format explains it better.
+    let mut decoded = Ok(());
+    while file.take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
+        let stream = verifier.push(&piece)?;
+        format.get_or_insert_with(|| stream_format(stream));
+        decoded = decoded.and_then(|()| rows.push(stream));
+        piece.clear();
+    }
+    let header = verifier.finish()?;
+    if let Some(format) = format.flatten().filter(|format| *format > FORMAT_LATEST) {
+        let why = format!("it has format {format}, but this binary supports up to {FORMAT_LATEST}");
+        return Err(why.into());
+    }
+    let pool = decoded.and_then(|()| rows.into_pool()).map_err(damaged)?;
+    check(&pool).map_err(damaged)?;
+    Ok(Source {
+        cluster: header.cluster,
+        last: header.last,
+        at_us: header.taken_at_us,
+        pool: Box::new(pool),
+    })
+}
+
+/// Works on a copy, because opening a store writes to it.
+pub(super) async fn read_directory(
+    directory: &Path,
+    copy: &Path,
+    identity: Identity,
+) -> Result<Source, ReplicaError> {
+    for name in [LOG, database::FOLDER] {
+        inspection::copy(&directory.join(name), &copy.join(name))?;
+    }
+    let source = replay(copy, identity).await;
+    database::await_closed(&copy.join(database::FOLDER))?;
+    source.map_err(|error| inspection::of_original(error, directory, copy))
+}
+
+async fn replay(copy: &Path, identity: Identity) -> Result<Source, ReplicaError> {
+    let Identity { cluster, node, .. } = identity;
+    let mut store = Store::open(copy, Owner { cluster, node })?;
+    // The stored commit index lags, so later entries may have been acknowledged too.
+    inspection::replay(&mut store, &mut LogFound::default(), Replay::All)
+        .await
+        .map_err(ReplicaError::io("reading the log in", copy))?;
+    let (last, pool) = store.machine.into_state();
+    let last = last.ok_or_else(|| ReplicaError::Invalid {
+        why: format!(
+            "node {node} never received any data: recover another node, or restore a backup"
+        ),
+    })?;
+    check(&pool).map_err(|why| ReplicaError::Damaged {
+        file: copy.to_path_buf(),
+        why,
+    })?;
+    Ok(Source {
+        cluster,
+        last: last.into(),
+        at_us: pool.stamp().at.us(),
+        pool: Box::new(pool),
+    })
+}
+
+fn check(pool: &Pool) -> Result<(), String> {
+    pool.check_invariants()
+        .map_err(|why| format!("the state violates an invariant: {why}"))
+}

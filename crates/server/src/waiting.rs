@@ -1,0 +1,42 @@
+//! Serves HTTP while a node waits for its cluster to form.
+
+use axum::Router;
+use axum::routing::get;
+use fermata_api::routes::LIVEZ;
+use socket2::SockRef;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::config::Options;
+use crate::listener::{ServeError, listen};
+use crate::protocol::response::ApiError;
+
+const CONNECTIONS_MAX: usize = 256;
+
+/// Runs `opening` and returns its result. Meanwhile the liveness probe succeeds, and every other
+/// request gets `no_leader`, so that clients try another node.
+///
+/// # Errors
+/// The listening socket failed permanently.
+pub async fn serve_waiting<T>(
+    listener: &TcpListener,
+    options: &Options,
+    opening: impl Future<Output = T>,
+) -> Result<T, ServeError> {
+    let listener = SockRef::from(listener)
+        .try_clone()
+        .and_then(|socket| TcpListener::from_std(socket.into()))
+        .map_err(ServeError::Accept)?;
+    let router = Router::new()
+        .route(LIVEZ, get(|| async { "alive\n" }))
+        .fallback(|| async {
+            ApiError::no_leader("this node is starting or waiting for its cluster")
+        });
+    let (close, _) = watch::channel(false);
+    let never = std::future::pending();
+    // Open connections are dropped with the server, so that a slow client cannot delay the start.
+    tokio::select! {
+        opened = opening => Ok(opened),
+        Err(error) = listen(listener, router, CONNECTIONS_MAX, options, never, close) => Err(error),
+    }
+}
