@@ -22,6 +22,19 @@ pub(crate) struct ClusterArgs {
 enum ClusterAction {
     /// Show the nodes, the leader, replication progress and round trips
     Status,
+    /// Check that the cluster has a leader with a quorum
+    #[command(after_help = "\
+Reports the view of the first node that responds; pass a single --url to check a particular node.
+
+Exit codes:
+  0  the cluster has a quorum
+  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter
+  5  there is no quorum, or no node responds")]
+    Health {
+        /// Also fail if a member is unreachable or not yet a voter
+        #[arg(long)]
+        strict: bool,
+    },
     /// Add a node (`fermata serve --join` does this automatically)
     #[command(after_help = "\
 Example:
@@ -65,6 +78,9 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
                 let peers = status.network.as_ref().map_or(&[][..], |it| &it.peers);
                 return printer.show(&status, |printer| details(&status.cluster, peers, printer));
             }
+            ClusterAction::Health { strict } => {
+                return health(&client.cluster().await?, *strict, printer);
+            }
             ClusterAction::Add {
                 id,
                 peer,
@@ -91,6 +107,55 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
         };
         printer.show(&view, |printer| details(&view, &[], printer))
     })
+}
+
+fn health(view: &ClusterView, strict: bool, printer: Printer) -> Result<(), CommandError> {
+    let problem = |node: &NodeView| {
+        let what = match node.role {
+            Role::Unreachable => "is unreachable",
+            _ if !node.voter => "is not yet a voter",
+            _ => return None,
+        };
+        Some(format!("node {} at {} {what}", node.id, node.peer_address))
+    };
+    let problems: Vec<String> = view.nodes.iter().filter_map(problem).collect();
+    let voters = || view.nodes.iter().filter(|node| node.voter);
+    let reachable = voters()
+        .filter(|node| node.role != Role::Unreachable)
+        .count();
+    let (voters, leader) = (voters().count(), view.leader.filter(|_| view.has_quorum));
+    let (status, tone) = match leader {
+        None => ("unavailable", Tone::Bad),
+        Some(_) if problems.is_empty() => ("healthy", Tone::Good),
+        Some(_) => ("degraded", Tone::Busy),
+    };
+    let summary = serde_json::json!({
+        "status": status,
+        "cluster_id": view.cluster_id,
+        "node": view.node,
+        "leader": leader,
+        "voters": voters,
+        "reachable_voters": reachable,
+        "problems": problems,
+    });
+    let shown = printer.show(&summary, |printer| {
+        let status = printer.paint(tone, status);
+        let leader = leader.map_or("no leader".to_owned(), |id| {
+            format!("node {id} is the leader")
+        });
+        let head = format!("{status}: {leader}, {reachable} of {voters} voters reachable\n");
+        problems
+            .iter()
+            .fold(head, |text, it| text + "  " + &printable(it) + "\n")
+    });
+    // A closed pipe must not turn a failed check into success.
+    match leader {
+        None => Err(CommandError::NoQuorum { node: view.node }),
+        Some(_) if strict && !problems.is_empty() => {
+            Err(CommandError::Failed("the cluster is degraded".into()))
+        }
+        Some(_) => shown,
+    }
 }
 
 fn details(view: &ClusterView, peers: &[PeerRoundTrip], printer: Printer) -> String {
