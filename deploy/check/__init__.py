@@ -1,0 +1,1 @@
+"""Checks the deployment files. Run it as scripts/check-deploy."""
