@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{error, info, warn};
 
 use super::journal::Journal;
+use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
 use crate::text::error_chain;
 
@@ -127,7 +128,8 @@ impl Execution {
             output,
         } = process;
         let mut tail = Tail::new(output);
-        let input = feed(input, &self.server, &run.offer);
+        let request = request(&self.server, &run.offer, run.traceparent());
+        let input = feed(input, &request, &run.offer);
         let mut stopping = Stopping::default();
         let waited = {
             let mut input = std::pin::pin!(input);
@@ -231,7 +233,7 @@ fn kill_reason(stop: Stop) -> &'static str {
 }
 
 /// Builds the job's environment variables.
-fn request(server: &str, offer: &Offer) -> ExecRequest {
+fn request(server: &str, offer: &Offer, traceparent: Option<&str>) -> ExecRequest {
     let place = offer.start_index;
     let mut request = ExecRequest::default();
     let attempt = offer.attempt.to_string();
@@ -249,6 +251,8 @@ fn request(server: &str, offer: &Offer) -> ExecRequest {
         ("FERMATA_START_AT_US", Some(&*start_at_us)),
         ("FERMATA_START_INDEX", Some(&*start_index)),
         // `None` removes values that the worker inherited from an outer job.
+        (TRACEPARENT, traceparent),
+        ("TRACESTATE", None),
         ("FERMATA_EVENT", offer.event.as_deref()),
         (
             "FERMATA_PARAMS",
@@ -262,10 +266,10 @@ fn request(server: &str, offer: &Offer) -> ExecRequest {
 
 /// Sends the exec request, then any parameters. The future writes what did not fit into the pipe,
 /// and ignores errors because a command need not read its input.
-fn feed(mut input: Sender, server: &str, offer: &Offer) -> impl Future<Output = ()> {
+fn feed(mut input: Sender, request: &ExecRequest, offer: &Offer) -> impl Future<Output = ()> {
     let params = offer.params.as_ref().map(|params| params.as_json());
     let params = params.unwrap_or_default().as_bytes();
-    let bytes = [&request(server, offer).to_bytes(), params].concat();
+    let bytes = [&request.to_bytes(), params].concat();
     // Write now, without blocking. Tokio would wait for its next poll, after all other pending
     // starts.
     let written = rustix::io::write(&input, &bytes).unwrap_or(0);

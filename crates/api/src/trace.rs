@@ -1,0 +1,17 @@
+//! W3C trace context (S61).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The request header that carries the caller's trace context. An invalid value is ignored.
+pub const TRACEPARENT: &str = "traceparent";
+
+/// Further fields of a [`PollAnswer`](crate::servers::PollAnswer), in the same JSON object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PollTraces {
+    /// The `traceparent` of each job that this poll confirmed and that has one, by job id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub traceparents: BTreeMap<String, String>,
+}

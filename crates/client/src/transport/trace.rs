@@ -1,0 +1,33 @@
+//! Sends the caller's trace context with launches (S61).
+
+use fermata_api::routes;
+use fermata_api::trace::TRACEPARENT;
+use http::{HeaderValue, Method, Request};
+
+use super::Client;
+
+/// Version 0 has 55 bytes, and later versions may append fields.
+const TRACEPARENT_BYTES_MAX: usize = 512;
+
+impl Client {
+    /// Returns a clone that launches jobs and acquires permits with this W3C `traceparent`. An
+    /// invalid value is ignored.
+    #[must_use]
+    pub fn with_traceparent(&self, traceparent: &str) -> Self {
+        let value = HeaderValue::from_str(traceparent).ok();
+        Self {
+            traceparent: value.filter(|value| value.len() <= TRACEPARENT_BYTES_MAX),
+            ..self.clone()
+        }
+    }
+
+    /// Only launches get the header. Lease renewals and long polls would flood the trace.
+    pub(super) fn add_traceparent<B>(&self, request: &mut Request<B>) {
+        if let Some(value) = &self.traceparent
+            && request.method() == Method::POST
+            && request.uri().path().ends_with(routes::JOBS)
+        {
+            request.headers_mut().insert(TRACEPARENT, value.clone());
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Carries W3C trace context from a launch to the worker that runs the job (S61).
+
+use axum::extract::Request;
+use fermata_api::servers::PollAnswer;
+use fermata_api::trace::{PollTraces, TRACEPARENT};
+use fermata_pool::Pool;
+use fermata_pool::format::TRACE_CONTEXT;
+use fermata_pool::trace::TraceContext;
+use http::HeaderMap;
+use serde::Serialize;
+
+use crate::state::AppState;
+
+/// Reads `traceparent`. An invalid or repeated header counts as absent.
+pub(crate) fn of_headers(headers: &HeaderMap) -> Option<TraceContext> {
+    let mut values = headers.get_all(TRACEPARENT).iter();
+    let only = values.next().filter(|_| values.next().is_none())?;
+    TraceContext::parse(only.to_str().ok()?)
+}
+
+/// The context to store with the request's jobs. Proxies add the header unasked, so on an older
+/// format it is dropped and the launch proceeds.
+pub(crate) fn of_launch(app: &AppState, request: &Request) -> Option<TraceContext> {
+    of_headers(request.headers()).filter(|_| app.replica.read(Pool::format) >= TRACE_CONTEXT)
+}
+
+/// A poll response with the trace contexts of the jobs that it confirms.
+#[derive(Serialize)]
+pub(crate) struct TracedPoll {
+    #[serde(flatten)]
+    answer: PollAnswer,
+    #[serde(flatten)]
+    traces: PollTraces,
+}
+
+impl TracedPoll {
+    pub(crate) fn new(app: &AppState, answer: PollAnswer) -> Self {
+        let mut traces = PollTraces::default();
+        if !answer.started.is_empty() {
+            let confirmed = answer
+                .started
+                .iter()
+                .filter(|result| result.error.is_none());
+            app.replica.read(|pool| {
+                traces.traceparents.extend(confirmed.filter_map(|result| {
+                    let context = pool.trace_context(&result.job)?;
+                    Some((result.job.clone(), context.to_string()))
+                }));
+            });
+        }
+        Self { answer, traces }
+    }
+}
