@@ -1,17 +1,22 @@
-//! Sets up logging to stderr.
+//! Sets up logging to stderr, and span export for nodes.
 //!
 //! A separate thread writes the log. If the reader stalls, lines are dropped, so that a node does
 //! not lose leadership and a worker does not lose its jobs.
 
 use std::io::stderr;
 
+use fermata_server::REQUEST_SPANS_TARGET;
 use serde::{Deserialize, Serialize};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
+use super::otlp::Exporter;
 use super::printer::{Format, Printer, stderr_is_writable};
 use crate::error::CommandError;
+use crate::text::error_chain;
 
 /// Raft and its storage log only problems. Rate limit spans (S44) are opt-in.
 const FILTER_DEFAULT: &str =
@@ -64,30 +69,43 @@ impl LogArgs {
 
     /// Starts logging until the guard is dropped. Call it only once.
     pub(crate) fn start(&self) -> Result<Log, CommandError> {
-        start(self.filter(), self.log_format)
+        start(self.filter(), self.log_format, None)
+    }
+
+    /// Like [`LogArgs::start`], and exports spans if the `OTEL_*` variables ask for it.
+    pub(crate) fn start_for_node(&self) -> Result<Log, CommandError> {
+        match Exporter::from_environment() {
+            Ok(exporter) => start(self.filter(), self.log_format, exporter),
+            // Platforms set these variables for all processes, so they must not stop a node.
+            Err(error) => self.start().inspect(|_| {
+                tracing::error!(error = error_chain(&error), "span export is off");
+            }),
+        }
     }
 
     /// Like [`LogArgs::start`], but defaults to warnings and errors.
     pub(crate) fn start_quietly(&self) -> Result<Log, CommandError> {
-        start(self.filter_or(FILTER_QUIET), self.log_format)
+        start(self.filter_or(FILTER_QUIET), self.log_format, None)
     }
 }
 
 /// Logs only the client's warnings about unknown response data, for commands without a log.
 pub(crate) fn start_response_warnings(format: Format) -> Result<Log, CommandError> {
     let format = matches!(format, Format::Json).then_some(LogFormat::Json);
-    start("fermata_client::response=warn".to_owned(), format)
+    start("fermata_client::response=warn".to_owned(), format, None)
 }
 
-/// Flushes the log for up to a second when dropped.
+/// Flushes the spans, then the log for up to a second, when dropped.
 #[derive(Debug)]
 #[must_use = "logging stops when this is dropped"]
 pub(crate) struct Log {
+    exporter: Option<Exporter>,
     writer: Option<WorkerGuard>,
 }
 
 impl Drop for Log {
     fn drop(&mut self) {
+        drop(self.exporter.take());
         if !stderr_is_writable() {
             // Skip the flush, which would time out and report that on stdout.
             std::mem::forget(self.writer.take());
@@ -95,8 +113,15 @@ impl Drop for Log {
     }
 }
 
-fn start(filter: String, format: Option<LogFormat>) -> Result<Log, CommandError> {
-    let parsed = EnvFilter::try_new(&filter).map_err(|error| CommandError::Setting {
+fn start(
+    filter: String,
+    format: Option<LogFormat>,
+    exporter: Option<Exporter>,
+) -> Result<Log, CommandError> {
+    // Request spans are for export only. The debug log has its own line for each request.
+    let level = if filter.is_empty() { "error" } else { &filter };
+    let directives = format!("{REQUEST_SPANS_TARGET}=off,{level}");
+    let parsed = EnvFilter::try_new(directives).map_err(|error| CommandError::Setting {
         name: "--log",
         given: filter,
         allowed: format!("expected a filter such as info,fermata_replica=debug: {error}"),
@@ -105,18 +130,27 @@ fn start(filter: String, format: Option<LogFormat>) -> Result<Log, CommandError>
         .buffered_lines_limit(WAITING_LINES_MAX)
         .thread_name("log")
         .finish(stderr());
-    let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(parsed)
+    let log = tracing_subscriber::fmt::layer()
         .with_span_events(FmtSpan::CLOSE)
         // Reporting a failed write to stderr on stderr would panic.
         .log_internal_errors(false)
         .with_ansi(Printer::errors(Format::Text).has_colours())
         .with_writer(writer);
-    match format.unwrap_or_default() {
-        LogFormat::Text => subscriber.init(),
-        LogFormat::Json => subscriber.json().init(),
+    let log = match format.unwrap_or_default() {
+        LogFormat::Text => log.boxed(),
+        LogFormat::Json => log.json().boxed(),
+    };
+    let registry = tracing_subscriber::registry();
+    match &exporter {
+        Some(exporter) => registry
+            .with(log.with_filter(parsed))
+            .with(exporter.layer())
+            .init(),
+        // A global filter is cheaper than one per layer.
+        None => registry.with(log).with(parsed).init(),
     }
     Ok(Log {
+        exporter,
         writer: Some(guard),
     })
 }

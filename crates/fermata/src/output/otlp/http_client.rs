@@ -1,0 +1,67 @@
+//! The exporter's HTTP client.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use fermata_tls::{Connector, HttpConnector};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use super::settings::Settings;
+use crate::text::error_chain;
+
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct CollectorClient {
+    client: Client<Connector, Full<Bytes>>,
+    /// The SDK's thread has no runtime of its own.
+    runtime: Handle,
+    timeout: Duration,
+    is_failing: AtomicBool,
+}
+
+impl CollectorClient {
+    pub(super) fn new(settings: &Settings, runtime: Handle) -> Self {
+        let mut tcp = HttpConnector::new();
+        tcp.set_nodelay(true);
+        Self {
+            client: Client::builder(TokioExecutor::new()).build(settings.trust.connector(tcp)),
+            runtime,
+            timeout: settings.timeout,
+            is_failing: AtomicBool::new(false),
+        }
+    }
+}
+
+#[async_trait]
+impl HttpClient for CollectorClient {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let (sending, limit) = (send(self.client.clone(), request), self.timeout);
+        let task = self
+            .runtime
+            .spawn(async move { timeout(limit, sending).await? });
+        let result = task.await?;
+        // The SDK logs each lost batch, but not the cause.
+        let was_failing = self.is_failing.swap(result.is_err(), Ordering::Relaxed);
+        if !was_failing && let Err(error) = &result {
+            let error = error_chain(&**error);
+            tracing::warn!(error, "cannot reach the OTLP collector");
+        }
+        result
+    }
+}
+
+async fn send(
+    client: Client<Connector, Full<Bytes>>,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, HttpError> {
+    let (parts, body) = client.request(request.map(Full::new)).await?.into_parts();
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
+    Ok(Response::from_parts(parts, body.to_bytes()))
+}

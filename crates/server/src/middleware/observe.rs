@@ -1,0 +1,153 @@
+//! Counts, times and traces API requests.
+//!
+//! Labels and span attributes come from fixed sets. They never hold a path, query, header or body,
+//! which could contain secrets and would make the number of series unbounded.
+
+use std::time::Instant;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use fermata_api::routes;
+use fermata_api::trace::TRACEPARENT;
+use fermata_pool::trace::TraceContext;
+use http::{HeaderMap, HeaderValue, Method};
+use opentelemetry::Context;
+use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
+use tracing::Span;
+use tracing::field::Empty;
+use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+use crate::middleware::auth::policy;
+use crate::middleware::leader_forwarding::Forwarded;
+use crate::protocol::deferred::Deferred;
+use crate::state::AppState;
+use crate::telemetry::trace_context;
+
+/// The tracing target of request spans.
+pub const REQUEST_SPANS_TARGET: &str = "fermata::request";
+
+const API_PREFIX: &str = "/v1/";
+const METHODS: [&str; 5] = ["GET", "POST", "PUT", "DELETE", "HEAD"];
+/// Long polls that clients repeat even when idle. They get no spans.
+const BACKGROUND_ROUTES: [&str; 2] = [routes::SERVER_POLL, routes::LEADER];
+
+pub(crate) async fn observe(
+    State(app): State<AppState>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if !request.uri().path().starts_with(API_PREFIX) {
+        return next.run(request).await;
+    }
+    let observation = Observation::start(app, &mut request);
+    let response = next.run(request).await;
+    if response.extensions().get::<Deferred>().is_none() {
+        return observation.finish(response);
+    }
+    Deferred::new(async move { observation.finish(Deferred::of(response).await) }).into_response()
+}
+
+struct Observation {
+    app: AppState,
+    method: &'static str,
+    route: &'static str,
+    is_forwarded: bool,
+    /// `None` for a long poll, whose duration says nothing about the server's speed.
+    started: Option<Instant>,
+    span: Span,
+}
+
+impl Observation {
+    fn start(app: AppState, request: &mut Request) -> Self {
+        let method = method_label(request.method());
+        let route = policy::template(request.uri().path()).unwrap_or("unmatched");
+        let is_forwarded = request.extensions().get::<Forwarded>().is_some();
+        let is_background = BACKGROUND_ROUTES.contains(&route);
+        let query = request.uri().query().unwrap_or_default();
+        let waits = form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name == "wait");
+        let span = if is_background {
+            Span::none()
+        } else {
+            tracing::info_span!(
+                target: REQUEST_SPANS_TARGET,
+                "request",
+                otel.name = format!("{method} {route}"),
+                otel.kind = "server",
+                otel.status_code = Empty,
+                http.request.method = method,
+                http.route = route,
+                http.response.status_code = Empty,
+                fermata.forwarded = is_forwarded,
+            )
+        };
+        propagate(&span, request.headers_mut());
+        Self {
+            app,
+            method,
+            route,
+            is_forwarded,
+            started: (!is_background && !waits).then(Instant::now),
+            span,
+        }
+    }
+
+    fn finish(self, response: Response) -> Response {
+        let (status, span) = (response.status(), &self.span);
+        span.record("http.response.status_code", i64::from(status.as_u16()));
+        if status.is_server_error() {
+            span.record("otel.status_code", "error");
+        }
+        // The node that the client reached counts the request.
+        if !self.is_forwarded {
+            let metrics = &self.app.metrics;
+            let labels = [self.method, self.route, status.as_str()];
+            metrics.requests.with_label_values(&labels).inc();
+            if let Some(started) = self.started {
+                let duration = metrics.request_duration.with_label_values(&labels[..2]);
+                duration.observe(started.elapsed().as_secs_f64());
+            }
+        }
+        response
+    }
+}
+
+fn method_label(method: &Method) -> &'static str {
+    let known = METHODS.into_iter().find(|known| method.as_str() == *known);
+    known.unwrap_or("_OTHER")
+}
+
+/// Leaves at most one, valid `traceparent` for the leader and the job: that of the span if spans
+/// are exported, and otherwise the caller's.
+fn propagate(span: &Span, headers: &mut HeaderMap) {
+    let caller = trace_context::of_headers(headers);
+    let context = start_span(span, caller).or(caller);
+    match context.and_then(|context| HeaderValue::try_from(context.to_string()).ok()) {
+        Some(value) => headers.insert(TRACEPARENT, value),
+        None => headers.remove(TRACEPARENT),
+    };
+}
+
+/// Returns the span's own context, or `None` if spans are not exported.
+fn start_span(span: &Span, parent: Option<TraceContext>) -> Option<TraceContext> {
+    if span.is_disabled() {
+        return None;
+    }
+    if let Some(parent) = parent {
+        let remote = SpanContext::new(
+            TraceId::from_bytes(parent.trace_id),
+            SpanId::from_bytes(parent.span_id),
+            TraceFlags::new(parent.flags),
+            true,
+            TraceState::NONE,
+        );
+        span.set_parent(Context::new().with_remote_span_context(remote))
+            .ok()?;
+    }
+    let own = span.context().span().span_context().clone();
+    own.is_valid().then(|| TraceContext {
+        trace_id: own.trace_id().to_bytes(),
+        span_id: own.span_id().to_bytes(),
+        flags: own.trace_flags().to_u8(),
+    })
+}
