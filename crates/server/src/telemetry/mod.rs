@@ -1,4 +1,6 @@
-//! Health probes and metrics. They bypass load shedding, because an overloaded node is still alive.
+//! Health probes, metrics and trace context. Probes and metrics bypass load shedding, because an
+//! overloaded node is still alive.
 
 pub(crate) mod health;
 pub(crate) mod metrics;
+pub(crate) mod trace_context;

@@ -1,0 +1,108 @@
+//! Measurements for monitoring. None of them scans the backlog.
+
+use crate::model::job::Note;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::index::queue_ages::queued_at;
+use core::ops::Bound;
+
+impl Pool {
+    /// When the longest-waiting queued job entered its queue, rounded down to a second.
+    #[must_use]
+    pub fn oldest_queued_at(&self) -> Option<Instant> {
+        self.index.queue_ages.oldest()
+    }
+
+    /// How long an attempt was queued before it started, in microseconds. `None` if the job's meta
+    /// log does not have that start.
+    #[must_use]
+    pub fn queue_wait_us(&self, job: &str, attempt: u32) -> Option<i64> {
+        let mut lines = self.jobs.get(&self.number_of_job(job)?)?.meta.iter().rev();
+        let started = lines.find(
+            |line| matches!(line.note, Note::Started { attempt: number, .. } if number == attempt),
+        )?;
+        let queued = lines.next().and_then(queued_at);
+        Some(queued.map_or(0, |at| started.at.since_us(at)))
+    }
+
+    /// The names of pools and buckets in order, except those that belong to one job or workflow.
+    pub fn shared_scopes(&self) -> impl Iterator<Item = &str> {
+        ["cap:", "event:", "rate:"].into_iter().flat_map(|prefix| {
+            let from = (Bound::Included(prefix), Bound::Unbounded);
+            let names = self.index.scope_names.range::<str, _>(from);
+            names
+                .map(|(name, _)| &**name)
+                .take_while(move |name| name.starts_with(prefix))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::command::{Claim, Command, Entry, Executor, Launch};
+    use crate::model::limits::{JobLimit, Limit, LimitKind, QueueLimit};
+    use crate::model::time::Stamp;
+    use alloc::boxed::Box;
+    use alloc::vec;
+
+    fn at(second: i64) -> Instant {
+        Instant::from_ms((1_780_000_000 + second) * 1_000)
+    }
+
+    fn apply(pool: &mut Pool, second: i64, command: Command) {
+        let entry = Entry {
+            claim: Claim(1),
+            stamp: Stamp::utc(at(second)),
+            commands: vec![command],
+        };
+        pool.apply(1, &entry).outcomes.unwrap();
+    }
+
+    fn launch(id: &str, priority: i8, delay_s: Option<u64>) -> Command {
+        let mutex = JobLimit {
+            amount: 1,
+            cap_key: Some("k".into()),
+            ..JobLimit::default()
+        };
+        let limits = [
+            LimitKind::Job(mutex),
+            LimitKind::Queue(QueueLimit { amount: 9 }),
+        ];
+        Command::Launch(Box::new(Launch {
+            id: id.into(),
+            priority: Some(priority),
+            delay_s,
+            executor: Some(Executor::Caller),
+            limits: limits
+                .map(|kind| Limit {
+                    enabled: true,
+                    kind,
+                })
+                .into(),
+            ..Launch::default()
+        }))
+    }
+
+    #[test]
+    fn waits_count_from_entering_the_queue() {
+        let cancel = |job: &str| Command::Cancel { job: job.into() };
+        let mut pool = Pool::new();
+        apply(&mut pool, 0, Command::Takeover);
+        apply(&mut pool, 0, launch("first", 0, None));
+        apply(&mut pool, 0, launch("delayed", 9, Some(2)));
+        assert_eq!(pool.queue_wait_us("first", 1), Some(0));
+        assert_eq!(pool.oldest_queued_at(), None);
+
+        apply(&mut pool, 1, launch("oldest", -9, None));
+        apply(&mut pool, 2, launch("last", 0, None));
+        assert_eq!(pool.oldest_queued_at(), Some(at(1)));
+        apply(&mut pool, 3, cancel("oldest"));
+        apply(&mut pool, 5, cancel("first"));
+        assert_eq!(pool.queue_wait_us("delayed", 1), Some(3_000_000));
+        assert_eq!(pool.queue_wait_us("last", 1), None);
+        assert_eq!(pool.oldest_queued_at(), Some(at(2)));
+        apply(&mut pool, 5, cancel("last"));
+        assert_eq!(pool.oldest_queued_at(), None);
+    }
+}

@@ -1,0 +1,96 @@
+//! Cluster-wide metrics of jobs and workers, read from the replicated state.
+
+use fermata_pool::Pool;
+use fermata_pool::memory::MemoryUsage;
+use fermata_pool::outcome::Reason;
+use fermata_pool::query::Stats;
+use fermata_replica::Replica;
+
+use super::scrape::Scrape;
+use super::seconds;
+
+pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
+    let (counts, oldest) = replica.read(|pool| (pool.job_counts(), pool.oldest_queued_at()));
+    let counts = [
+        ("delayed", counts.delayed as f64),
+        ("queued", counts.queued as f64),
+        ("starting", counts.starting as f64),
+        ("active", counts.active as f64),
+        ("finished", counts.finished as f64),
+    ];
+    scrape.gauges("jobs", "Jobs, by state.", "state", counts);
+    scrape.gauge(
+        "oldest_queued_job_age_seconds",
+        "The longest time that a job now in a queue has been there.",
+        seconds(oldest.map_or(0, |at| replica.now().since_us(at).max(0))),
+    );
+    let workers = replica.read(count_workers);
+    scrape.gauges("workers", "Workers, by state.", "state", workers);
+    totals(&replica.read(|pool| pool.stats().clone()), scrape);
+    memory(replica.read(Pool::memory), scrape);
+}
+
+fn count_workers(pool: &Pool) -> [(&'static str, f64); 4] {
+    let [mut online, mut draining, mut disabled, mut offline] = [0.0; 4];
+    for server in pool.servers("") {
+        match (server.online, server.draining, server.definition.enabled) {
+            (true, true, _) => draining += 1.0,
+            (_, _, false) => disabled += 1.0,
+            (true, false, true) => online += 1.0,
+            (false, _, true) => offline += 1.0,
+        }
+    }
+    [
+        ("online", online),
+        ("draining", draining),
+        ("disabled", disabled),
+        ("offline", offline),
+    ]
+}
+
+/// These counters restart when an operator resets the statistics.
+fn totals(stats: &Stats, scrape: &Scrape) {
+    scrape.counter("jobs_launched_total", "Jobs launched.", stats.launched);
+    scrape.counter("attempts_started_total", "Attempts started.", stats.started);
+    scrape.counter(
+        "attempts_confirmed_total",
+        "Attempts confirmed.",
+        stats.confirmed,
+    );
+    scrape.counter(
+        "attempts_requeued_total",
+        "Attempts requeued.",
+        stats.put_back,
+    );
+    scrape.counter(
+        "jobs_queued_by_rate_total",
+        "Jobs queued by a rate limit.",
+        stats.queued_by_rate,
+    );
+    let aborted = Reason::ALL.into_iter().map(Reason::code).zip(stats.aborted);
+    let ended = aborted.chain([("succeeded", stats.succeeded), ("failed", stats.failed)]);
+    scrape.counters("jobs_ended_total", "Jobs ended.", "result", ended);
+    scrape.counters(
+        "rate_decisions_total",
+        "Rate limit decisions.",
+        "outcome",
+        [
+            ("acquired", stats.acquired),
+            ("skipped", stats.skipped),
+            ("throttled", stats.throttled),
+        ],
+    );
+}
+
+fn memory(usage: MemoryUsage, scrape: &Scrape) {
+    let gauge = |name, help, bytes: u64| scrape.gauge(name, help, bytes as f64);
+    if let Some(budget) = usage.budget_bytes {
+        gauge("memory_budget_bytes", "Memory budget for jobs.", budget);
+    }
+    gauge("memory_used_bytes", "Size of all jobs.", usage.used_bytes);
+    gauge(
+        "memory_unfinished_bytes",
+        "Size of unfinished jobs.",
+        usage.unfinished_bytes,
+    );
+}

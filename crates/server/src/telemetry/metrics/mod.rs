@@ -1,0 +1,36 @@
+//! `GET /metrics`, in the Prometheus text format. `docs/monitoring.md` lists the metrics.
+
+mod jobs;
+mod node;
+mod pools;
+mod recorder;
+mod scrape;
+
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use fermata_api::problem::{ErrorCode, Problem};
+use http::header::CONTENT_TYPE;
+use prometheus::{TEXT_FORMAT, TextEncoder};
+
+pub(crate) use self::recorder::follow;
+use self::scrape::Scrape;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+/// Reports the metrics of the local replica.
+pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
+    let scrape = Scrape::default();
+    node::collect(&app, &scrape);
+    jobs::collect(&app.replica, &scrape);
+    pools::collect(&app.replica, app.options.metrics_pools, &scrape);
+    let mut families = scrape.finish();
+    families.extend(app.metrics.registry.gather());
+    let text = TextEncoder::new()
+        .encode_to_string(&families)
+        .map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?;
+    Ok(([(CONTENT_TYPE, TEXT_FORMAT)], text).into_response())
+}
+
+fn seconds(microseconds: i64) -> f64 {
+    microseconds as f64 / 1e6
+}

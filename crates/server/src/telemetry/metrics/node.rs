@@ -1,0 +1,117 @@
+//! Metrics that describe this node: HTTP load, Raft, disk and certificates.
+
+use fermata_pool::Pool;
+use fermata_replica::store::DiskUsage;
+use fermata_replica::{Leadership, Role, Status};
+use fermata_tls::Identity;
+
+use super::scrape::Scrape;
+use super::seconds;
+use crate::state::AppState;
+
+pub(super) fn collect(app: &AppState, scrape: &Scrape) {
+    let status = app.replica.status();
+    let (requests, long_polls) = app.capacity.taken();
+    let has_leader = *app.replica.leadership().borrow() != Leadership::Unknown;
+    let voters = status.members.iter().filter(|member| member.voter).count();
+    let gauge = |name, help, value: u64| scrape.gauge(name, help, value as f64);
+    gauge(
+        "http_requests_in_flight",
+        "Requests in progress.",
+        requests as u64,
+    );
+    gauge("http_long_polls", "Open long polls.", long_polls as u64);
+    gauge("raft_term", "Term of this node.", status.term);
+    gauge("raft_voters", "Voting members.", voters as u64);
+    gauge(
+        "raft_has_leader",
+        "1 if a leader is known.",
+        has_leader.into(),
+    );
+    let is_leader = u64::from(status.role == Role::Leader);
+    gauge("raft_is_leader", "1 if this node is the leader.", is_leader);
+    let index = |name, help, index: Option<u64>| gauge(name, help, index.unwrap_or(0));
+    index("raft_last_log_index", "Last log index.", status.last_log);
+    index("raft_committed_index", "Commit index.", status.committed);
+    index("raft_applied_index", "Last applied index.", status.applied);
+    gauge("state_format", "State format in use.", status.format.into());
+    let snapshot = app.replica.snapshot_bytes();
+    gauge("snapshot_bytes", "Size of the newest snapshot.", snapshot);
+    let elections = app.replica.read(Pool::takeovers);
+    scrape.counter(
+        "raft_leader_changes_total",
+        "Elections won by any node.",
+        elections,
+    );
+    let version = [(env!("CARGO_PKG_VERSION"), 1.0)];
+    scrape.gauges("build_info", "The binary's version.", "version", version);
+    let node = [(status.node.to_string(), 1.0)];
+    scrape.gauges("node_info", "This node's id.", "node_id", node);
+    if status.role == Role::Leader {
+        peers(&status, scrape);
+    }
+    if let Some(usage) = *app.metrics.disk_usage.borrow() {
+        disk(usage, scrape);
+    }
+    if let Some(identity) = &app.options.tls {
+        certificates(identity, scrape);
+    }
+}
+
+fn peers(status: &Status, scrape: &Scrape) {
+    let peers = status.members.iter();
+    let peers = peers.filter(|peer| peer.member.node != status.node);
+    let peers = peers.map(|peer| (peer.member.node.to_string(), peer));
+    scrape.gauges(
+        "raft_replication_lag_entries",
+        "Log entries that a peer has not acknowledged.",
+        "peer",
+        peers
+            .clone()
+            .filter_map(|(id, peer)| Some((id, peer.lag? as f64))),
+    );
+    scrape.gauges(
+        "peer_clock_offset_seconds",
+        "How far a peer's clock is ahead of the leader's.",
+        "peer",
+        peers.filter_map(|(id, peer)| Some((id, seconds(peer.report.as_ref()?.clock_ahead_us)))),
+    );
+}
+
+fn disk(usage: DiskUsage, scrape: &Scrape) {
+    scrape.gauges(
+        "disk_used_bytes",
+        "Disk space used by the data directory.",
+        "store",
+        [
+            ("log", usage.log_bytes as f64),
+            ("state", usage.state_bytes as f64),
+        ],
+    );
+    scrape.gauge(
+        "disk_available_bytes",
+        "Free space on the data directory's file system.",
+        usage.available_bytes as f64,
+    );
+    scrape.gauge(
+        "disk_capacity_bytes",
+        "Size of the data directory's file system.",
+        usage.capacity_bytes as f64,
+    );
+}
+
+fn certificates(identity: &Identity, scrape: &Scrape) {
+    let node = ("node", identity.expires_at_s() as f64);
+    let authority = identity.ca_expires_at_s().map(|at| ("ca", at as f64));
+    scrape.gauges(
+        "certificate_expiry_timestamp_seconds",
+        "When a certificate in use expires, in Unix time.",
+        "certificate",
+        authority.into_iter().chain([node]),
+    );
+    scrape.gauge(
+        "certificate_reload_failing",
+        "1 if the certificate files changed and cannot be loaded.",
+        identity.is_reload_failing().into(),
+    );
+}

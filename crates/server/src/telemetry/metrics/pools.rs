@@ -1,0 +1,81 @@
+//! Usage of single pools and rate buckets. It is opt-in, because keys may be personal data.
+
+use fermata_pool::Pool;
+use fermata_pool::limits::Style;
+use fermata_pool::time::Instant;
+use fermata_replica::Replica;
+
+use super::scrape::Scrape;
+
+/// A value is `None` where it does not apply, such as the queue of a bucket.
+struct Usage {
+    name: String,
+    running: Option<f64>,
+    queued: Option<f64>,
+    concurrency_limit: Option<f64>,
+    rate_used: Option<f64>,
+    rate_limit: Option<f64>,
+}
+
+impl Usage {
+    fn read(state: &Pool, name: &str, now: Instant) -> Self {
+        let (pool, window) = (state.pool(name, now), state.window(name, now));
+        let (pool, window) = (pool.as_ref(), window.as_ref());
+        let rate_used = window.map(|window| match window.settings.style {
+            // A token bucket counts what is left.
+            Style::TokenBucket => window.max.saturating_sub(window.count),
+            Style::Fixed | Style::Sliding => window.count,
+        });
+        Self {
+            name: name.to_owned(),
+            running: pool.map(|pool| pool.running.into()),
+            queued: pool.map(|pool| pool.waiting as f64),
+            concurrency_limit: pool.and_then(|pool| pool.amount).map(f64::from),
+            rate_used: rate_used.map(f64::from),
+            rate_limit: window.map(|window| window.max.into()),
+        }
+    }
+}
+
+/// Reports the first pools by name. Picking the busiest would need a scan, and would create new
+/// series at every scrape.
+pub(super) fn collect(replica: &Replica, pools_max: usize, scrape: &Scrape) {
+    if pools_max == 0 {
+        return;
+    }
+    let now = replica.now();
+    let (pools, is_truncated) = replica.read(|state| {
+        let mut names = state.shared_scopes();
+        let reported = names.by_ref().take(pools_max);
+        let pools: Vec<_> = reported.map(|name| Usage::read(state, name, now)).collect();
+        (pools, names.next().is_some())
+    });
+    scrape.gauge(
+        "pool_metrics_truncated",
+        "1 if there are more pools than --metrics-pools allows.",
+        is_truncated.into(),
+    );
+    let gauges = |name, help, value: fn(&Usage) -> Option<f64>| {
+        let series = pools
+            .iter()
+            .filter_map(|pool| Some((&pool.name, value(pool)?)));
+        scrape.gauges(name, help, "pool", series);
+    };
+    gauges("pool_running_jobs", "Slots in use.", |pool| pool.running);
+    gauges("pool_queued_jobs", "Queued jobs.", |pool| pool.queued);
+    gauges(
+        "pool_concurrency_limit",
+        "Slots available in total.",
+        |pool| pool.concurrency_limit,
+    );
+    gauges(
+        "pool_rate_used",
+        "Starts used in the open window.",
+        |pool| pool.rate_used,
+    );
+    gauges(
+        "pool_rate_limit",
+        "Starts allowed in the open window.",
+        |pool| pool.rate_limit,
+    );
+}

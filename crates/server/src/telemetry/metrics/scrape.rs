@@ -1,0 +1,89 @@
+//! The values read for one scrape. Each scrape starts empty, so the series of a removed node or
+//! pool disappear.
+
+use prometheus::proto::MetricFamily;
+use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
+
+use crate::state::metrics::register;
+
+/// Current names and their deprecated aliases, with the alias's label name if that differs.
+const ALIASES: [(&str, &str, Option<&str>); 9] = [
+    ("attempts_confirmed_total", "attempts_confirmed", None),
+    ("attempts_requeued_total", "attempts_put_back", None),
+    ("attempts_started_total", "attempts_started", None),
+    ("http_long_polls", "edge_held", None),
+    ("http_requests_in_flight", "edge_calls", None),
+    ("jobs_ended_total", "jobs_ended", Some("end")),
+    ("jobs_launched_total", "jobs_launched", None),
+    ("jobs_queued_by_rate_total", "jobs_queued_by_rate", None),
+    ("rate_decisions_total", "rate_decisions", None),
+];
+const PREFIX: &str = "fermata_";
+
+#[derive(Default)]
+pub(super) struct Scrape(Registry);
+
+impl Scrape {
+    pub(super) fn gauge(&self, name: &str, help: &str, value: f64) {
+        register(&self.0, Gauge::with_opts(options(name, help))).set(value);
+    }
+
+    pub(super) fn counter(&self, name: &str, help: &str, value: u64) {
+        register(&self.0, IntCounter::with_opts(options(name, help))).inc_by(value);
+    }
+
+    /// Adds a gauge with one series for each value of `label`.
+    pub(super) fn gauges<L: AsRef<str>>(
+        &self,
+        name: &str,
+        help: &str,
+        label: &str,
+        series: impl IntoIterator<Item = (L, f64)>,
+    ) {
+        let gauges = register(&self.0, GaugeVec::new(options(name, help), &[label]));
+        for (label, value) in series {
+            gauges.with_label_values(&[label.as_ref()]).set(value);
+        }
+    }
+
+    /// Adds a counter with one series for each value of `label`.
+    pub(super) fn counters(
+        &self,
+        name: &str,
+        help: &str,
+        label: &str,
+        series: impl IntoIterator<Item = (&'static str, u64)>,
+    ) {
+        let counters = register(&self.0, IntCounterVec::new(options(name, help), &[label]));
+        for (label, value) in series {
+            counters.with_label_values(&[label]).inc_by(value);
+        }
+    }
+
+    pub(super) fn finish(self) -> Vec<MetricFamily> {
+        let mut families = self.0.gather();
+        let aliases: Vec<_> = families.iter().filter_map(deprecated_alias).collect();
+        families.extend(aliases);
+        families
+    }
+}
+
+fn options(name: &str, help: &str) -> Opts {
+    Opts::new(format!("{PREFIX}{name}"), help)
+}
+
+fn deprecated_alias(family: &MetricFamily) -> Option<MetricFamily> {
+    let current = family.name().strip_prefix(PREFIX)?;
+    let (_, name, label) = ALIASES.into_iter().find(|(name, ..)| *name == current)?;
+    let mut alias = family.clone();
+    alias.set_name(format!("{PREFIX}{name}"));
+    alias.set_help(format!("Deprecated: use {}.", family.name()));
+    if let Some(label) = label {
+        for metric in alias.mut_metric() {
+            let mut pairs = metric.take_label();
+            pairs.first_mut()?.set_name(label.to_owned());
+            metric.set_label(pairs);
+        }
+    }
+    Some(alias)
+}
