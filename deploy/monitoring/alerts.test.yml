@@ -1,0 +1,282 @@
+# Run with: promtool test rules alerts.test.yml
+# Each alert must be silent at 20 minutes, just short of its condition, and fire later.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_has_leader{job="fermata",instance="a"}
+        values: 1x20 0x60
+      - series: fermata_raft_has_leader{job="fermata",instance="b"}
+        values: 0x80
+    alert_rule_test:
+      - {alertname: FermataNoLeader, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataNoLeader
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical"}
+            exp_annotations:
+              summary: The cluster has no leader, so no job can start.
+              runbook: docs/runbook.md#no-leader
+
+  - interval: 1m
+    input_series:
+      - series: up{job="fermata",instance="a"}
+        values: 1x80
+      - series: up{job="fermata",instance="b"}
+        values: 0x80
+      - series: up{job="fermata",instance="c"}
+        values: 1x20 0x60
+    alert_rule_test:
+      - {alertname: FermataMajorityDown, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataMajorityDown
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical"}
+            exp_annotations:
+              summary: Half or more of the nodes are down.
+              runbook: docs/runbook.md#a-majority-is-lost
+
+  - interval: 1m
+    input_series:
+      - series: up{job="fermata",instance="a"}
+        values: 1x17 0 0 0 0x60
+      - series: up{job="fermata",instance="b"}
+        values: 1x80
+    alert_rule_test:
+      - {alertname: FermataNodeDown, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataNodeDown
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
+            exp_annotations:
+              summary: Node a is down or cut off.
+              runbook: docs/runbook.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_has_leader{job="fermata",instance="a"}
+        values: 1x17 0x60
+      - series: fermata_raft_has_leader{job="fermata",instance="b"}
+        values: 1x80
+    alert_rule_test:
+      - {alertname: FermataNodeDown, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataNodeDown
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
+            exp_annotations:
+              summary: Node a is down or cut off.
+              runbook: docs/runbook.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_leader_changes_total{job="fermata",instance="a"}
+        values: 50x20 51+1x60
+      - series: fermata_raft_leader_changes_total{job="fermata",instance="b"}
+        values: 50x15 40 50x60
+    alert_rule_test:
+      - {alertname: FermataFrequentElections, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataFrequentElections
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: The leader changed more than five times in 15 minutes.
+              runbook: docs/runbook.md#no-leader
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_replication_lag_entries{job="fermata",instance="a",peer="2"}
+        values: 900x20 1100x60
+    alert_rule_test:
+      - {alertname: FermataNodeLagging, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataNodeLagging
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", peer: "2"}
+            exp_annotations:
+              summary: Node 2 is over 1,000 log entries behind.
+              runbook: docs/runbook.md#a-node-lags
+
+  - interval: 1m
+    input_series:
+      - series: fermata_wal_fsync_duration_seconds_bucket{job="fermata",instance="a",le="0.1"}
+        values: 0+100x20 2090+90x60
+      - series: fermata_wal_fsync_duration_seconds_bucket{job="fermata",instance="a",le="0.25"}
+        values: 0+100x80
+      - series: fermata_wal_fsync_duration_seconds_bucket{job="fermata",instance="a",le="+Inf"}
+        values: 0+100x80
+    alert_rule_test:
+      - {alertname: FermataSlowDisk, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataSlowDisk
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
+            exp_annotations:
+              summary: Over 1% of log syncs on a exceed 100 ms.
+              runbook: docs/runbook.md#a-node-lags
+
+  - interval: 1m
+    input_series:
+      - series: fermata_disk_available_bytes{job="fermata",instance="a"}
+        values: 11x20 9x60
+      - series: fermata_disk_capacity_bytes{job="fermata",instance="a"}
+        values: 100x80
+    alert_rule_test:
+      - {alertname: FermataDiskAlmostFull, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataDiskAlmostFull
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical", instance: "a"}
+            exp_annotations:
+              summary: The disk of a is almost full.
+              runbook: docs/runbook.md#a-disk-is-full
+
+  - interval: 1m
+    input_series:
+      - series: fermata_disk_available_bytes{job="fermata",instance="a"}
+        values: 50x80
+      - series: fermata_disk_capacity_bytes{job="fermata",instance="a"}
+        values: 100x80
+      - series: fermata_snapshot_bytes{job="fermata",instance="a"}
+        values: 20x20 30x60
+    alert_rule_test:
+      - {alertname: FermataDiskAlmostFull, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataDiskAlmostFull
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical", instance: "a"}
+            exp_annotations:
+              summary: The disk of a is almost full.
+              runbook: docs/runbook.md#a-disk-is-full
+
+  - interval: 1m
+    input_series:
+      - series: fermata_peer_clock_offset_seconds{job="fermata",instance="a",peer="2"}
+        values: 0.9x20 -2x60
+    alert_rule_test:
+      - {alertname: FermataClockSkew, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataClockSkew
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", peer: "2"}
+            exp_annotations:
+              summary: The clocks of node 2 and the leader differ by over a second.
+              runbook: docs/runbook.md#clock-skew
+
+  - interval: 1m
+    input_series:
+      - series: fermata_certificate_expiry_timestamp_seconds{job="fermata",instance="a",certificate="node"}
+        values: 1210800x80
+    alert_rule_test:
+      - {alertname: FermataCertificateExpiring, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataCertificateExpiring
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a", certificate: "node"}
+            exp_annotations:
+              summary: The node certificate of a expires within 14 days.
+              runbook: docs/runbook.md#a-certificate-is-expiring
+
+  - interval: 1m
+    input_series:
+      - series: fermata_certificate_reload_failing{job="fermata",instance="a"}
+        values: 0x20 1x60
+    alert_rule_test:
+      - {alertname: FermataCertificateReloadFailing, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataCertificateReloadFailing
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
+            exp_annotations:
+              summary: a cannot load its new certificate files.
+              runbook: docs/runbook.md#a-certificate-is-expiring
+
+  - interval: 1m
+    input_series:
+      - series: fermata_build_info{job="fermata",instance="a",version="1"}
+        values: 1x80
+      - series: fermata_build_info{job="fermata",instance="b",version="2"}
+        values: 1x80
+    alert_rule_test:
+      - {alertname: FermataMixedVersions, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataMixedVersions
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: The nodes run different versions.
+              runbook: docs/runbook.md#upgrade
+
+  - interval: 1m
+    input_series:
+      - series: fermata_http_requests_total{job="fermata",instance="a",code="429"}
+        values: 0+100x80
+      - series: fermata_http_requests_total{job="fermata",instance="a",code="503"}
+        values: 0+1x20 40+20x60
+    alert_rule_test:
+      - {alertname: FermataServerErrors, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataServerErrors
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: Over 5% of API requests get a 5xx response.
+              runbook: docs/runbook.md#no-leader
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x90
+      - series: fermata_jobs{job="fermata",instance="a",state="queued"}
+        values: 50x20 60+10x60
+      - series: fermata_oldest_queued_job_age_seconds{job="fermata",instance="a"}
+        values: 1000x80
+    alert_rule_test:
+      - {alertname: FermataQueueGrowing, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataQueueGrowing
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: The backlog keeps growing, and a job has waited over 15 minutes.
+              runbook: docs/runbook.md#a-queue-keeps-growing
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x90
+      - series: fermata_workers{job="fermata",instance="a",state="online"}
+        values: 0x80
+      - series: fermata_workers{job="fermata",instance="a",state="offline"}
+        values: 0x20 1x60
+      - series: fermata_jobs{job="fermata",instance="a",state="queued"}
+        values: 5x80
+    alert_rule_test:
+      - {alertname: FermataNoWorkers, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataNoWorkers
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical"}
+            exp_annotations:
+              summary: Jobs are queued, and every enabled worker is offline.
+              runbook: docs/runbook.md#workers-are-offline
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x90
+      - series: fermata_memory_unfinished_bytes{job="fermata",instance="a"}
+        values: 79x20 81x60
+      - series: fermata_memory_budget_bytes{job="fermata",instance="a"}
+        values: 100x80
+    alert_rule_test:
+      - {alertname: FermataMemoryBudgetAlmostUsed, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataMemoryBudgetAlmostUsed
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: Unfinished jobs use over 80% of the memory budget.
+              runbook: docs/runbook.md#the-cluster-is-full

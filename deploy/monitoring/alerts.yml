@@ -1,0 +1,158 @@
+# Each cluster is one Prometheus job whose name starts with "fermata".
+groups:
+  - name: fermata
+    rules:
+      - alert: FermataNoLeader
+        expr: max by (job) (fermata_raft_has_leader) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster has no leader, so no job can start."
+          runbook: docs/runbook.md#no-leader
+
+      - alert: FermataMajorityDown
+        expr: avg by (job) (up{job=~"fermata.*"}) <= 0.5 or absent(up{job=~"fermata.*"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Half or more of the nodes are down."
+          runbook: docs/runbook.md#a-majority-is-lost
+
+      - alert: FermataNodeDown
+        expr: |
+          up{job=~"fermata.*"} == 0
+          or (fermata_raft_has_leader == 0 and on (job) fermata_raft_has_leader == 1)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} is down or cut off."
+          runbook: docs/runbook.md#a-node-is-down
+
+      - alert: FermataFrequentElections
+        # A restarted node replays this counter, which increase() would count again.
+        expr: |
+          max by (job) (fermata_raft_leader_changes_total)
+          - max by (job) (fermata_raft_leader_changes_total offset 15m) > 5
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leader changed more than five times in 15 minutes."
+          runbook: docs/runbook.md#no-leader
+
+      - alert: FermataNodeLagging
+        expr: max by (job, peer) (fermata_raft_replication_lag_entries) > 1000
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.peer }} is over 1,000 log entries behind."
+          runbook: docs/runbook.md#a-node-lags
+
+      - alert: FermataSlowDisk
+        expr: histogram_quantile(0.99, rate(fermata_wal_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Over 1% of log syncs on {{ $labels.instance }} exceed 100 ms."
+          runbook: docs/runbook.md#a-node-lags
+
+      - alert: FermataDiskAlmostFull
+        expr: |
+          fermata_disk_available_bytes < 0.1 * fermata_disk_capacity_bytes
+          or fermata_disk_available_bytes < 2 * fermata_snapshot_bytes
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is almost full."
+          runbook: docs/runbook.md#a-disk-is-full
+
+      - alert: FermataClockSkew
+        expr: max by (job, peer) (abs(fermata_peer_clock_offset_seconds)) > 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clocks of node {{ $labels.peer }} and the leader differ by over a second."
+          runbook: docs/runbook.md#clock-skew
+
+      - alert: FermataCertificateExpiring
+        expr: fermata_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days."
+          runbook: docs/runbook.md#a-certificate-is-expiring
+
+      - alert: FermataCertificateReloadFailing
+        expr: fermata_certificate_reload_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its new certificate files."
+          runbook: docs/runbook.md#a-certificate-is-expiring
+
+      - alert: FermataMixedVersions
+        expr: count by (job) (count by (job, version) (fermata_build_info)) > 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The nodes run different versions."
+          runbook: docs/runbook.md#upgrade
+
+      - alert: FermataServerErrors
+        expr: |
+          sum by (job) (rate(fermata_http_requests_total{code=~"5.."}[5m]))
+          / sum by (job) (rate(fermata_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Over 5% of API requests get a 5xx response."
+          runbook: docs/runbook.md#no-leader
+
+      - alert: FermataQueueGrowing
+        expr: |
+          max by (job) (delta(fermata_jobs{state="queued"}[10m]) and on (job, instance) fermata_raft_is_leader == 1) > 0
+          and max by (job) (fermata_oldest_queued_job_age_seconds and fermata_raft_is_leader == 1) > 900
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backlog keeps growing, and a job has waited over 15 minutes."
+          runbook: docs/runbook.md#a-queue-keeps-growing
+
+      - alert: FermataNoWorkers
+        expr: |
+          max by (job) (
+            fermata_workers{state="online"} == 0
+            and on (job, instance) fermata_workers{state="offline"} > 0
+            and on (job, instance) fermata_jobs{state="queued"} > 0
+            and on (job, instance) fermata_raft_is_leader == 1
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Jobs are queued, and every enabled worker is offline."
+          runbook: docs/runbook.md#workers-are-offline
+
+      - alert: FermataMemoryBudgetAlmostUsed
+        expr: |
+          max by (job) (
+            fermata_memory_unfinished_bytes / fermata_memory_budget_bytes and fermata_raft_is_leader == 1
+          ) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Unfinished jobs use over 80% of the memory budget."
+          runbook: docs/runbook.md#the-cluster-is-full
