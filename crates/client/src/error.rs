@@ -11,8 +11,8 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// A node's URL is not `http://HOST:PORT`, or none was given.
-    #[error("invalid node URL {url:?}: {reason}, expected http://HOST:PORT")]
+    /// A node's URL is not `http[s]://HOST:PORT`, or none was given.
+    #[error("invalid node URL {url:?}: {reason}, expected http://HOST:PORT or https://HOST:PORT")]
     InvalidUrl {
         /// The invalid URL.
         url: String,
@@ -26,10 +26,23 @@ pub enum ClientError {
     /// The cluster rejected the request.
     #[error("{0}")]
     Refused(Box<Problem>),
+    /// The API key is missing, unknown, expired or revoked (HTTP 401). If this ends a wait for a
+    /// job, the job may exist.
+    #[error("authentication failed: {detail}")]
+    #[non_exhaustive]
+    Unauthenticated {
+        /// The node's explanation.
+        detail: String,
+    },
+    /// The API key does not allow the request (HTTP 403).
+    #[error("permission denied: {detail}")]
+    #[non_exhaustive]
+    Forbidden {
+        /// The node's explanation.
+        detail: String,
+    },
     /// No node could handle the request before the deadline. It was not applied.
-    #[error(
-        "cluster unavailable for {waited:.1?}; the request was not applied; last error: {cause}"
-    )]
+    #[error("{}", unavailable(*waited, cause))]
     Unavailable {
         /// The time spent trying.
         waited: Duration,
@@ -70,6 +83,35 @@ impl ClientError {
         }
     }
 
+    /// Whether the API key is missing, unknown, expired or revoked (HTTP 401).
+    #[must_use]
+    pub fn is_unauthenticated(&self) -> bool {
+        matches!(self, Self::Unauthenticated { .. })
+    }
+
+    /// Whether the API key is valid but does not allow the request (HTTP 403).
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Forbidden { .. })
+    }
+
+    /// Whether the request was never sent because a TLS handshake failed, usually over an
+    /// untrusted certificate.
+    #[must_use]
+    pub fn is_tls(&self) -> bool {
+        matches!(
+            self,
+            Self::Unavailable {
+                cause: Cause::Tls { .. },
+                ..
+            }
+        )
+    }
+
+    pub(crate) fn is_denial(&self) -> bool {
+        self.is_unauthenticated() || self.is_forbidden()
+    }
+
     /// Attaches the job ids to an unknown outcome.
     pub(crate) fn of_launch(mut self, jobs: impl IntoIterator<Item = String>) -> Self {
         if let Self::Unknown { launched, .. } = &mut self {
@@ -100,6 +142,14 @@ pub enum Cause {
         /// The underlying error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// The node's certificate is not acceptable, or the node does not speak TLS.
+    #[error("TLS handshake with {url} failed: {detail}")]
+    Tls {
+        /// The node.
+        url: String,
+        /// What went wrong.
+        detail: String,
+    },
     /// Another node reported a new leader while the request was waiting for its response.
     #[error("the leader changed before {url} responded")]
     LeaderChanged {
@@ -122,7 +172,7 @@ pub enum Cause {
         /// The timeout that expired.
         timeout: Duration,
     },
-    /// The node returned a server error.
+    /// The node returned a server error, or rejected the key of a retry.
     #[error("{url} returned {status}: {detail}")]
     Answered {
         /// The node.
@@ -153,6 +203,15 @@ impl Cause {
     pub(crate) fn is_start_action_pending(&self) -> bool {
         let pending = Some(ErrorCode::StartActionPending);
         matches!(self, Self::Answered { code, .. } if *code == pending)
+    }
+}
+
+fn unavailable(waited: Duration, cause: &Cause) -> String {
+    match cause {
+        Cause::Tls { .. } => cause.to_string(),
+        _ => format!(
+            "cluster unavailable for {waited:.1?}; the request was not applied; last error: {cause}"
+        ),
     }
 }
 

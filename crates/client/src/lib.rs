@@ -40,6 +40,12 @@
 //!
 //! Numbers such as S40 refer to the rules in the repository's `crates/pool/SEMANTICS.md`.
 //!
+//! # API keys and TLS
+//!
+//! [`Client::builder`] takes an API key and the CA for `https://` URLs. The library reads no
+//! `FERMATA_*` variables. [`ClientError::is_unauthenticated`], [`ClientError::is_forbidden`] and
+//! [`ClientError::is_tls`] identify the related errors.
+//!
 //! # Newer servers
 //!
 //! The client ignores unknown response fields. It replaces or omits unknown enum values and logs a
@@ -47,7 +53,6 @@
 //!
 //! # Caveats
 //!
-//! - There is no TLS or authentication yet; only `http://` is supported.
 //! - A client is bound to the first cluster that responds. If that cluster is recreated, requests
 //!   fail with `wrong_cluster` and you need a new client.
 //! - Resets, membership changes and leadership transfers are not retried after an unknown outcome.
@@ -70,8 +75,11 @@ pub mod worker;
 
 pub use batches::batches;
 pub use error::{Cause, ClientError};
+pub use fermata_tls::{TlsError, Trust};
 pub use permit::{Permit, PermitError, PermitLease, PermitOptions, PermitStop};
 pub use transport::Client;
+pub use transport::builder::ClientBuilder;
+pub use transport::download::Download;
 pub use transport::options::ClientOptions;
 
 /// The request and response types of the HTTP API.

@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
 
+mod access;
 mod fake;
 
 use std::time::Duration;
@@ -763,14 +764,14 @@ fn only_nodes_are_accepted() {
     for url in [
         "",
         "127.0.0.1:7400",
-        "https://a:1",
+        "ftp://a:1",
         "http://a:1/v1",
         "http://u:p@a:1",
         "http://a:1?x",
     ] {
         assert!(Client::connect([url]).is_err(), "{url}");
     }
-    assert!(Client::connect(["http://a:1/", "http://[::1]:7400"]).is_ok());
+    assert!(Client::connect(["http://a:1/", "https://a:1", "http://[::1]:7400"]).is_ok());
 }
 
 #[tokio::test]

@@ -8,10 +8,19 @@ use http::Method;
 
 use crate::error::ClientError;
 use crate::transport::Client;
+use crate::transport::download::Download;
 use crate::transport::request::ApiRequest;
 
 /// The cluster.
 impl Client {
+    /// Starts to download a backup of the cluster's state.
+    ///
+    /// # Errors
+    /// The key is not an admin's, or the cluster is unavailable.
+    pub async fn backup(&self) -> Result<Download, ClientError> {
+        self.download(routes::BACKUP).await
+    }
+
     /// Returns a page of the audit log, newest first.
     ///
     /// # Errors

@@ -4,6 +4,7 @@ mod cluster;
 mod definitions;
 mod explain;
 mod jobs;
+mod keys;
 mod long_poll;
 mod pools;
 mod replace;

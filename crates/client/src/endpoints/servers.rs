@@ -5,6 +5,7 @@ use std::time::Duration;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::servers::{LeaveRequest, PollAnswer, PollRequest, ServerBody, ServerView};
+use fermata_api::trace::PollTraces;
 use http::Method;
 
 use crate::error::ClientError;
@@ -62,12 +63,29 @@ impl Client {
         poll: &PollRequest,
         answer_timeout: Duration,
     ) -> Result<PollAnswer, ClientError> {
+        let (answer, _) = self.poll_with_traces(server, poll, answer_timeout).await?;
+        Ok(answer)
+    }
+
+    /// Like [`Client::poll_once`], with the trace contexts of the confirmed jobs.
+    pub(crate) async fn poll_with_traces(
+        &self,
+        server: &str,
+        poll: &PollRequest,
+        answer_timeout: Duration,
+    ) -> Result<(PollAnswer, PollTraces), ClientError> {
         let hold = Duration::from_millis(poll.wait_ms.unwrap_or(0));
         let call = ApiRequest::new(Method::POST, routes::path(routes::SERVER_POLL, server))
             .json(poll)?
             .long_poll(hold)
             .unlimited();
-        self.send_once(&call, answer_timeout).await?.value()
+        let response = self.send_once(&call, answer_timeout).await?;
+        // Decoded separately, because `flatten` cannot keep the raw bytes of job parameters.
+        let traces = match poll.started.is_empty() {
+            true => PollTraces::default(),
+            false => response.value().unwrap_or_default(),
+        };
+        Ok((response.value()?, traces))
     }
 
     /// Disables a server and asks its worker to finish the running jobs and leave.

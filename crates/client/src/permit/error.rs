@@ -47,7 +47,8 @@ pub enum PermitError {
     /// The request is invalid or refers to something that does not exist.
     #[error("{0}")]
     Refused(Box<Problem>),
-    /// The request cannot be sent, or the response cannot be decoded.
+    /// The request cannot be sent, the response cannot be decoded, the API key was rejected, or the
+    /// cluster's certificates cannot be verified.
     #[error(transparent)]
     Client(ClientError),
     /// The caller cancelled the wait.

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
 
 use crate::error::ClientError;
 use crate::transport::backoff::{jitter, next_backoff};
+use crate::transport::denial::Denials;
 use crate::transport::{Client, RESPONSE_TIMEOUT_MIN};
 
 /// Renewing early leaves time for several failures.
@@ -50,13 +51,14 @@ impl Renewal {
     }
 
     /// Renews the lease until the cluster rejects a renewal, and returns that error.
-    pub(super) async fn run(&self, attempt: Option<u32>) -> Box<Problem> {
+    pub(super) async fn run(&self, attempt: Option<u32>) -> ClientError {
         let answer_timeout = self.client.options().answer_timeout;
         let answer_timeout = answer_timeout
             .min(self.lease / (2 * RENEWALS_PER_LEASE))
             .max(RESPONSE_TIMEOUT_MIN);
         let mut pause = Duration::ZERO;
         let mut has_warned = false;
+        let mut denials = Denials::default();
         loop {
             let last = self.status.borrow().sent;
             sleep_until(last + self.lease / RENEWALS_PER_LEASE).await;
@@ -68,6 +70,7 @@ impl Renewal {
                 Ok(answer) => {
                     pause = Duration::ZERO;
                     has_warned = false;
+                    denials.clear();
                     self.status.send_modify(|status| {
                         status.sent = sent;
                         status.is_cancelled |= answer.cancel;
@@ -75,8 +78,9 @@ impl Renewal {
                 }
                 // Another cluster at the same address cannot revoke the lease.
                 Err(ClientError::Refused(problem)) if problem.code != ErrorCode::WrongCluster => {
-                    return problem;
+                    return ClientError::Refused(problem);
                 }
+                Err(error) if error.is_denial() && !denials.should_retry() => return error,
                 Err(error) => {
                     // Warn only if the failure outlasts a normal failover.
                     if !has_warned && last.elapsed() >= self.lease / 2 {

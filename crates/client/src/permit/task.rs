@@ -168,9 +168,12 @@ impl PermitTask {
             let renewal = Renewal::new(self.client.clone(), job.id.clone(), self.lease, sent);
             let waited = tokio::select! {
                 waited = self.confirmed(job, &renewal) => waited?,
-                problem = renewal.run(None) => match problem.job {
-                    Some(job) => WaitOutcome::Ended(*job),
-                    None => WaitOutcome::Forgotten,
+                error = renewal.run(None) => match error {
+                    ClientError::Refused(problem) => match problem.job {
+                        Some(job) => WaitOutcome::Ended(*job),
+                        None => WaitOutcome::Forgotten,
+                    },
+                    denial => return Err(PermitError::Client(denial)),
                 },
             };
             match waited {
@@ -332,6 +335,8 @@ impl PermitTask {
             ClientError::Unavailable {
                 cause: Cause::Busy, ..
             } => Ok(()),
+            // A wrong CA is no outage: the caller must neither wait forever nor run unlimited.
+            error if error.is_tls() && !self.has_responded => Err(PermitError::Client(error)),
             error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. }) => {
                 if self.failure.is_none() && !self.options.gives_up_unreachable {
                     warn!(%error, "cannot reach the cluster; retrying");
@@ -418,6 +423,7 @@ impl HeldPermit {
     ) -> Result<CompletedRequest, oneshot::error::RecvError> {
         let mut status = self.renewal.status();
         let mut renewing = std::pin::pin!(self.renewal.run(Some(self.job.attempt)));
+        let mut is_denied = false;
         loop {
             let now = *status.borrow_and_update();
             if now.is_cancelled {
@@ -437,12 +443,15 @@ impl HeldPermit {
                     let why = if is_over { PermitStop::Lost } else { PermitStop::Lapsing };
                     notify::raise(stop, Some(why));
                 }
-                problem = &mut renewing, if told < Some(PermitStop::Lost) => {
+                problem = &mut renewing, if !is_denied && told < Some(PermitStop::Lost) => {
                     // The holder's own completion may still be in flight.
-                    if !is_own_end(&problem) {
+                    if !matches!(&problem, ClientError::Refused(it) if is_own_end(it)) {
                         warn!(job = self.job.id, %problem, "permit lost");
                     }
-                    notify::raise(stop, Some(PermitStop::Lost));
+                    // The lease outlives a revoked key, which leaves time to stop gracefully.
+                    is_denied = problem.is_denial();
+                    let why = if is_denied { PermitStop::Lapsing } else { PermitStop::Lost };
+                    notify::raise(stop, Some(why));
                 }
                 // The sender is borrowed, so the channel cannot close.
                 _ = status.changed() => {}

@@ -13,10 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use fermata_api::leader::{LEADER_WAIT_S, Leader, LeaderView};
 use fermata_api::{headers, routes};
-use http::{Method, StatusCode};
+use fermata_tls::Connector;
+use http::{HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use rand::seq::SliceRandom;
 use tokio::sync::{Notify, watch};
@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::transport::backoff::jitter;
-use crate::transport::nodes::{Nodes, Origin};
+use crate::transport::nodes::{Nodes, Origin, is_same_node};
 use crate::transport::request::{ApiRequest, request};
 
 /// Requests that finish sooner cause no extra traffic.
@@ -50,7 +50,8 @@ pub(super) struct LeaderWatch {
 
 #[derive(Debug)]
 struct Watcher {
-    http: Client<HttpConnector, Full<Bytes>>,
+    http: Client<Connector, Full<Bytes>>,
+    authorization: Option<HeaderValue>,
     nodes: Arc<Nodes>,
     /// Each slow request holds a receiver.
     known: watch::Sender<Known>,
@@ -68,13 +69,18 @@ struct Known {
 }
 
 impl LeaderWatch {
-    pub(super) fn new(connector: HttpConnector, nodes: Arc<Nodes>) -> Self {
+    pub(super) fn new(
+        connector: Connector,
+        nodes: Arc<Nodes>,
+        authorization: Option<HeaderValue>,
+    ) -> Self {
         // A pool would keep a connection to every node that was queried.
         let http = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(0)
             .build(connector);
         let watcher = Watcher {
             http,
+            authorization,
             nodes,
             known: watch::Sender::default(),
             subscribed: Notify::new(),
@@ -161,7 +167,7 @@ impl Watcher {
     /// Queries several nodes at once, since any of them may be the frozen one.
     async fn find_follower(self: &Arc<Self>) -> Option<String> {
         let mut urls = self.nodes.urls();
-        urls.retain(|url| *url != self.known.borrow().leader.url);
+        urls.retain(|url| !is_same_node(url, &self.known.borrow().leader.url));
         urls.shuffle(&mut rand::rng());
         let mut queries = JoinSet::new();
         for url in urls.into_iter().take(CANDIDATES_MAX) {
@@ -216,7 +222,10 @@ impl Watcher {
         };
         let call = ApiRequest::new(Method::GET, target);
         let exchange = async {
-            let response = self.http.request(request(&call, url, Duration::ZERO, time));
+            let key = self.authorization.as_ref();
+            let response = self
+                .http
+                .request(request(&call, url, key, Duration::ZERO, time));
             let (head, body) = response.await.ok()?.into_parts();
             if head.status == StatusCode::NOT_FOUND {
                 self.lacks_route.store(true, Ordering::Relaxed);

@@ -1,22 +1,26 @@
 //! Sends requests: node selection, timeouts and retries.
 
 pub(crate) mod backoff;
+pub(crate) mod builder;
+mod connect;
+pub(crate) mod denial;
+pub(crate) mod download;
 mod leader_watch;
 mod nodes;
 pub(crate) mod options;
 pub(crate) mod request;
+mod trace;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
 use fermata_api::headers as names;
-use fermata_api::problem::ErrorCode;
-use http::{Request, StatusCode};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_tls::Connector;
+use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -25,8 +29,10 @@ use tracing::{debug, warn};
 use crate::error::{Cause, ClientError};
 use crate::response::{decode, decode_problem, exact_code};
 use crate::transport::backoff::{BACKOFF_MIN, jitter, next_backoff};
+use crate::transport::connect::{Handshake, classify};
+use crate::transport::download::{STALL_MAX, StreamedResponse};
 use crate::transport::leader_watch::LeaderWatch;
-use crate::transport::nodes::{Nodes, Origin};
+use crate::transport::nodes::{Nodes, Origin, is_same_node};
 use crate::transport::options::{ClientOptions, TIME_MAX};
 use crate::transport::request::{ApiRequest, RequestClass, RetryPolicy, request};
 
@@ -36,25 +42,18 @@ const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 const QUOTE_BYTES_MAX: usize = 256;
 /// The minimum response timeout, even for very short leases.
 pub(crate) const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
-/// Maximum concurrent lease renewals. They have their own limit, so that a lease cannot expire
-/// behind other requests.
-const RENEWALS_MAX: usize = 32;
-/// Idle time before TCP keepalive starts. It detects a host that loses power during a long poll.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(3);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-const KEEPALIVE_RETRIES: u32 = 3;
-/// How long an unused connection is kept.
-const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
 
 /// A client for one cluster. Clones share connections and the known leader.
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<Shared>,
+    traceparent: Option<HeaderValue>,
 }
 
 #[derive(Debug)]
 struct Shared {
-    http: hyper_util::client::legacy::Client<HttpConnector, Full<Bytes>>,
+    http: hyper_util::client::legacy::Client<Connector, Full<Bytes>>,
+    authorization: Option<HeaderValue>,
     nodes: Arc<Nodes>,
     leader_watch: LeaderWatch,
     options: ClientOptions,
@@ -77,6 +76,8 @@ pub(crate) struct ApiResponse {
     url: String,
     status: StatusCode,
     pub(crate) body: Bytes,
+    /// Replaces `body` if a streamed request succeeded.
+    stream: Option<Box<StreamedResponse>>,
 }
 
 /// A failed attempt that may be retried.
@@ -119,6 +120,10 @@ impl ApiResponse {
         self.status == StatusCode::MISDIRECTED_REQUEST
     }
 
+    fn is_unauthenticated(&self) -> bool {
+        self.status == StatusCode::UNAUTHORIZED
+    }
+
     /// Decodes the body, or returns the server's error.
     pub(crate) fn value<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         self.accepted()?;
@@ -130,9 +135,23 @@ impl ApiResponse {
         if self.status.is_success() {
             return Ok(());
         }
+        Err(self.error())
+    }
+
+    fn error(&self) -> ClientError {
         match decode_problem(self.status, &self.body) {
-            Ok(problem) => Err(ClientError::Refused(Box::new(problem))),
-            Err(error) => Err(self.unexpected(&error)),
+            // An unknown code keeps its fallback and fields, since it may not be about the key.
+            Ok(problem) if exact_code(&self.body).is_err() => {
+                ClientError::Refused(Box::new(problem))
+            }
+            Ok(Problem { detail, .. }) if self.is_unauthenticated() => {
+                ClientError::Unauthenticated { detail }
+            }
+            Ok(Problem { detail, .. }) if self.status == StatusCode::FORBIDDEN => {
+                ClientError::Forbidden { detail }
+            }
+            Ok(problem) => ClientError::Refused(Box::new(problem)),
+            Err(error) => self.unexpected(&error),
         }
     }
 
@@ -147,59 +166,6 @@ impl ApiResponse {
 }
 
 impl Client {
-    /// Creates a client from node URLs. One reachable node is enough to discover the others.
-    /// Connections are opened on the first request.
-    ///
-    /// # Errors
-    /// The list is empty, or a URL is not `http://HOST:PORT`.
-    pub fn connect<I, S>(urls: I) -> Result<Self, ClientError>
-    where
-        I: IntoIterator<Item = S>,
-        S: AsRef<str>,
-    {
-        Self::connect_with(urls, ClientOptions::default())
-    }
-
-    /// Like [`Client::connect`], with options.
-    ///
-    /// # Errors
-    /// The list is empty, or a URL is not `http://HOST:PORT`.
-    pub fn connect_with<I, S>(urls: I, options: ClientOptions) -> Result<Self, ClientError>
-    where
-        I: IntoIterator<Item = S>,
-        S: AsRef<str>,
-    {
-        let options = ClientOptions {
-            deadline: options.deadline.min(TIME_MAX),
-            answer_timeout: options.answer_timeout.min(TIME_MAX),
-            connect_timeout: options.connect_timeout.min(TIME_MAX),
-            connections_max: options.connections_max.clamp(1, Semaphore::MAX_PERMITS),
-        };
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(options.connect_timeout));
-        connector.set_nodelay(true);
-        connector.set_keepalive(Some(KEEPALIVE_IDLE));
-        connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
-        connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
-        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(options.connections_max)
-            .build(connector.clone());
-        let nodes = Arc::new(Nodes::new(urls)?);
-        Ok(Self {
-            shared: Arc::new(Shared {
-                http,
-                leader_watch: LeaderWatch::new(connector, Arc::clone(&nodes)),
-                nodes,
-                options,
-                slots: Semaphore::new(options.connections_max),
-                long_poll_slots: Semaphore::new(options.connections_max),
-                renewal_slots: Semaphore::new(RENEWALS_MAX),
-            }),
-        })
-    }
-
     /// Returns the effective options, after clamping.
     #[must_use]
     pub fn options(&self) -> ClientOptions {
@@ -220,6 +186,7 @@ impl Client {
         let mut is_unknown = false;
         let mut has_warned = !call.warns_on_failure;
         let mut before: Option<Cause> = None;
+        let mut untrusted = BTreeSet::new();
         loop {
             let failure = match self.attempt(call, ends).await {
                 // A rejection by another cluster does not resolve an unknown outcome in ours.
@@ -227,18 +194,31 @@ impl Client {
                     cause: Cause::OtherCluster { url: answer.url },
                     is_unknown,
                 },
+                // The earlier attempt may have been applied while the key was still valid.
+                Ok(answer)
+                    if is_unknown && answer.is_unauthenticated() && call.method != Method::GET =>
+                {
+                    let cause = Cause::Answered {
+                        detail: answer.error().to_string(),
+                        code: exact_code(&answer.body).ok(),
+                        status: answer.status.as_u16(),
+                        url: answer.url,
+                    };
+                    return Err(final_error(cause, is_unknown, began.elapsed()));
+                }
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
             is_unknown |= failure.is_unknown;
+            if let Cause::Tls { url, .. } = &failure.cause {
+                untrusted.insert(url.clone());
+            }
             let is_over = Instant::now() + pause >= ends.all
-                || (is_unknown && call.repeat == RetryPolicy::OnceOnly);
-            let cause = match (failure.cause, before) {
-                // A node's error is more useful than "no free slot".
-                (Cause::Busy, Some(before)) => before,
-                // The start action was still running, and the last attempt just ran out of time.
-                (Cause::Timeout { .. }, Some(before)) if before.is_start_action_pending() => before,
-                (cause, _) => cause,
+                || (is_unknown && call.repeat == RetryPolicy::OnceOnly)
+                || self.shared.nodes.is_misconfigured(&untrusted);
+            let cause = match before {
+                Some(before) if self.explains_more(&before, &failure.cause) => before,
+                _ => failure.cause,
             };
             if is_over {
                 return Err(final_error(cause, is_unknown, began.elapsed()));
@@ -252,6 +232,20 @@ impl Client {
             before = Some(cause);
             sleep(jitter(pause)).await;
             pause = next_backoff(pause);
+        }
+    }
+
+    /// Whether to report an earlier attempt's error in place of the latest.
+    fn explains_more(&self, earlier: &Cause, latest: &Cause) -> bool {
+        match (earlier, latest) {
+            (_, Cause::Busy) => true,
+            // The start action was still running, and the last attempt just ran out of time.
+            (_, Cause::Timeout { .. }) => earlier.is_start_action_pending(),
+            // Certificates are to blame only on configured nodes, and if no other node responds.
+            (Cause::Tls { url, .. }, Cause::Connect { .. }) => self.shared.nodes.is_seed(url),
+            (Cause::Connect { .. }, Cause::Tls { url, .. }) => !self.shared.nodes.is_seed(url),
+            (_, Cause::Tls { .. }) => true,
+            _ => false,
         }
     }
 
@@ -294,15 +288,23 @@ impl Client {
         // The response timeout is added to the remaining long-poll time.
         let hold = ends.held.saturating_duration_since(now);
         let left = ends.all.saturating_duration_since(now);
-        let time = left.min(shared.options.answer_timeout + hold);
-        let mut request = request(call, &url, hold, time);
+        let time = match call.is_streamed {
+            true => left + STALL_MAX,
+            false => left.min(shared.options.answer_timeout + hold),
+        };
+        let mut request = request(call, &url, shared.authorization.as_ref(), hold, time);
+        self.add_traceparent(&mut request);
         // Keep other clusters from applying the request.
         if let Some(cluster) = shared.nodes.cluster() {
             request.headers_mut().insert(names::CLUSTER, cluster);
         }
+        let handshake = Handshake::watch(&mut request);
+        // TCP and TLS get one connect timeout each.
+        let connected_by = now + time.min(2 * shared.options.connect_timeout);
         let result = tokio::select! {
             biased;
-            result = timeout(time, self.exchange(request, &url)) => result,
+            failure = handshake.timed_out(&url, connected_by) => Ok(Err(failure)),
+            result = timeout(time, self.exchange(request, &url, call.is_streamed)) => result,
             leader = shared.leader_watch.new_leader(&url, term), if call.is_replayable() => {
                 shared.nodes.failed(&url);
                 shared.nodes.set_leader_hint(&leader);
@@ -325,7 +327,7 @@ impl Client {
             && !matches!(failure.cause, Cause::Answered { .. })
         {
             let is_unreachable = match failure.cause {
-                Cause::Connect { .. } | Cause::OtherCluster { .. } => true,
+                Cause::Connect { .. } | Cause::Tls { .. } | Cause::OtherCluster { .. } => true,
                 // The attempt may have timed out before the connect timeout.
                 Cause::Timeout { .. } => !shared.nodes.has_responded(&url),
                 _ => false,
@@ -342,18 +344,11 @@ impl Client {
         &self,
         request: Request<Full<Bytes>>,
         url: &str,
+        is_streamed: bool,
     ) -> Result<ApiResponse, AttemptError> {
         let shared = &*self.shared;
-        let response = shared.http.request(request).await.map_err(|source| {
-            let url = url.to_owned();
-            let is_unknown = !source.is_connect();
-            let source = source.into();
-            let cause = match is_unknown {
-                true => Cause::Broken { url, source },
-                false => Cause::Connect { url, source },
-            };
-            AttemptError { cause, is_unknown }
-        })?;
+        let response = shared.http.request(request).await;
+        let response = response.map_err(|error| classify(url, error))?;
         let header = |name| response.headers().get(name)?.to_str().ok();
         let status = response.status();
         // Only a 421 shows that another cluster did not apply the request.
@@ -383,6 +378,15 @@ impl Client {
                 });
             }
         };
+        if is_streamed && status.is_success() {
+            let stream: StreamedResponse = response.map(|body| body.map_err(Into::into).boxed());
+            return Ok(ApiResponse {
+                url: url.to_owned(),
+                status,
+                body: Bytes::new(),
+                stream: Some(Box::new(stream)),
+            });
+        }
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
             .collect()
             .await
@@ -398,14 +402,17 @@ impl Client {
             url: url.to_owned(),
             status,
             body,
+            stream: None,
         };
         let failure = retryable_error(&answer);
-        if failure.is_some() {
+        // Another node may accept the key, for example while the bootstrap key is being replaced.
+        let has_failed = failure.is_some() || answer.is_unauthenticated();
+        if has_failed {
             shared.nodes.failed(url);
         }
         match leader {
             // Ignore a hint that points to the node that just failed.
-            Some(leader) if failure.is_none() || leader != url => {
+            Some(leader) if !has_failed || !is_same_node(&leader, url) => {
                 shared.nodes.set_leader_hint(&leader);
             }
             _ => {}

@@ -8,7 +8,11 @@
 //! forward. Seeds are therefore never dropped and get every second attempt. The client stays bound
 //! to the first cluster that responds. If another cluster replaces it, the client eventually
 //! returns an error and leaves the decision to the application.
+//!
+//! Once the client has an `https://` seed or response, it reads advertised `http://` URLs as
+//! `https://`, so that no hint can expose its key. A node serves both on one port during a roll-out.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -51,6 +55,8 @@ struct Selection {
     cluster: Option<HeaderValue>,
     /// The first and last time of the current run of failures.
     failure_span: Option<[Instant; 2]>,
+    /// Whether advertised URLs are only used with TLS.
+    requires_tls: bool,
 }
 
 /// The cluster that a response came from.
@@ -117,6 +123,15 @@ impl Ring {
 }
 
 impl Selection {
+    /// Returns the URL to use for an advertised one, if that is valid.
+    fn advertised(&self, url: &str) -> Option<String> {
+        let url = base(url.trim()).ok()?;
+        Some(match self.requires_tls {
+            true => format!("https://{}", authority(&url)),
+            false => url,
+        })
+    }
+
     fn of(&mut self, url: &str) -> Option<&mut Node> {
         let all = self.seeds.nodes.iter_mut().chain(&mut self.learned.nodes);
         all.into_iter().find(|node| node.url == url)
@@ -145,6 +160,7 @@ impl Nodes {
         // Spread clients with the same list across the nodes.
         seeds.next = rand::random_range(0..seeds.nodes.len());
         Ok(Self(Mutex::new(Selection {
+            requires_tls: seeds.nodes.iter().any(|node| is_https(&node.url)),
             seeds,
             learned: Ring::default(),
             is_learned_turn: false,
@@ -179,12 +195,27 @@ impl Nodes {
         let failure_span = failure_span.map(|[since, _]| since.elapsed());
         if is_ours {
             selection.failure_span = None;
+            if is_https(url) && !selection.requires_tls {
+                selection.requires_tls = true;
+                // Makes the next list replace the plain URLs, even if it is unchanged.
+                selection.members.clear();
+            }
             Origin::Ours
         } else if is_seed && failure_span.is_some_and(|time| time >= REPLACED_AFTER) {
             Origin::Replacement
         } else {
             Origin::Other
         }
+    }
+
+    pub(crate) fn is_seed(&self, url: &str) -> bool {
+        self.lock().seeds.nodes.iter().any(|node| node.url == url)
+    }
+
+    /// Whether every seed failed its TLS handshake and none ever worked, so that retries are futile.
+    pub(crate) fn is_misconfigured(&self, untrusted: &BTreeSet<String>) -> bool {
+        let never_worked = |node: &Node| !node.has_responded && untrusted.contains(&node.url);
+        self.lock().seeds.nodes.iter().all(never_worked)
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
@@ -245,10 +276,10 @@ impl Nodes {
 
     /// Records a leader hint, unless its URL is invalid or recently unreachable.
     pub(crate) fn set_leader_hint(&self, url: &str) {
-        let Ok(leader) = base(url) else {
+        let mut selection = self.lock();
+        let Some(leader) = selection.advertised(url) else {
             return;
         };
-        let mut selection = self.lock();
         let has_room = selection.learned.nodes.len() < MEMBERS_MAX;
         match selection.of(&leader) {
             Some(node) if node.unreachable_within(HINT_COOLDOWN) => return,
@@ -268,7 +299,16 @@ impl Nodes {
         }
         let mut learned: Vec<Node> = Vec::new();
         let urls = members.split(',').take(MEMBERS_MAX);
-        for url in urls.filter_map(|url| base(url.trim()).ok()) {
+        let mut urls: Vec<String> = urls.filter_map(|url| selection.advertised(url)).collect();
+        if !selection.requires_tls {
+            // Keep the plain URL of a node that switched to a certificate that we may not trust.
+            for node in &selection.learned.nodes {
+                if !is_https(&node.url) && urls.iter().any(|url| is_same_node(url, &node.url)) {
+                    urls.push(node.url.clone());
+                }
+            }
+        }
+        for url in urls {
             let is_there = |node: &Node| node.url == url;
             if selection.seeds.nodes.iter().chain(&learned).any(is_there) {
                 continue;
@@ -289,19 +329,35 @@ impl Nodes {
     }
 }
 
-/// Validates a URL and normalizes it to `http://HOST:PORT`.
+fn is_https(url: &str) -> bool {
+    url.starts_with("https://")
+}
+
+fn authority(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest)
+}
+
+/// Whether two URLs differ at most in their scheme.
+pub(super) fn is_same_node(one: &str, other: &str) -> bool {
+    authority(one) == authority(other)
+}
+
+/// Validates a URL and normalizes it to `SCHEME://HOST:PORT`.
 fn base(url: &str) -> Result<String, ClientError> {
     let invalid = |reason| ClientError::InvalidUrl {
-        url: url.to_owned(),
+        // Someone may have put the key in the URL.
+        url: url
+            .rsplit_once('@')
+            .map_or_else(|| url.to_owned(), |(_, host)| format!("…@{host}")),
         reason,
     };
     if url.len() > URL_BYTES_MAX {
         return Err(invalid("it is too long"));
     }
     let uri: Uri = url.parse().map_err(|_| invalid("it cannot be parsed"))?;
-    if uri.scheme_str() != Some("http") {
-        return Err(invalid("its scheme is not http"));
-    }
+    let Some(scheme @ ("http" | "https")) = uri.scheme_str() else {
+        return Err(invalid("its scheme is not http or https"));
+    };
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
         return Err(invalid("it has a path or query"));
     }
@@ -309,5 +365,5 @@ fn base(url: &str) -> Result<String, ClientError> {
     if authority.as_str().contains('@') {
         return Err(invalid("it contains credentials"));
     }
-    Ok(format!("http://{authority}"))
+    Ok(format!("{scheme}://{authority}"))
 }

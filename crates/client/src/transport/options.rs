@@ -15,7 +15,7 @@ pub struct ClientOptions {
     pub deadline: Duration,
     /// How long to wait for one node's response before trying another node.
     pub answer_timeout: Duration,
-    /// The timeout for connecting to one node.
+    /// The timeout for connecting to one node. A TLS handshake gets the same time again.
     pub connect_timeout: Duration,
     /// Maximum concurrent requests, at least 1. Each uses its own connection; further ones queue.
     ///

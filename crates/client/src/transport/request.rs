@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fermata_api::headers as names;
-use http::{Method, Request, header};
+use http::{HeaderValue, Method, Request, header};
 use http_body_util::Full;
 use serde::Serialize;
 
@@ -51,6 +51,8 @@ pub(crate) struct ApiRequest {
     pub(super) class: RequestClass,
     /// Whether to log a warning for the first failed attempt.
     pub(crate) warns_on_failure: bool,
+    /// Whether to leave the body of a successful response unread.
+    pub(super) is_streamed: bool,
 }
 
 impl ApiRequest {
@@ -64,6 +66,7 @@ impl ApiRequest {
             waits_for: None,
             class: RequestClass::Ordinary,
             warns_on_failure: false,
+            is_streamed: false,
         }
     }
 
@@ -125,6 +128,7 @@ impl ApiRequest {
 pub(super) fn request(
     call: &ApiRequest,
     url: &str,
+    authorization: Option<&HeaderValue>,
     hold: Duration,
     time: Duration,
 ) -> Request<Full<Bytes>> {
@@ -144,8 +148,11 @@ pub(super) fn request(
     let headers = request.headers_mut();
     let time_ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
     headers.insert(names::TIMEOUT_MS, time_ms.into());
+    if let Some(authorization) = authorization {
+        headers.insert(header::AUTHORIZATION, authorization.clone());
+    }
     if call.body.is_some() {
-        let json = http::HeaderValue::from_static(names::JSON);
+        let json = HeaderValue::from_static(names::JSON);
         headers.insert(header::CONTENT_TYPE, json);
     }
     request

@@ -74,6 +74,9 @@ pub enum WorkerError {
     /// The cluster rejected a poll, for example because the server is unknown.
     #[error("the cluster rejected the poll: {0}")]
     Refused(Box<Problem>),
+    /// The API key was revoked, has expired or does not allow polling for this server.
+    #[error(transparent)]
+    Denied(ClientError),
     /// The polls cannot be sent.
     #[error("cannot send the poll: {0}")]
     Invalid(ClientError),

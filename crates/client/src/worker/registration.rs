@@ -15,7 +15,8 @@ impl Client {
     /// unreachable. A server that an operator has disabled stays disabled.
     ///
     /// # Errors
-    /// The cluster rejected the definition, for example with `invalid_request`.
+    /// The cluster rejected the definition, for example with `invalid_request`, or its certificates
+    /// cannot be verified.
     pub async fn register_server(
         &self,
         server: &str,
@@ -42,6 +43,7 @@ impl Client {
             match registered {
                 // A concurrent edit may have disabled the server, so read it again.
                 Err(error) if error.code() == Some(ErrorCode::RevisionConflict) => {}
+                Err(error) if error.is_tls() => return Err(error),
                 Err(error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. })) => {
                     warn!(%error, "server not registered yet; retrying");
                 }

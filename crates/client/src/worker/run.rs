@@ -31,6 +31,7 @@ pub struct Run {
     /// Signals when to stop. An executor that ignores it is dropped when the lease expires, or
     /// [`STOP_TIME_MAX`] after a stop without grace.
     pub stop: StopSignal,
+    pub(super) traceparent: Option<String>,
     /// The worker's lease, which is set before any attempt is confirmed.
     pub(super) lease: watch::Receiver<Option<LeaseEnd>>,
 }
@@ -82,11 +83,18 @@ impl Run {
             },
             incarnation: 1,
             stop: StopSignal::new(signal),
+            traceparent: None,
             lease: leased,
         };
         let control = RunControl { stop, lease };
         control.set_lease_end(Instant::now() + TEST_LEASE);
         (run, control)
+    }
+
+    /// Returns the W3C `traceparent` of the job's launch, if it had one (S61).
+    #[must_use]
+    pub fn traceparent(&self) -> Option<&str> {
+        self.traceparent.as_deref()
     }
 
     /// Returns when the worker's lease expires unless renewed. Work that continues past it may
@@ -164,7 +172,7 @@ pub enum Stop {
     Stale,
     /// The worker's lease is about to end (S41).
     LeaseExpired,
-    /// The worker was superseded, or its server is unknown.
+    /// The worker was superseded, its server is unknown, or its API key was rejected.
     Dismissed,
     /// The drain timed out or the worker is stopping. The result is reported.
     DrainEnded,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_api::servers::{AttemptRef, PollAnswer, StopReason};
+use fermata_api::trace::PollTraces;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -15,6 +16,7 @@ use tracing::{error, info, warn};
 
 use crate::error::ClientError;
 use crate::transport::Client;
+use crate::transport::denial::Denials;
 use crate::worker::handle::{Departure, WorkerError, WorkerOptions};
 use crate::worker::lease::{Lease, LeaseEnd, Stage};
 use crate::worker::ledger::Ledger;
@@ -47,6 +49,7 @@ pub(super) struct EventLoop<F> {
     failing_since: Option<Instant>,
     /// Whether the current failure has been logged.
     has_warned: bool,
+    denials: Denials,
     shutdown: Shutdown,
 }
 
@@ -70,7 +73,7 @@ enum TaskOutput {
         /// Whether the poll reported a drain.
         draining: bool,
         sent: Instant,
-        result: Result<PollAnswer, ClientError>,
+        result: Result<(PollAnswer, PollTraces), ClientError>,
     },
     Ended(AttemptRef, Ending),
 }
@@ -108,6 +111,7 @@ where
             polls: 0,
             failing_since: None,
             has_warned: false,
+            denials: Denials::default(),
             shutdown: Shutdown::default(),
         }
     }
@@ -234,7 +238,7 @@ where
         }
     }
 
-    fn execute(&mut self, attempt: &AttemptRef) -> bool {
+    fn execute(&mut self, attempt: &AttemptRef, traces: &PollTraces) -> bool {
         let Some(offer) = self.ledger.confirmed(attempt) else {
             return false;
         };
@@ -248,6 +252,7 @@ where
             offer,
             incarnation: self.options.incarnation,
             stop: StopSignal::new(signal),
+            traceparent: traces.traceparents.get(&attempt.job).cloned(),
             lease: self.lease_sender.subscribe(),
         };
         let execute = Arc::clone(&self.execute);

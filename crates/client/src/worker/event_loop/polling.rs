@@ -8,6 +8,7 @@ use fermata_api::bounds::{DURATION_S_MAX, POLL_WAIT_MS_MAX};
 use fermata_api::jobs::JobState;
 use fermata_api::problem::ErrorCode;
 use fermata_api::servers::{AttemptRef, AttemptResult, PollAnswer, PollRequest};
+use fermata_api::trace::PollTraces;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
@@ -88,7 +89,9 @@ where
                 sleep(jitter(pause)).await;
             }
             let sent = Instant::now();
-            let result = client.poll_once(&server, &poll, answer_timeout).await;
+            let result = client
+                .poll_with_traces(&server, &poll, answer_timeout)
+                .await;
             let draining = poll.draining;
             TaskOutput::Polled {
                 kind,
@@ -103,22 +106,26 @@ where
         &mut self,
         kind: PollKind,
         sent: Instant,
-        result: Result<PollAnswer, ClientError>,
+        result: Result<(PollAnswer, PollTraces), ClientError>,
     ) -> Result<(), WorkerError> {
         let made_progress = match result {
-            Ok(answer) => {
+            Ok((answer, traces)) => {
+                self.denials.clear();
                 // Recovery counts as progress, so the next poll needs no backoff.
                 let was_failing = self.failing_since.take().is_some();
                 if std::mem::take(&mut self.has_warned) {
                     info!("polling recovered");
                 }
-                self.on_response(sent, answer) || was_failing
+                self.on_response(sent, answer, &traces) || was_failing
             }
             Err(ClientError::Refused(problem)) if problem.code == ErrorCode::Superseded => {
                 return Err(WorkerError::Superseded(problem));
             }
             Err(ClientError::Refused(problem)) if !self.is_recoverable(problem.code) => {
                 return Err(WorkerError::Refused(problem));
+            }
+            Err(error) if error.is_denial() && !self.denials.should_retry() => {
+                return Err(WorkerError::Denied(error));
             }
             Err(error @ (ClientError::InvalidRequest(_) | ClientError::InvalidUrl { .. })) => {
                 return Err(WorkerError::Invalid(error));
@@ -171,7 +178,7 @@ where
     }
 
     /// Applies a poll response. Returns whether it made progress.
-    fn on_response(&mut self, sent: Instant, answer: PollAnswer) -> bool {
+    fn on_response(&mut self, sent: Instant, answer: PollAnswer, traces: &PollTraces) -> bool {
         let length = Duration::from_millis(answer.lease_ms).min(LEASE_MAX);
         let lease = Lease::new(sent, length, self.options.kill_margin);
         if Instant::now() >= lease.kills {
@@ -193,7 +200,7 @@ where
             made_progress |= self.on_completion_result(&result);
         }
         for result in answer.started {
-            made_progress |= self.on_confirmation_result(&result);
+            made_progress |= self.on_confirmation_result(&result, traces);
         }
         for order in answer.stop {
             let attempt = AttemptRef {
@@ -233,10 +240,10 @@ where
         true
     }
 
-    fn on_confirmation_result(&mut self, result: &AttemptResult) -> bool {
+    fn on_confirmation_result(&mut self, result: &AttemptResult, traces: &PollTraces) -> bool {
         let attempt = attempt_of(result);
         match (result.error, result.state) {
-            (None, Some(JobState::Active)) => self.execute(&attempt),
+            (None, Some(JobState::Active)) => self.execute(&attempt, traces),
             (Some(ErrorCode::StaleAttempt | ErrorCode::Final | ErrorCode::UnknownJob), _) => {
                 info!(
                     job = attempt.job,

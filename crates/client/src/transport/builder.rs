@@ -1,0 +1,181 @@
+//! Configures a client's credentials and connections.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
+use fermata_tls::Trust;
+use http::HeaderValue;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use tokio::sync::Semaphore;
+
+use super::leader_watch::LeaderWatch;
+use super::nodes::Nodes;
+use super::options::{ClientOptions, TIME_MAX};
+use super::{Client, Shared};
+use crate::error::ClientError;
+
+/// Maximum concurrent lease renewals. They have their own limit, so that a lease cannot expire
+/// behind other requests.
+const RENEWALS_MAX: usize = 32;
+/// Idle time before TCP keepalive starts. It detects a host that loses power during a long poll.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(3);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const KEEPALIVE_RETRIES: u32 = 3;
+/// How long an unused connection is kept.
+const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
+const KEY_BYTES_MAX: usize = 1_024;
+
+/// Builds a [`Client`] with an API key or a private CA.
+///
+/// ```no_run
+/// use fermata_client::{Client, Trust};
+///
+/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = Client::builder(["https://n1:7400", "https://n2:7400"])
+///     .api_key(std::env::var("FERMATA_API_KEY")?)
+///     .trust(Trust::from_file("ca.pem".as_ref())?)
+///     .build()?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+#[must_use]
+pub struct ClientBuilder {
+    urls: Vec<String>,
+    options: ClientOptions,
+    api_key: Option<String>,
+    trust: Trust,
+}
+
+impl fmt::Debug for ClientBuilder {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("ClientBuilder")
+            .field("urls", &self.urls)
+            .field("options", &self.options)
+            .field("has_api_key", &self.api_key.is_some())
+            .finish_non_exhaustive()
+    }
+}
+
+impl ClientBuilder {
+    /// Sets timeouts and connection limits.
+    pub fn options(mut self, options: ClientOptions) -> Self {
+        self.options = ClientOptions {
+            deadline: options.deadline.min(TIME_MAX),
+            answer_timeout: options.answer_timeout.min(TIME_MAX),
+            connect_timeout: options.connect_timeout.min(TIME_MAX),
+            connections_max: options.connections_max.clamp(1, Semaphore::MAX_PERMITS),
+        };
+        self
+    }
+
+    /// Sends this key with every request, unencrypted if you configured `http://` URLs.
+    /// Surrounding whitespace is ignored.
+    pub fn api_key(mut self, key: impl AsRef<str>) -> Self {
+        self.api_key = Some(key.as_ref().trim().to_owned());
+        self
+    }
+
+    /// Sets the CAs that verify `https://` nodes, in place of the system's roots.
+    pub fn trust(mut self, trust: Trust) -> Self {
+        self.trust = trust;
+        self
+    }
+
+    /// Creates the client. Connections are opened on the first request.
+    ///
+    /// # Errors
+    /// There is no URL, a URL is not `http[s]://HOST:PORT`, or the key is malformed.
+    pub fn build(self) -> Result<Client, ClientError> {
+        let options = self.options;
+        let nodes = Arc::new(Nodes::new(self.urls)?);
+        let authorization = self.api_key.as_deref().map(bearer).transpose()?;
+        let mut connector = HttpConnector::new();
+        connector.set_connect_timeout(Some(options.connect_timeout));
+        connector.set_nodelay(true);
+        connector.set_keepalive(Some(KEEPALIVE_IDLE));
+        connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
+        connector.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
+        let connector = self.trust.connector(connector);
+        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .pool_max_idle_per_host(options.connections_max)
+            .build(connector.clone());
+        let leader_watch = LeaderWatch::new(connector, Arc::clone(&nodes), authorization.clone());
+        Ok(Client {
+            shared: Arc::new(Shared {
+                http,
+                authorization,
+                leader_watch,
+                nodes,
+                options,
+                slots: Semaphore::new(options.connections_max),
+                long_poll_slots: Semaphore::new(options.connections_max),
+                renewal_slots: Semaphore::new(RENEWALS_MAX),
+            }),
+            traceparent: None,
+        })
+    }
+}
+
+fn bearer(key: &str) -> Result<HeaderValue, ClientError> {
+    let is_valid =
+        (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|it| it.is_ascii_graphic());
+    let header = HeaderValue::try_from(format!("Bearer {key}")).ok();
+    let mut header = header.filter(|_| is_valid).ok_or_else(|| {
+        ClientError::InvalidRequest(format!(
+            "the API key must be 1 to {KEY_BYTES_MAX} printable ASCII characters without spaces"
+        ))
+    })?;
+    // Hides the value from `Debug`.
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+impl Client {
+    /// Like [`Client::connect`], for a cluster that needs an API key or a private CA.
+    pub fn builder<I, S>(urls: I) -> ClientBuilder
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<str>,
+    {
+        ClientBuilder {
+            urls: urls
+                .into_iter()
+                .map(|url| url.as_ref().to_owned())
+                .collect(),
+            options: ClientOptions::default(),
+            api_key: None,
+            trust: Trust::system(),
+        }
+    }
+
+    /// Creates a client from node URLs. One reachable node is enough to discover the others.
+    /// Connections are opened on the first request.
+    ///
+    /// # Errors
+    /// The list is empty, or a URL is not `http[s]://HOST:PORT`.
+    pub fn connect<I, S>(urls: I) -> Result<Self, ClientError>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<str>,
+    {
+        Self::builder(urls).build()
+    }
+
+    /// Like [`Client::connect`], with options.
+    ///
+    /// # Errors
+    /// The list is empty, or a URL is not `http[s]://HOST:PORT`.
+    pub fn connect_with<I, S>(urls: I, options: ClientOptions) -> Result<Self, ClientError>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<str>,
+    {
+        Self::builder(urls).options(options).build()
+    }
+}
