@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 
 use crate::commands::{
-    audit, cluster, completions, demo, dev, event, exec, inspect, internal, job, overrides, pool,
-    serve, server, worker,
+    audit, backup, certs, cluster, completions, demo, dev, event, exec, inspect, internal, job,
+    key, man, overrides, pool, restore, serve, server, worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -59,12 +59,24 @@ enum Command {
     Server(server::ServerArgs),
     /// Show cluster status and manage membership
     Cluster(cluster::ClusterArgs),
+    /// Create a CA and TLS certificates for nodes
+    Certs(certs::CertsArgs),
+    /// Create, list and revoke API keys
+    Key(key::KeyArgs),
     /// Show the audit log of configuration changes
     Audit(audit::AuditArgs),
+    /// Save the state of a running cluster to a file
+    Backup(backup::BackupArgs),
+    /// Prepare the first node of a new cluster from a backup
+    Restore(restore::RestoreArgs),
+    /// Turn a stopped node into a new cluster after losing a majority
+    Recover(restore::RecoverArgs),
     /// Verify and summarize the data directory of a stopped node
     Inspect(inspect::InspectArgs),
     /// Print a shell completion script
     Completions(completions::CompletionsArgs),
+    /// Write manual pages to a directory
+    Man(man::ManArgs),
 }
 
 pub(crate) fn main() -> ExitCode {
@@ -117,6 +129,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Override(_)
         | Command::Server(_)
         | Command::Cluster(_)
+        | Command::Key(_)
         | Command::Audit(_) => Some(logging::start_response_warnings(format)?),
         _ => None,
     };
@@ -125,15 +138,21 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Demo(args) => demo::run(&args, printer),
         Command::Dev(args) => dev::run(args, printer),
         Command::Serve(args) => serve::run(args, printer),
-        Command::Worker(args) => worker::run(args),
+        Command::Worker(args) => worker::run(&args),
         Command::Event(args) => event::run(&args, printer),
         Command::Job(args) => job::run(&args, printer),
         Command::Pool(args) => pool::run(&args, printer),
         Command::Override(args) => overrides::run(&args, printer),
         Command::Server(args) => server::run(&args, printer),
         Command::Cluster(args) => cluster::run(&args, printer),
+        Command::Certs(args) => certs::run(&args, printer),
+        Command::Key(args) => key::run(&args, printer),
         Command::Audit(args) => audit::run(&args, printer),
+        Command::Backup(args) => backup::run(&args, printer),
+        Command::Restore(args) => restore::restore(&args, printer),
+        Command::Recover(args) => restore::recover(&args, printer),
         Command::Inspect(args) => inspect::run(&args, printer),
+        Command::Man(args) => man::run(&args, Cli::command()),
         Command::Completions(args) => completions::run(&args, Cli::command()),
     };
     done.map(|()| ExitCode::SUCCESS)

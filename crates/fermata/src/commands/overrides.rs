@@ -2,14 +2,13 @@
 
 use clap::{ArgGroup, Subcommand};
 use fermata_api::pools::{Override, OverrideView};
-use fermata_api::time::Timestamp;
 use fermata_client::Client;
 
 use super::batch::for_each;
 use super::pagination::{ListArgs, next_page_hint};
 use crate::config::arguments::pool;
 use crate::config::remote::RemoteArgs;
-use crate::config::time::{self, Until};
+use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
@@ -51,7 +50,6 @@ enum OverrideAction {
 #[derive(Debug, clap::Args)]
 #[command(
     group = ArgGroup::new("size").required(true).multiple(true).args(["count", "window_s", "amount"]),
-    group = ArgGroup::new("end").args(["until", "duration_s"]),
     after_help = "\
 Examples:
   fermata override set cap:salesforce --amount 0 --until 14:00   # block this key until 14:00
@@ -70,13 +68,8 @@ struct SetArgs {
     /// Maximum concurrent jobs in a pool; 0 blocks the pool
     #[arg(long, value_name = "NUMBER")]
     amount: Option<u64>,
-    /// Expire at the next occurrence of a local time such as 14:00, or at an RFC 3339 timestamp
-    /// [default: never]
-    #[arg(long, value_name = "TIME", value_parser = time::until)]
-    until: Option<Until>,
-    /// Expire after a duration such as 90s, 15m, 2h or 1d
-    #[arg(long = "for", id = "duration_s", value_name = "DURATION", value_parser = time::duration_s)]
-    duration_s: Option<u64>,
+    #[command(flatten)]
+    expiry: ExpiryArgs,
     /// Reason for the override
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
@@ -91,7 +84,7 @@ pub(crate) fn run(args: &OverrideArgs, printer: Printer) -> Result<(), CommandEr
                     count: set.count,
                     window_s: set.window_s,
                     amount: set.amount,
-                    expires_at: expires_at(set)?,
+                    expires_at: set.expiry.timestamp()?,
                     note: set.note.clone(),
                 };
                 let view = client.put_override(&set.id, &body).await?;
@@ -114,24 +107,6 @@ pub(crate) fn run(args: &OverrideArgs, printer: Printer) -> Result<(), CommandEr
             }
             OverrideAction::List(list) => show_list(&client, list, printer).await,
         }
-    })
-}
-
-fn expires_at(set: &SetArgs) -> Result<Option<Timestamp>, CommandError> {
-    Ok(match (set.until, set.duration_s) {
-        (Some(Until::At(at)), _) => Some(at),
-        (Some(Until::Clock(time)), _) => {
-            let at = time::next_local(time).map_err(|error| CommandError::Setting {
-                name: "--until",
-                given: time.to_string(),
-                allowed: format!(
-                    "expected an RFC 3339 timestamp because local time is unavailable: {error}"
-                ),
-            })?;
-            Some(at)
-        }
-        (None, Some(duration_s)) => Some(time::after_s(duration_s)),
-        (None, None) => None,
     })
 }
 

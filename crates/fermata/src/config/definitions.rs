@@ -5,7 +5,7 @@
 //! line number only if it refers to the original file.
 
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use fermata_api::decode::decode;
 use fermata_api::events::Event;
@@ -42,7 +42,7 @@ pub(crate) fn events(path: &Path) -> Result<Vec<(String, Event)>, CommandError> 
 /// Reads a file, or stdin for `-`.
 pub(crate) fn read_text(path: &Path) -> Result<String, CommandError> {
     let unreadable = |source| CommandError::Unreadable {
-        path: PathBuf::from(path),
+        path: path.to_owned(),
         source,
     };
     let input: Box<dyn Read> = if path == Path::new("-") {
@@ -75,10 +75,7 @@ fn is_toml(path: &Path, text: &str) -> bool {
 
 fn as_json(path: &Path, text: &str) -> Result<String, CommandError> {
     let value: serde_json::Value =
-        toml::from_str(text).map_err(|source| CommandError::InvalidToml {
-            path: PathBuf::from(path),
-            source: Box::new(source),
-        })?;
+        toml::from_str(text).map_err(|error| CommandError::toml(path, text, error))?;
     Ok(value.to_string())
 }
 

@@ -4,6 +4,8 @@ pub(crate) mod arguments;
 pub(crate) mod definitions;
 pub(crate) mod grace;
 pub(crate) mod remote;
+pub(crate) mod secrets;
 pub(crate) mod settings;
 pub(crate) mod time;
+pub(crate) mod trace;
 pub(crate) mod zone;

@@ -8,11 +8,45 @@ use fermata_api::time::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 
+use crate::error::CommandError;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
     At(Timestamp),
     /// The next occurrence of this local time of day.
     Clock(Time),
+}
+
+#[derive(Debug, clap::Args)]
+#[group(multiple = false)]
+pub(crate) struct ExpiryArgs {
+    /// Expire at the next occurrence of a local time such as 14:00, or at an RFC 3339 timestamp
+    /// [default: never]
+    #[arg(long, value_name = "TIME", value_parser = until)]
+    until: Option<Until>,
+    /// Expire after a duration such as 90s, 15m, 2h or 1d
+    #[arg(long = "for", id = "duration_s", value_name = "DURATION", value_parser = duration_s)]
+    duration_s: Option<u64>,
+}
+
+impl ExpiryArgs {
+    pub(crate) fn timestamp(&self) -> Result<Option<Timestamp>, CommandError> {
+        Ok(match (self.until, self.duration_s) {
+            (Some(Until::At(at)), _) => Some(at),
+            (Some(Until::Clock(time)), _) => {
+                let at = next_local(time).map_err(|error| CommandError::Setting {
+                    name: "--until",
+                    given: time.to_string(),
+                    allowed: format!(
+                        "expected an RFC 3339 timestamp because local time is unavailable: {error}"
+                    ),
+                })?;
+                Some(at)
+            }
+            (None, Some(duration_s)) => Some(after_s(duration_s)),
+            (None, None) => None,
+        })
+    }
 }
 
 /// Parses `14:00`, `14:00:30` or an RFC 3339 timestamp.

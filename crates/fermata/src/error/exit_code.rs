@@ -16,14 +16,15 @@ Exit codes:
   0  success
   1  failure of the awaited job, this node or a local operation
   2  usage error: invalid argument, setting, file, port or data directory
-  3  job, event, server, pool, override or node not found
-  4  rejected by the cluster because of a limit, a conflict or a rule
-  5  unavailable: no node could handle the request
+  3  job, event, server, pool, override, key or node not found
+  4  rejected by the cluster because of a limit, a conflict, a rule or the API key
+  5  unavailable: no node could handle the request, or its certificate is not trusted
   6  outcome unknown: a launch with an id is safe to retry; otherwise check first
   7  --timeout expired while waiting for a job or a drain
 
 With 3, 4 and 5, nothing changed except what stdout shows. However, a delete or conditional update
-that is retried after a lost response can exit with 3 or 4 although it succeeded.
+that is retried after a lost response can exit with 3 or 4 although it succeeded, and a job stays
+launched if its key is revoked during --wait.
 
 Given several ids or events, a command tries all of them, reports each failure and exits with the
 code of the first. `fermata exec` has its own exit codes; see its help.";
@@ -35,8 +36,9 @@ impl CommandError {
             Self::Output(source) if source.kind() == io::ErrorKind::BrokenPipe => 0,
             Self::Setting { .. }
             | Self::Missing { .. }
+            | Self::Usage(_)
+            | Self::Tls(_)
             | Self::Unreadable { .. }
-            | Self::InvalidToml { .. }
             | Self::Listen { .. }
             | Self::TooFewFiles { .. }
             | Self::NoNodeData { .. }
@@ -55,6 +57,7 @@ impl CommandError {
             }
             Self::Supervisor(SupervisorError::Exec { .. }) => 126,
             Self::SomeFailed { exit_code, .. } => *exit_code,
+            Self::NoQuorum { .. } => 5,
             Self::WouldBeAborted { .. } => 4,
             Self::Permit(error) => permit_exit_code(error),
             Self::PermitLost { .. } => 76,
@@ -68,6 +71,7 @@ impl CommandError {
             | Self::JobFailed { .. }
             | Self::DrainIncomplete { .. }
             | Self::Interrupted
+            | Self::Failed(_)
             | Self::Demo(_) => 1,
         }
     }
@@ -95,6 +99,7 @@ fn client_exit_code(error: &ClientError) -> u8 {
     match error {
         ClientError::InvalidUrl { .. } | ClientError::InvalidRequest(_) => 2,
         ClientError::Refused(problem) => refusal_exit_code(problem),
+        ClientError::Unauthenticated { .. } | ClientError::Forbidden { .. } => 4,
         ClientError::Unavailable { .. } => 5,
         ClientError::Unknown { .. } => 6,
         _ => 1,
@@ -119,7 +124,7 @@ fn permit_exit_code(error: &PermitError) -> u8 {
 fn worker_exit_code(error: &WorkerError) -> u8 {
     match error {
         // Includes a deleted server, since deletion is a deliberate decision.
-        WorkerError::Refused(_) | WorkerError::Superseded(_) => 4,
+        WorkerError::Refused(_) | WorkerError::Superseded(_) | WorkerError::Denied(_) => 4,
         WorkerError::Invalid(error) => client_exit_code(error),
         _ => 1,
     }

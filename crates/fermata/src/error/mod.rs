@@ -5,7 +5,7 @@ pub(crate) mod exit_code;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use fermata_api::jobs::{AbortReason, JobState, JobView};
 use fermata_api::problem::Problem;
@@ -32,14 +32,13 @@ pub(crate) enum CommandError {
         name: &'static str,
         needed: &'static str,
     },
+    /// A usage error whose input must not be quoted, or that has no single setting to name.
+    #[error("{0}")]
+    Usage(String),
+    #[error(transparent)]
+    Tls(#[from] fermata_tls::TlsError),
     #[error("cannot read {}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    /// Invalid TOML, or an invalid setting in it.
-    #[error("cannot parse {}", path.display())]
-    InvalidToml {
-        path: PathBuf,
-        source: Box<toml::de::Error>,
-    },
     #[error("invalid input in {place}")]
     InvalidInput {
         /// The file or argument, and the position in it.
@@ -141,16 +140,29 @@ pub(crate) enum CommandError {
         /// Absent if this version does not know the reason.
         reason: Option<AbortReason>,
     },
+    #[error("node {node} reports no quorum")]
+    NoQuorum { node: u64 },
     #[error("shutdown forced by another signal")]
     Interrupted,
     #[error(transparent)]
     Demo(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    Failed(Box<dyn Error + Send + Sync>),
 }
 
 impl CommandError {
     /// Adds context to an I/O error: `map_err(CommandError::cannot("start the command"))`.
     pub(crate) fn cannot(action: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::System { action, source }
+    }
+
+    /// Reports invalid TOML without quoting the line, which may hold a secret.
+    pub(crate) fn toml(path: &Path, text: &str, mut error: toml::de::Error) -> Self {
+        error.set_input(None);
+        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+        let line = 1 + before.filter(|&byte| byte == b'\n').count();
+        let (path, reason) = (path.display(), error.to_string().trim().replace('\n', " "));
+        Self::Usage(format!("cannot parse {path}: line {line}: {reason}"))
     }
 
     /// Summarizes a batch, given the exit codes of its failures.

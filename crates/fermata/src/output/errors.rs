@@ -29,7 +29,11 @@ impl CommandError {
                 Some(problem) => self.with_problem(problem, printer),
                 None => {
                     let error = printer.paint(Tone::Bad, "error");
-                    format!("{error}: {}\n{}", error_chain(self), self.job_description())
+                    let hint = self
+                        .access_failure()
+                        .map(|(_, hint)| format!("  hint    {hint}\n"));
+                    let more = hint.unwrap_or_else(|| self.job_description());
+                    format!("{error}: {}\n{more}", error_chain(self))
                 }
             },
         }
@@ -46,7 +50,44 @@ impl CommandError {
         }
     }
 
-    fn problem(&self) -> Option<&Problem> {
+    /// The `reason` for JSON output and a hint, if the key or a certificate was rejected.
+    fn access_failure(&self) -> Option<(&'static str, &'static str)> {
+        match self.client_error()? {
+            ClientError::Unauthenticated { .. } => Some((
+                "unauthenticated",
+                "set FERMATA_API_KEY to a valid key, or pass --api-key-file, which overrides it",
+            )),
+            ClientError::Forbidden { .. } => Some((
+                "forbidden",
+                "`fermata key create --help` describes the roles and rights of keys",
+            )),
+            error if error.is_tls() => Some((
+                "tls",
+                "check --url, and pass the cluster's CA with --ca-cert or FERMATA_CA_CERT",
+            )),
+            _ => None,
+        }
+    }
+
+    fn client_error(&self) -> Option<&ClientError> {
+        match self {
+            Self::Client(source)
+            | Self::Item { source, .. }
+            | Self::SomeNotLaunched { source, .. } => Some(source),
+            Self::Worker(error) => match &**error {
+                WorkerError::Denied(error) => Some(error),
+                _ => None,
+            },
+            Self::Permit(error) => match &**error {
+                PermitError::Client(error) => Some(error),
+                _ => None,
+            },
+            Self::BeforeCommand(error) => error.client_error(),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn problem(&self) -> Option<&Problem> {
         match self {
             Self::InvalidInput { problem, .. } => Some(problem),
             Self::Client(error) => match &**error {
@@ -67,13 +108,16 @@ impl CommandError {
     }
 
     fn as_json(&self) -> String {
-        let error = json!({
+        let mut error = json!({
             "error": {
                 "message": error_chain(self),
                 "exit_code": self.exit_code(),
                 "problem": self.problem(),
             }
         });
+        if let Some((reason, _)) = self.access_failure() {
+            error["error"]["reason"] = reason.into();
+        }
         format!("{error}\n")
     }
 

@@ -3,5 +3,6 @@
 mod errors;
 pub(crate) mod limits;
 pub(crate) mod logging;
+mod otlp;
 pub(crate) mod printer;
 pub(crate) mod table;

@@ -39,6 +39,8 @@ fn every_command_explains_itself() {
         (&["override", "set"], "--for"),
         (&["override", "clear"], "<ID>"),
         (&["override", "list"], "--limit"),
+        (&["key"], "FERMATA_API_KEY"),
+        (&["key", "create"], "--capacity-key"),
         (&["server"], "disable"),
         (&["cluster"], "transfer"),
         (&["cluster", "add"], "--client-url"),

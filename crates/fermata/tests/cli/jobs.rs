@@ -69,7 +69,7 @@ fn exit_codes_say_what_became_of_it() {
         "1",
     ];
     run(&nobody).ends(5, "the request was not applied");
-    run(&["job", "list", "--url", "https://h"]).ends(2, "http://HOST:PORT");
+    run(&["job", "list", "--url", "ftp://h"]).ends(2, "http://HOST:PORT");
 }
 
 #[test]

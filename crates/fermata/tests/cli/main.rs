@@ -2,7 +2,9 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
 
+mod certificates;
 mod compatibility;
+mod credentials;
 mod exec;
 mod failover;
 mod harness;
@@ -10,9 +12,13 @@ mod help;
 mod jobs;
 mod leftovers;
 mod nodes;
+mod packaging;
+mod pool_metrics;
+mod recovery;
 mod settings;
 mod several;
 mod shutdown;
 mod timers;
+mod traces;
 mod why;
 mod workers;

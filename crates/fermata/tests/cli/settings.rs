@@ -102,7 +102,7 @@ fn what_cannot_be_is_refused_by_name() {
             "--advertise",
         ),
         (&["1", "--listen", "localhost:7400"], "--listen"),
-        (&["1", "--advertise", "https://h:1"], "http://HOST:PORT"),
+        (&["1", "--advertise", "ftp://h:1"], "http://HOST:PORT"),
         (&["1", "--time-zone", "Mars/Phobos"], "Mars/Phobos"),
         (&["1", "--profile", "slow"], "fast, standard"),
         (&["1", "--bootstrap", "--join", "a:1"], "--bootstrap"),
@@ -110,7 +110,7 @@ fn what_cannot_be_is_refused_by_name() {
     for (args, names) in refused {
         run(&[&base, *args].concat()).ends(2, names);
     }
-    run(&["serve", "--check"]).ends(2, "--id is required");
+    run(&["serve", "--check"]).ends(2, "--data is required");
     run(&["serve", "--check", "--id", "1"]).ends(2, "--data is required");
     run(&["serve", "--config", "/nowhere.toml"]).ends(2, "/nowhere.toml");
     let place = "x".repeat(70_000);

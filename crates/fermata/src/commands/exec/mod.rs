@@ -26,6 +26,7 @@ use crate::config::arguments::{number, priority};
 use crate::config::grace::GraceArgs;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::duration_s;
+use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
 use crate::process::open_files::check_available;
@@ -54,6 +55,7 @@ Environment of the command:
   FERMATA_PERMIT        the permit's job id, as in `fermata job list` and `fermata job show`
   FERMATA_PERMIT_INDEX  the position among all starts, as LOG.ORDINAL. Compare it as a pair of
                         integers: 7.9 < 7.10 < 8.0
+  FERMATA_API_KEY and fermata's other credential variables are removed.
 
 Signals:
   SIGTERM, SIGINT and SIGHUP are forwarded to the command and all its descendants, even those that
@@ -94,7 +96,7 @@ Exit codes (otherwise the command's own):
   75     no permit: limit reached (--skip), timeout (--wait), queue full or job cancelled; the
          command did not run
   76     permit lost; the command was stopped or did not run
-  125    other failure, such as limits that the cluster rejects; the command did not run
+  125    other failure, such as a rejected limit, API key or certificate; the command did not run
   126    command not executable (checked before a permit is requested)
   127    command or script interpreter not found (checked before a permit is requested)
   128+N  signal N terminated the command, or interrupted the wait so that it did not run
@@ -159,7 +161,7 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
     args.limits.validate()?;
     check_executable(&args.command).map_err(|error| CommandError::from(error).for_exec())?;
     let ran = check_available()
-        .and_then(|()| args.remote.client())
+        .and_then(|()| args.remote.client().map(with_inherited_trace))
         .and_then(|client| block_on(args.run(client)));
     match ran {
         Ok(code) => Ok(ExitCode::from(code)),

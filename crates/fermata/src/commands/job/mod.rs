@@ -13,6 +13,7 @@ use super::batch::for_each;
 use super::pagination::{ListArgs, next_page_hint};
 use crate::config::arguments::id;
 use crate::config::remote::RemoteArgs;
+use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::table;
@@ -116,7 +117,7 @@ impl From<StateFilter> for JobState {
 }
 
 pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> {
-    let client = args.remote.client()?;
+    let client = args.remote.client().map(with_inherited_trace)?;
     block_on(async {
         match &args.action {
             JobAction::Submit(submit) => submit::run(&client, submit, printer).await,

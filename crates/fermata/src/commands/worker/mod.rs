@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
+use fermata_api::problem::ErrorCode;
 use fermata_api::servers::ServerBody;
 use fermata_client::Client;
 use fermata_client::worker::{Departure, Worker, WorkerOptions};
@@ -28,8 +29,8 @@ use crate::config::grace::GraceArgs;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
-use crate::process::open_files;
 use crate::process::runtime::block_on;
+use crate::process::{notify, open_files};
 use execution::Execution;
 use journal::Journal;
 
@@ -41,7 +42,8 @@ Input:
   stdin        the job's parameters as JSON
   environment  FERMATA_JOB, FERMATA_ATTEMPT, FERMATA_EVENT, FERMATA_POOL, FERMATA_PRIORITY,
                FERMATA_PARAMS, FERMATA_SERVER, FERMATA_START_AT, FERMATA_START_AT_US and
-               FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start)
+               FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start).
+               FERMATA_API_KEY and fermata's other credential variables are removed
 
 Result:
   The job's code is the command's exit code, 128+N after signal N, 127 if it was not found, 126 if
@@ -78,6 +80,7 @@ Exit codes:
   4         superseded by a newer worker for the same server, or rejected by the cluster; running
             jobs were killed. Do not restart it (systemd: RestartPreventExitStatus=4), or the two
             workers will keep superseding each other
+  5         the nodes' certificates could not be verified at startup
   126, 127  the command is not executable or was not found
 
 Examples:
@@ -129,21 +132,44 @@ pub(crate) struct WorkerArgs {
     command: Vec<OsString>,
 }
 
-pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
+pub(crate) fn run(args: &WorkerArgs) -> Result<(), CommandError> {
     let _log = args.log.start()?;
     check_executable(&args.command)?;
     raise_open_file_limit();
     open_files::check_available()?;
+    let is_replaced =
+        |error: &CommandError| error.problem().map(|it| it.code) == Some(ErrorCode::WrongCluster);
+    block_on(async {
+        let mut signals = ShutdownSignals::new()?;
+        loop {
+            // A replacement is reported only once the lease has expired, so no job is running.
+            let mut signal_count = 0;
+            match Box::pin(session(args, &mut signals, &mut signal_count)).await {
+                Err(error) if signal_count == 0 && is_replaced(&error) => {
+                    warn!("the cluster was replaced; registering with the new one");
+                }
+                ended => return ended,
+            }
+        }
+    })
+}
+
+/// Works for one cluster: the first that responds.
+async fn session(
+    args: &WorkerArgs,
+    signals: &mut ShutdownSignals,
+    signal_count: &mut u32,
+) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     let journal = args.journal.as_deref().map(Journal::open).transpose()?;
     let body = ServerBody {
-        groups: args.groups,
+        groups: args.groups.clone(),
         max_jobs: args.max_jobs,
         ..ServerBody::default()
     };
     let execution = Execution {
-        server: args.server,
-        spawner: Spawner::new(args.command, args.grace.time(), Watchdog::start()?),
+        server: args.server.clone(),
+        spawner: Spawner::new(args.command.clone(), args.grace.time(), Watchdog::start()?),
         journal,
         fatal_error: watch::Sender::default(),
     };
@@ -157,32 +183,29 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     };
     let worker = client.worker(options);
     let handle = worker.handle();
-    block_on(async {
-        let mut signals = ShutdownSignals::new()?;
-        let mut working = std::pin::pin!(work(&client, worker, body, execution));
-        let mut signal_count = 0_u32;
-        loop {
-            let signal = tokio::select! {
-                worked = &mut working => return worked,
-                signal = signals.next() => signal,
-            };
-            signal_count = signal_count.saturating_add(1);
-            match signal_count {
-                1 => {
-                    info!(signal, "draining; signal again to kill running jobs");
-                    handle.drain();
-                }
-                2 => {
-                    warn!(
-                        signal,
-                        "killing running jobs; signal again to exit immediately"
-                    );
-                    handle.kill();
-                }
-                _ => return Err(CommandError::Interrupted),
+    let mut working = std::pin::pin!(work(&client, worker, body, execution));
+    loop {
+        let signal = tokio::select! {
+            worked = &mut working => return worked,
+            signal = signals.next() => signal,
+        };
+        *signal_count = signal_count.saturating_add(1);
+        match *signal_count {
+            1 => {
+                info!(signal, "draining; signal again to kill running jobs");
+                notify::stopping();
+                handle.drain();
             }
+            2 => {
+                warn!(
+                    signal,
+                    "killing running jobs; signal again to exit immediately"
+                );
+                handle.kill();
+            }
+            _ => return Err(CommandError::Interrupted),
         }
-    })
+    }
 }
 
 /// Registers the server and executes jobs until a handle or the cluster stops the worker. Capacity
@@ -199,6 +222,7 @@ pub(crate) async fn work(
         () = handle.told_to_end() => return Ok(()),
     }
     execution.spawner.prepare();
+    notify::ready(&format!("registered as {}", execution.server));
     let execution = Arc::new(execution);
     let (mut fatal_error, mut has_failed) = (execution.fatal_error.subscribe(), false);
     let executing = Arc::clone(&execution);
