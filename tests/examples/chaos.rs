@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use fermata_e2e::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, load};
+use fermata_e2e::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, load, secure_chaos};
 
 enum Scenario {
     Fault(Story),
@@ -16,6 +16,7 @@ struct Arguments {
     scenario: Scenario,
     seconds: u64,
     seed: u64,
+    is_secure: bool,
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
@@ -31,13 +32,25 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
         scenario,
         seconds: 60,
         seed: rand::random(),
+        is_secure: false,
     };
     while let Some(flag) = words.next() {
+        if flag == "--secure" {
+            if !matches!(arguments.scenario, Scenario::Fault(story) if story.needs().is_empty()) {
+                return Err("--secure needs a scenario without requirements; see --help".to_owned());
+            }
+            arguments.is_secure = true;
+            continue;
+        }
         let value = words.next().unwrap_or_default();
         let place = match flag.as_str() {
             "--seconds" => &mut arguments.seconds,
             "--seed" => &mut arguments.seed,
-            _ => return Err(format!("unknown option {flag}; use --seconds or --seed")),
+            _ => {
+                return Err(format!(
+                    "unknown option {flag}; use --seconds, --seed or --secure"
+                ));
+            }
         };
         let number = value.parse();
         *place = number.map_err(|_| format!("{flag}: expected an integer, got {value:?}"))?;
@@ -66,8 +79,9 @@ async fn main() -> ExitCode {
         }
     };
     let name = arguments.name;
+    let secure = if arguments.is_secure { " --secure" } else { "" };
     println!(
-        "REPRODUCE WITH: scripts/chaos/{name} --seconds {} --seed {}",
+        "REPRODUCE WITH: scripts/chaos/{name} --seconds {} --seed {}{secure}",
         arguments.seconds, arguments.seed
     );
     println!("system load before: {}", load());
@@ -77,6 +91,9 @@ async fn main() -> ExitCode {
         seed: arguments.seed,
     };
     match arguments.scenario {
+        Scenario::Fault(story) if arguments.is_secure => {
+            finish(&secure_chaos(story, options).await)
+        }
         Scenario::Fault(story) => finish(&chaos(story, options).await),
         Scenario::Network(scenario) => finish(&scenario.run(options).await),
     }

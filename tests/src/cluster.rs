@@ -1,5 +1,7 @@
 //! A cluster of real processes.
 
+mod security;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -15,6 +17,8 @@ use tokio::process::Command;
 use crate::http::Http;
 use crate::process::{Exit, Process, binary};
 use crate::wait::{DEADLINE, wait_for};
+
+pub use security::{BOOTSTRAP_KEY, Security};
 
 /// How long a node may take to end in order: less than a change of leader may take that nobody can
 /// make.
@@ -98,6 +102,7 @@ pub struct Node {
     /// Where peers reach it; chosen by the kernel at its first start.
     pub peer: SocketAddr,
     peer_advertise: Option<SocketAddr>,
+    is_https: bool,
     process: Option<Process>,
     ready_file: PathBuf,
     binary: PathBuf,
@@ -114,6 +119,7 @@ impl Node {
             client: any_port,
             peer: any_port,
             peer_advertise: None,
+            is_https: false,
             process: None,
             ready_file: folder.join(format!("node-{id}.ready")),
             binary: binary.to_owned(),
@@ -124,7 +130,8 @@ impl Node {
     /// The base URL for clients.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("http://{}", self.client)
+        let scheme = if self.is_https { "https" } else { "http" };
+        format!("{scheme}://{}", self.client)
     }
 
     /// Its process.
@@ -145,6 +152,7 @@ pub struct Cluster {
     options: ClusterOptions,
     folder: Option<TempDir>,
     http: Http,
+    security: Option<Box<Security>>,
 }
 
 impl Cluster {
@@ -203,6 +211,7 @@ impl Cluster {
             options,
             folder: Some(folder),
             http: Http::default(),
+            security: None,
         }
     }
 
@@ -275,7 +284,8 @@ impl Cluster {
     /// Never: the URLs are well-formed.
     #[must_use]
     pub fn client_with(&self, options: ClientOptions) -> Client {
-        Client::connect_with(self.urls(), options).expect("the URLs are well-formed")
+        let client = self.client_builder().options(options).build();
+        client.expect("the URLs are well-formed")
     }
 
     /// Defines an event.
@@ -402,6 +412,7 @@ impl Cluster {
         .await;
         node.client = ready.client;
         node.peer = ready.peer;
+        node.is_https = ready.is_https;
         let livez = format!("{}/livez", node.url());
         wait_for(&format!("node {id} responds"), DEADLINE, async || {
             http.ask(http::Method::GET, &livez).try_send().await
@@ -504,6 +515,9 @@ impl Cluster {
             command.args(["--peer-advertise", &address.to_string()]);
         }
         command.arg("--ready-file").arg(&node.ready_file);
+        if let Some(security) = &self.security {
+            command.args(security.serve_flags(id, node.place.address));
+        }
         command.args(&self.options.flags).args(&node.extra_flags);
         command
     }
@@ -543,6 +557,7 @@ impl Drop for Cluster {
 
 /// Where a node that is ready is reached.
 struct Ready {
+    is_https: bool,
     client: SocketAddr,
     peer: SocketAddr,
 }
@@ -552,6 +567,7 @@ fn read_ready_file(path: &Path) -> Option<Ready> {
     let text = std::fs::read_to_string(path).ok()?;
     let value: Value = serde_json::from_str(&text).ok()?;
     Some(Ready {
+        is_https: value["client_url"].as_str()?.starts_with("https://"),
         client: value["client_address"].as_str()?.parse().ok()?,
         peer: value["peer_address"].as_str()?.parse().ok()?,
     })

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fermata_api::headers;
-use http::{HeaderMap, Method, Request, StatusCode, header};
+use fermata_tls::{Connector, Trust};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -15,7 +16,8 @@ use tokio::time::timeout;
 /// Sends requests to exactly the node that is named.
 #[derive(Clone, Debug)]
 pub struct Http {
-    client: Client<HttpConnector, Full<Bytes>>,
+    client: Client<Connector, Full<Bytes>>,
+    authorization: Option<HeaderValue>,
 }
 
 /// An answer, whole.
@@ -41,16 +43,28 @@ pub struct Asking<'a> {
 
 impl Default for Http {
     fn default() -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_idle_timeout(Duration::from_millis(
-                fermata_api::bounds::CLIENT_IDLE_MS_MAX,
-            ))
-            .build_http();
-        Self { client }
+        Self::new(&Trust::system(), None)
     }
 }
 
 impl Http {
+    /// A client that verifies nodes with `trust` and sends `key` with every request.
+    #[must_use]
+    pub fn new(trust: &Trust, key: Option<&str>) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        let client = Client::builder(TokioExecutor::new())
+            .pool_idle_timeout(Duration::from_millis(
+                fermata_api::bounds::CLIENT_IDLE_MS_MAX,
+            ))
+            .build(trust.connector(connector));
+        let authorization = key.map(|key| format!("Bearer {key}").parse().expect("a valid key"));
+        Self {
+            client,
+            authorization,
+        }
+    }
+
     /// A request without a body.
     ///
     /// # Panics
@@ -60,6 +74,9 @@ impl Http {
         let mut request = Request::new(Full::default());
         *request.method_mut() = method;
         *request.uri_mut() = url.parse().expect("a URL of a test");
+        if let Some(value) = self.authorization.clone() {
+            request.headers_mut().insert(header::AUTHORIZATION, value);
+        }
         Asking {
             http: self,
             request,

@@ -40,8 +40,8 @@ mod wait;
 mod worker;
 
 pub use api::{Api, standing};
-pub use chaos::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos};
-pub use cluster::{Cluster, ClusterOptions, Node, Place};
+pub use chaos::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, secure_chaos};
+pub use cluster::{BOOTSTRAP_KEY, Cluster, ClusterOptions, Node, Place, Security};
 pub use etcd::{Etcd, free_addresses};
 pub use folder::{contents, copy_folder};
 pub use load::load;

@@ -251,7 +251,22 @@ impl<S: fmt::Display> fmt::Display for ChaosReport<S> {
 /// Something does not come to pass in time.
 pub async fn chaos(story: Story, options: ChaosOptions) -> ChaosReport {
     let begun = Instant::now();
-    let mut stage = Stage::set(story, options.seed).await;
+    let stage = Stage::set(story, options.seed).await;
+    Box::pin(run(story, stage, options, begun)).await
+}
+
+/// Like [`chaos`], with API keys and TLS.
+///
+/// # Panics
+/// A wait times out, or the scenario has requirements ([`Story::needs`]).
+pub async fn secure_chaos(story: Story, options: ChaosOptions) -> ChaosReport {
+    assert_eq!(story.needs(), "", "{story} needs its own cluster layout");
+    let begun = Instant::now();
+    let stage = Stage::secured(options.seed).await;
+    Box::pin(run(story, stage, options, begun)).await
+}
+
+async fn run(story: Story, mut stage: Stage, options: ChaosOptions, begun: Instant) -> ChaosReport {
     let mut rounds = 0;
     while rounds < options.rounds_min || begun.elapsed() < options.duration {
         stage.calm().await;

@@ -12,6 +12,7 @@ use fermata_client::{Client, ClientOptions};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+use serde_json::json;
 
 use super::load::{Load, RESET_POOL};
 use super::{ChaosReport, Story, clocks, resets};
@@ -94,13 +95,23 @@ impl Stage {
         }
     }
 
+    pub(super) async fn secured(seed: u64) -> Self {
+        Self::start(Cluster::secured(NODES.into()).await, TIMEOUT_S, false, seed).await
+    }
+
     /// Starts workers and load on a running cluster. `colocate` puts a worker in each node's namespace.
     pub(super) async fn start(cluster: Cluster, timeout_s: u64, colocate: bool, seed: u64) -> Self {
-        let client = cluster.client_with(ClientOptions {
+        let mut builder = cluster.client_builder().options(ClientOptions {
             deadline: DEADLINE,
             answer_timeout: Duration::from_secs(timeout_s),
             ..ClientOptions::default()
         });
+        if cluster.is_secured() {
+            // Unlike the bootstrap key, a replicated one depends on each node's state.
+            let request = json!({"id": "load", "role": "admin"});
+            builder = builder.api_key(cluster.create_key(request).await.1);
+        }
+        let client = builder.build().expect("a client");
         let settings = Settings {
             server_timeout_s: timeout_s,
             job_timeout_s: 2 * timeout_s,
@@ -112,11 +123,16 @@ impl Stage {
         let number = STAGES.fetch_add(1, Ordering::Relaxed);
         let mut fleet = Fleet::new(cluster.folder());
         for node in 1..=NODES {
-            let place = colocate.then(|| cluster.node(node.into()).place.clone());
+            let server = worker(node.into(), number);
+            let mut place = colocate.then(|| cluster.node(node.into()).place.clone());
+            if cluster.is_secured() {
+                let request = json!({"id": server, "role": "worker", "server": server});
+                place = Some(cluster.client_place(&cluster.create_key(request).await.1));
+            }
             fleet.start(WorkerOptions {
                 max_jobs: MAX_JOBS,
                 place,
-                ..WorkerOptions::sleeping(&worker(node.into(), number), cluster.urls())
+                ..WorkerOptions::sleeping(&server, cluster.urls())
             });
         }
         fleet.online(&client).await;

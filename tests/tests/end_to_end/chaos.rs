@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use fermata_e2e::{ChaosOptions, NetworkScenario, Story, chaos};
+use fermata_e2e::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, secure_chaos};
 
 /// Sets a run's random choices; a failure prints the one that it had.
 const SEED_VARIABLE: &str = "FERMATA_SEED";
 
-async fn holds(story: Story) {
+async fn holds(story: Story, run: impl AsyncFnOnce(Story, ChaosOptions) -> ChaosReport) {
     let given = std::env::var(SEED_VARIABLE).ok();
     let given = given.and_then(|text| text.parse().ok());
     let seed: u64 = given.unwrap_or_else(rand::random);
@@ -19,7 +19,7 @@ async fn holds(story: Story) {
         duration: Duration::ZERO,
         seed,
     };
-    let report = chaos(story, options).await;
+    let report = run(story, options).await;
     println!("{report}");
     assert!(report.holds(), "seed {seed}: {report}");
     assert!(report.audit.counts.ends > 0, "{report}");
@@ -33,7 +33,7 @@ macro_rules! stories {
     ($($test:ident: $story:ident,)*) => {
         $(#[tokio::test(flavor = "multi_thread")]
         async fn $test() {
-            holds(Story::$story).await;
+            holds(Story::$story, chaos).await;
         })*
 
         #[test]
@@ -58,6 +58,11 @@ stories! {
     leadership_that_moves: MoveLeadership,
     a_worker_cut_off_with_the_leader: CutWorker,
     a_worker_paused_past_its_lease: PauseWorker,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_leader_with_keys_and_tls() {
+    holds(Story::KillLeader, secure_chaos).await;
 }
 
 #[test]
