@@ -7,10 +7,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::excerpt::sanitize;
 use crate::jobs::JobView;
 
 /// Maximum size of `detail`, which limits how much input an error can echo.
 pub const DETAIL_BYTES_MAX: usize = 1_024;
+
+/// Maximum length of a problem's `field`, in bytes.
+pub const FIELD_BYTES_MAX: usize = 128;
 
 /// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -257,18 +261,10 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Creates a problem, truncating `detail` to [`DETAIL_BYTES_MAX`].
+    /// Creates a problem, escaping `detail` and truncating it to [`DETAIL_BYTES_MAX`].
     #[must_use]
     pub fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
-        let mut detail = detail.into();
-        if detail.len() > DETAIL_BYTES_MAX {
-            let mut end = DETAIL_BYTES_MAX - "…".len();
-            while !detail.is_char_boundary(end) {
-                end -= 1;
-            }
-            detail.truncate(end);
-            detail.push('…');
-        }
+        let detail = sanitize(&detail.into(), DETAIL_BYTES_MAX);
         Self {
             code,
             detail,
@@ -282,7 +278,7 @@ impl Problem {
     /// Sets the offending field.
     #[must_use]
     pub fn with_field(mut self, field: impl Into<String>) -> Self {
-        self.field = Some(field.into());
+        self.field = Some(sanitize(&field.into(), FIELD_BYTES_MAX));
         self
     }
 }
@@ -306,13 +302,15 @@ impl Serialize for Problem {
             retry_after_ms: Option<u64>,
         }
 
+        // The fields are public, so they may have changed since construction.
+        let field = self.field.as_ref().map(|it| sanitize(it, FIELD_BYTES_MAX));
         Written {
             r#type: format!("urn:fermata:problem:{}", self.code),
             title: self.code.title(),
             status: self.code.status(),
-            detail: &self.detail,
+            detail: &sanitize(&self.detail, DETAIL_BYTES_MAX),
             code: self.code,
-            field: self.field.as_deref(),
+            field: field.as_deref(),
             job: self.job.as_deref(),
             retry_with: self.retry_with,
             retry_after_ms: self.retry_after_ms,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fermata_api::excerpt::excerpt;
 use fermata_api::headers::TIMEOUT_MS;
 use fermata_api::problem::{ErrorCode, Problem};
 use http::HeaderMap;
@@ -34,6 +35,7 @@ impl Deadline {
         };
         let given = header_text(given);
         let given_ms: u64 = given.parse().map_err(|_| {
+            let given = excerpt(&given);
             let detail = format!(
                 "invalid {TIMEOUT_MS}: got {given}, expected milliseconds as an integer \
                 from 0"
