@@ -45,6 +45,8 @@
 
 extern crate alloc;
 
+#[cfg(test)]
+mod access_tests;
 mod collections;
 mod engine;
 mod explain;
@@ -59,7 +61,8 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    audit, format, id, job, job_spec as terms, limits, memory, outcome, scope, server, time, window,
+    access, audit, format, id, job, job_spec as terms, limits, memory, outcome, scope, server,
+    time, trace, window,
 };
 pub use state::Pool;
 

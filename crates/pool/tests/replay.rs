@@ -54,6 +54,11 @@ fn round_trip(row: &Row<'_>) -> Row<'static> {
         }
         Row::ParamsKey(job, key) => Row::ParamsKey(job, key),
         Row::MemoryBudget(bytes) => Row::MemoryBudget(bytes),
+        Row::Key(it) => Row::Key(it),
+        Row::RevokedKey(number, hash) => Row::RevokedKey(number, hash),
+        Row::KeysRequired(it) => Row::KeysRequired(it),
+        Row::JobOrigin(job, it) => Row::JobOrigin(job, it),
+        Row::ServerOwner(server, it) => Row::ServerOwner(server, it),
         Row::Audit(key, it) => Row::Audit(key, std::borrow::Cow::Owned(it.into_owned())),
     }
 }

@@ -91,6 +91,9 @@ impl Pool {
         match command {
             Command::By { .. } => Err(nested_actor()),
             Command::Launch(launch) => self.launch(launch, context),
+            Command::LaunchWith { launch, key, trace } => {
+                self.launch_with(launch, key.as_ref(), *trace, context)
+            }
             Command::Started { job, attempt, from } => {
                 self.started(job, *attempt, from.as_ref(), context)
             }
@@ -162,6 +165,10 @@ impl Pool {
             }
             Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
             Command::SetMemoryBudget { bytes } => self.set_memory_budget(*bytes),
+            Command::CreateKey(key) => self.create_key(key),
+            Command::RevokeKey { key } => Ok(self.revoke_key(key)),
+            Command::RequireKeys(required) => Ok(self.require_keys(*required)),
+            Command::ClaimServer { server, key } => self.claim_server(server, key),
             Command::ServerTold {
                 worker,
                 settings_revision,
@@ -175,6 +182,7 @@ impl Pool {
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),
             Command::By { .. }
             | Command::Launch(_)
+            | Command::LaunchWith { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }

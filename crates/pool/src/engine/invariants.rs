@@ -7,6 +7,7 @@ use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Waits};
 use crate::state::Pool;
 use crate::state::index::demand::DemandIndex;
+use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::usage::SharedRow;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -21,6 +22,7 @@ impl Pool {
         let mut running: BTreeMap<ScopeNumber, u32> = BTreeMap::new();
         let mut members: BTreeMap<ScopeNumber, u32> = BTreeMap::new();
         let mut unfinished = 0;
+        let mut queue_ages = QueueAges::default();
         let mut demand = DemandIndex::default();
         for (number, job) in self.jobs.iter() {
             if self.terms.get(&job.terms).is_none() || self.index.interner.get(job.terms).is_none()
@@ -32,6 +34,7 @@ impl Pool {
             }
             if let (State::Queued, Some(pool)) = (&job.state, job.pool) {
                 let order = order_of(*number, job);
+                queue_ages.add(job);
                 demand.update(true, &self.interned(job), (order, pool));
             }
             unfinished += u64::from(!matches!(job.state, State::Ended(_)));
@@ -40,6 +43,9 @@ impl Pool {
                 *running.entry(pool).or_default() += u32::from(job.current().is_some());
             }
             self.check_job(*number)?;
+        }
+        if queue_ages != self.index.queue_ages {
+            return Err("the queue ages do not match the queued jobs".into());
         }
         if demand != self.index.demand {
             return Err("the demand index does not match the queued jobs".into());

@@ -110,6 +110,11 @@ impl Restore {
                 pool.params_keys.insert(number, key);
             }
             Row::MemoryBudget(bytes) => pool.memory_budget.insert((), bytes),
+            Row::Key(stored) => pool.insert_key(stored),
+            Row::RevokedKey(number, hash) => pool.revoked_keys.insert(number, hash),
+            Row::KeysRequired(required) => pool.keys_required.insert((), required),
+            Row::JobOrigin(number, origin) => pool.job_origins.insert(number, origin),
+            Row::ServerOwner(number, owner) => pool.server_owners.insert(number, owner),
         }
         Ok(())
     }
@@ -170,6 +175,7 @@ impl Pool {
                 State::Queued => {
                     let order = order_of(number, &job);
                     known.queue.insert(order);
+                    self.index.queue_ages.add(&job);
                     self.index.demand.update(true, &interned, (order, pool));
                 }
                 State::Delayed { .. } => known.delayed += 1,

@@ -23,6 +23,7 @@ impl Pool {
             self.index.finished.remove(&(at, number));
             self.subtract_usage(number);
             self.remove_params(number);
+            self.job_origins.remove(&number);
             let Some(job) = self.jobs.remove(&number) else {
                 continue;
             };

@@ -58,6 +58,7 @@ impl Pool {
         let interned = self.interned(job);
         let known = self.index.scopes.get_mut(&pool);
         if known.is_some_and(|known| known.queue.insert(order)) {
+            self.index.queue_ages.add(job);
             self.index.demand.update(true, &interned, (order, pool));
         }
         self.refresh_head(pool);
@@ -71,6 +72,7 @@ impl Pool {
         let interned = self.interned(job);
         let known = self.index.scopes.get_mut(&pool);
         if known.is_some_and(|known| known.queue.remove(order)) {
+            self.index.queue_ages.remove(job);
             self.index.demand.update(false, &interned, (order, pool));
         }
         self.refresh_head(pool);

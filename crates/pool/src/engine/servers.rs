@@ -178,6 +178,7 @@ impl Pool {
         }
         self.change_server(number, |server| server.online = false);
         self.requeue_starting(number, PutBackCause::ServerOffline, context);
+        self.server_owners.remove(&number);
         if let Some(gone) = self.servers.remove(&number) {
             self.retire_revision(gone.revision);
             self.index

@@ -1,5 +1,6 @@
 //! Stored audit records (S53).
 
+use crate::model::access::Role;
 use crate::model::definitions::{Algo, EventKind, Node, ResolveLimits, StartAction};
 use crate::model::limits::Limit;
 use crate::model::time::Instant;
@@ -58,6 +59,8 @@ pub enum Action {
     AddMember,
     RemoveMember,
     Transfer,
+    CreateKey,
+    RevokeKey,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -122,6 +125,12 @@ pub enum Field {
     PeerAddress,
     Leader,
     MemoryBudget,
+    Role,
+    Owner,
+    Events,
+    CapacityKeys,
+    Server,
+    KeysRequired,
 }
 
 /// The value of an audited field. Stored by position: only append variants.
@@ -145,4 +154,5 @@ pub enum Value {
     Nodes(Vec<Node>),
     /// Header values are empty, because they often hold credentials.
     StartAction(Box<StartAction>),
+    Role(Role),
 }

@@ -6,10 +6,13 @@
 //! Commands are untrusted. The HTTP server validates them to fail early, and the state machine
 //! validates them again, because only then is the state known.
 
+use crate::model::access::ApiKey;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::limits::Limit;
 use crate::model::time::Stamp;
+use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -206,6 +209,31 @@ pub enum Command {
     SetMemoryBudget {
         /// The budget.
         bytes: u64,
+    },
+    /// Launches a job and records its origin (S59, S61). Since format 2.
+    LaunchWith {
+        /// The request.
+        launch: Box<Launch>,
+        /// The id of the sender's API key.
+        key: Option<Arc<str>>,
+        /// The sender's trace context.
+        trace: Option<TraceContext>,
+    },
+    /// Creates an API key (S58). Since format 2.
+    CreateKey(Arc<ApiKey>),
+    /// Revokes an API key, if it exists (S58). Since format 2.
+    RevokeKey {
+        /// The key's id.
+        key: Box<str>,
+    },
+    /// Sets whether nodes without a bootstrap key require keys (S58). Since format 2.
+    RequireKeys(bool),
+    /// Gives a server to the owner of a key (S59). Since format 2.
+    ClaimServer {
+        /// The server.
+        server: Box<str>,
+        /// The key's id.
+        key: Arc<str>,
     },
 }
 

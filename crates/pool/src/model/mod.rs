@@ -1,5 +1,6 @@
 //! Plain data types, their validation, and the three rate window styles.
 
+pub mod access;
 pub mod audit;
 pub(crate) mod command;
 pub(crate) mod definitions;
@@ -15,5 +16,6 @@ pub mod scope;
 pub mod server;
 pub(crate) mod stats;
 pub mod time;
+pub mod trace;
 pub(crate) mod validation;
 pub mod window;

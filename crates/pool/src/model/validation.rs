@@ -95,9 +95,10 @@ impl StartAction {
     /// Returns the first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
         let url = &*self.url;
-        if !url.starts_with("http://") || url.len() > URL_BYTES_MAX {
+        let has_scheme = url.starts_with("http://") || url.starts_with("https://");
+        if !has_scheme || url.len() > URL_BYTES_MAX {
             let given = format!("{} bytes, {url:.64?}", url.len());
-            let allowed = format!("http://HOST[:PORT]/PATH of at most {URL_BYTES_MAX} bytes");
+            let allowed = format!("http[s]://HOST[:PORT]/PATH of at most {URL_BYTES_MAX} bytes");
             return Err(InvalidField::new("url", given, allowed));
         }
         if self.headers.len() > HEADERS_MAX {

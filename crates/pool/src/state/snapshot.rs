@@ -3,8 +3,9 @@
 //! A walk is an incremental scan that sees all tables as they were when it began, while later
 //! entries are applied. It covers the header and tables; `engine/restore.rs` rebuilds the indexes.
 
+use crate::model::access::{JobOrigin, KeyHash, StoredKey};
 use crate::model::audit::{AuditRecord, AuditValues};
-use crate::model::format::{AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, SHARED_PARAMS};
+use crate::model::format::{API_KEYS, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, SHARED_PARAMS};
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
 };
@@ -16,6 +17,7 @@ use crate::state::Pool;
 use crate::state::tables::{Header, StoredCategory, StoredEvent};
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +54,16 @@ pub enum Row<'a> {
     ParamsKey(JobNumber, u64),
     /// The memory budget in bytes.
     MemoryBudget(u64),
+    /// An API key.
+    Key(StoredKey),
+    /// The number of a revocation, and the hash of the revoked key.
+    RevokedKey(u64, KeyHash),
+    /// Whether nodes without a bootstrap key require keys.
+    KeysRequired(bool),
+    /// The owner and trace context of a job.
+    JobOrigin(JobNumber, JobOrigin),
+    /// The owner of a server.
+    ServerOwner(ServerNumber, Arc<str>),
 }
 
 impl Row<'_> {
@@ -73,6 +85,11 @@ impl Row<'_> {
             Row::AuditValues(..) => AUDIT_VALUES,
             Row::SharedParams(..) | Row::ParamsKey(..) => SHARED_PARAMS,
             Row::MemoryBudget(_) => MEMORY_BUDGET,
+            Row::Key(_)
+            | Row::RevokedKey(..)
+            | Row::KeysRequired(_)
+            | Row::JobOrigin(..)
+            | Row::ServerOwner(..) => API_KEYS,
         }
     }
 }
@@ -123,6 +140,11 @@ impl Pool {
         self.shared_params.begin_walk();
         self.params_keys.begin_walk();
         self.memory_budget.begin_walk();
+        self.keys.begin_walk();
+        self.revoked_keys.begin_walk();
+        self.keys_required.begin_walk();
+        self.job_origins.begin_walk();
+        self.server_owners.begin_walk();
         let tables = [
             self.events.len(),
             self.categories.len(),
@@ -138,6 +160,11 @@ impl Pool {
             self.shared_params.len(),
             self.params_keys.len(),
             self.memory_budget.len(),
+            self.keys.len(),
+            self.revoked_keys.len(),
+            self.keys_required.len(),
+            self.job_origins.len(),
+            self.server_owners.len(),
         ];
         let header = 1;
         Ok(header + tables.into_iter().map(|rows| rows as u64).sum::<u64>())
@@ -213,8 +240,23 @@ impl Pool {
             12 => self.params_keys.walk(rows_max, |number, key| {
                 emit(&Row::ParamsKey(*number, *key));
             }),
-            _ => self.memory_budget.walk(rows_max, |(), bytes| {
+            13 => self.memory_budget.walk(rows_max, |(), bytes| {
                 emit(&Row::MemoryBudget(*bytes));
+            }),
+            14 => self
+                .keys
+                .walk(rows_max, |_, it| emit(&Row::Key(it.clone()))),
+            15 => self.revoked_keys.walk(rows_max, |number, hash| {
+                emit(&Row::RevokedKey(*number, *hash));
+            }),
+            16 => self.keys_required.walk(rows_max, |(), required| {
+                emit(&Row::KeysRequired(*required));
+            }),
+            17 => self.job_origins.walk(rows_max, |number, it| {
+                emit(&Row::JobOrigin(*number, it.clone()));
+            }),
+            _ => self.server_owners.walk(rows_max, |number, it| {
+                emit(&Row::ServerOwner(*number, Arc::clone(it)));
             }),
         }
     }
@@ -236,7 +278,12 @@ impl Pool {
         self.shared_params.end_walk();
         self.params_keys.end_walk();
         self.memory_budget.end_walk();
+        self.keys.end_walk();
+        self.revoked_keys.end_walk();
+        self.keys_required.end_walk();
+        self.job_origins.end_walk();
+        self.server_owners.end_walk();
     }
 }
 
-const LAST_TABLE: u8 = 13;
+const LAST_TABLE: u8 = 18;

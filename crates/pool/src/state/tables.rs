@@ -2,6 +2,7 @@
 
 use crate::collections::digest::hash_of;
 use crate::collections::table::Table;
+use crate::model::access::{JobOrigin, KeyHash, StoredKey};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::command::Claim;
 use crate::model::definitions::{Category, Event, Settings};
@@ -105,6 +106,13 @@ pub struct Pool {
     pub(crate) params_keys: Table<JobNumber, u64>,
     /// At most one row. Without it, the default applies (S57).
     pub(crate) memory_budget: Table<(), u64>,
+    pub(crate) keys: Table<Box<str>, StoredKey>,
+    /// The hashes of the latest revoked keys, numbered from 1 (S58).
+    pub(crate) revoked_keys: Table<u64, KeyHash>,
+    /// At most one row. Without it, keys are not required.
+    pub(crate) keys_required: Table<(), bool>,
+    pub(crate) job_origins: Table<JobNumber, JobOrigin>,
+    pub(crate) server_owners: Table<ServerNumber, Arc<str>>,
     pub(crate) index: Index,
     pub(crate) walk: Option<WalkState>,
     pub(crate) records_rate_checks: bool,
@@ -130,6 +138,11 @@ impl Pool {
             self.shared_params.digest(),
             self.params_keys.digest(),
             self.memory_budget.digest(),
+            self.keys.digest(),
+            self.revoked_keys.digest(),
+            self.keys_required.digest(),
+            self.job_origins.digest(),
+            self.server_owners.digest(),
         ]
         .into_iter()
         .fold(0, u64::wrapping_add)
@@ -151,6 +164,11 @@ impl Pool {
         self.shared_params.seal();
         self.params_keys.seal();
         self.memory_budget.seal();
+        self.keys.seal();
+        self.revoked_keys.seal();
+        self.keys_required.seal();
+        self.job_origins.seal();
+        self.server_owners.seal();
     }
 
     /// Creates an empty state.

@@ -1,5 +1,6 @@
 //! What an administrative command is about to change.
 
+use crate::model::access::ApiKey;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 
@@ -10,6 +11,8 @@ pub(super) enum Change<'a> {
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
     MemoryBudget(u64, u64),
+    Key(Option<&'a ApiKey>, Option<&'a ApiKey>),
+    KeysRequired(bool, bool),
     Override(Option<&'a Override>, Option<&'a Override>),
     Drain(&'a ServerDefinition),
     Members(&'a MemberChange),

@@ -1,6 +1,7 @@
 //! Computes the before and after values of a change (S53).
 
 use super::change::Change;
+use crate::model::access::ApiKey;
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Node, Override, ServerDefinition, Settings};
@@ -65,6 +66,11 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::MemoryBudget(old, new) => (
             one(Field::MemoryBudget, number(old)),
             one(Field::MemoryBudget, number(new)),
+        ),
+        Change::Key(old, new) => (old.map(api_key), new.map(api_key)),
+        Change::KeysRequired(old, new) => (
+            one(Field::KeysRequired, Value::Bool(old)),
+            one(Field::KeysRequired, Value::Bool(new)),
         ),
         Change::Drain(server) => (
             one(Field::Enabled, Value::Bool(server.enabled)),
@@ -139,6 +145,18 @@ fn settings(settings: &Settings) -> Fields {
     ]
 }
 
+fn api_key(key: &ApiKey) -> Fields {
+    vec![
+        (Field::Role, Value::Role(key.role)),
+        (Field::Owner, text(&key.owner)),
+        (Field::Limits, Value::Bool(key.may_set_limits())),
+        (Field::Server, optional(key.server.as_deref(), text)),
+        (Field::ExpiresAt, optional(key.expires_at, Value::Instant)),
+        (Field::Events, Value::Texts(key.events.clone())),
+        (Field::CapacityKeys, Value::Texts(key.capacity_keys.clone())),
+    ]
+}
+
 fn override_fields(sizes: &Override) -> Fields {
     vec![
         (Field::Count, optional(sizes.count, number)),
@@ -192,6 +210,7 @@ fn size(value: &Value) -> usize {
         | Value::Signed(_)
         | Value::Instant(_)
         | Value::Kind(_)
+        | Value::Role(_)
         | Value::Algo(_)
         | Value::ResolveLimits(_) => 0,
     }

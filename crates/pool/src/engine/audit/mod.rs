@@ -123,9 +123,26 @@ impl Pool {
             Command::Reset { scope } => (Action::Reset, scope.clone(), Change::Reset),
             Command::ResetAll => (Action::ResetAll, "".into(), Change::Reset),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
+            Command::CreateKey(key) if self.key(&key.id).is_none() => (
+                Action::CreateKey,
+                Box::from(&*key.id),
+                Change::Key(None, Some(key)),
+            ),
+            Command::RevokeKey { key } => {
+                let change = Change::Key(Some(&self.key(key)?.key), None);
+                (Action::RevokeKey, key.clone(), change)
+            }
+            Command::RequireKeys(required) if *required != self.requires_keys() => {
+                let change = Change::KeysRequired(self.requires_keys(), *required);
+                (Action::PutSettings, "auth".into(), change)
+            }
             Command::MembersChanged(change) => membership_change(change),
             Command::Takeover
             | Command::Launch(_)
+            | Command::LaunchWith { .. }
+            | Command::CreateKey(_)
+            | Command::RequireKeys(_)
+            | Command::ClaimServer { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }

@@ -32,6 +32,15 @@ pub const SHARED_PARAMS: u32 = 2;
 /// From this format on, jobs are limited by a memory budget (S57).
 pub const MEMORY_BUDGET: u32 = 2;
 
+/// From this format on, a start action may have an `https://` URL.
+pub const HTTPS_START_ACTIONS: u32 = 2;
+
+/// From this format on, the state holds API keys, and jobs and servers have owners (S58, S59).
+pub const API_KEYS: u32 = 2;
+
+/// From this format on, a job keeps the trace context of its launch (S61).
+pub const TRACE_CONTEXT: u32 = 2;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -41,12 +50,15 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Command::By { command, .. } => command.format(),
+            Command::PutEvent { event, .. } => match &event.on_start {
+                Some(action) if action.url.starts_with("https://") => HTTPS_START_ACTIONS,
+                _ => FORMAT_FIRST,
+            },
             Command::Takeover
             | Command::Launch(_)
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }
-            | Command::PutEvent { .. }
             | Command::DeleteEvent { .. }
             | Command::PutCategory { .. }
             | Command::DeleteCategory { .. }
@@ -71,6 +83,11 @@ impl Command {
             | Command::RaiseFormat { .. }
             | Command::ServerTold { .. } => FORMAT_FIRST,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
+            Command::LaunchWith { .. }
+            | Command::CreateKey(_)
+            | Command::RevokeKey { .. }
+            | Command::RequireKeys(_)
+            | Command::ClaimServer { .. } => API_KEYS,
         }
     }
 

@@ -5,11 +5,13 @@ pub(crate) mod fleet;
 pub(crate) mod interner;
 pub(crate) mod job_ids;
 pub(crate) mod members;
+pub(crate) mod queue_ages;
 pub(crate) mod usage;
 pub(crate) mod waiter_classes;
 
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::access::{ApiKey, KeyHash};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::time::Instant;
 use crate::state::index::demand::DemandIndex;
@@ -17,6 +19,7 @@ use crate::state::index::fleet::Fleet;
 use crate::state::index::interner::Interner;
 use crate::state::index::job_ids::JobIds;
 use crate::state::index::members::Members;
+use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::usage::Usage;
 use crate::state::index::waiter_classes::WaiterClasses;
 use alloc::boxed::Box;
@@ -36,6 +39,7 @@ pub(crate) enum WakeSource {
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     pub(crate) job_ids: JobIds,
+    pub(crate) key_hashes: SortedMap<KeyHash, Arc<ApiKey>>,
     pub(crate) scope_names: SortedMap<Arc<str>, ScopeNumber>,
     pub(crate) scopes: SortedMap<ScopeNumber, Box<ScopeIndex>>,
     pub(crate) interner: Interner,
@@ -68,6 +72,7 @@ pub(crate) struct Index {
     pub(crate) override_ends: SortedSet<(Instant, ScopeNumber)>,
     /// Scopes with an override.
     pub(crate) overrides: SortedSet<ScopeNumber>,
+    pub(crate) queue_ages: QueueAges,
     pub(crate) demand: DemandIndex,
     pub(crate) classes: WaiterClasses,
     /// The number of heads evaluated and segments moved.

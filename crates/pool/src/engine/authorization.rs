@@ -1,0 +1,257 @@
+//! Decides which jobs and servers an API key may use (S58, S59).
+//!
+//! The HTTP server calls these checks before it proposes. Launches and claims are checked again
+//! when they are applied, because a concurrent command may have taken the id or the server.
+
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::resolve::PendingSpecs;
+use crate::model::access::{ApiKey, BOOTSTRAP, JobOrigin, Role};
+use crate::model::command::Launch;
+use crate::model::job::JobNumber;
+use crate::model::job_spec::SourcedLimit;
+use crate::model::limits::{InvalidField, Limit, LimitKind};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::trace::TraceContext;
+use crate::state::Pool;
+use alloc::format;
+use alloc::sync::Arc;
+
+impl Pool {
+    /// The trace context of a job's launch (S61).
+    #[must_use]
+    pub fn trace_context(&self, job: &str) -> Option<TraceContext> {
+        self.job_origins.get(&self.number_of_job(job)?)?.trace
+    }
+
+    /// The owner of the key that last claimed a server.
+    #[must_use]
+    pub fn server_owner(&self, server: &str) -> Option<&str> {
+        let (number, _) = self.server_named(server).ok()?;
+        self.server_owners.get(&number).map(|owner| &**owner)
+    }
+
+    /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
+    /// whose bindings cover it.
+    #[must_use]
+    pub fn owns_job(&self, key: &ApiKey, job: JobNumber) -> bool {
+        if key.role != Role::Submitter {
+            return key.role == Role::Admin;
+        }
+        if let Some(owner) = self.job_origins.get(&job).and_then(|it| it.owner.as_ref()) {
+            return *owner == key.owner;
+        }
+        let terms = self
+            .jobs
+            .get(&job)
+            .and_then(|job| self.terms.get(&job.terms));
+        terms.is_some_and(|terms| match &terms.event {
+            _ if !key.is_bound() => true,
+            Some(event) => key.events.contains(event) || key.has_pool_of(&terms.limits),
+            None => terms.limits.iter().any(|it| key.has_key_of(&it.limit)),
+        })
+    }
+
+    /// Checks that a worker key may act for a server, which need not exist.
+    ///
+    /// # Errors
+    /// The key is bound to another server, or another owner's worker uses this one.
+    pub fn authorize_server(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+        if key.role == Role::Admin {
+            return Ok(());
+        }
+        if let Some(bound) = key.server.as_deref().filter(|bound| *bound != server) {
+            let allowed = format!("\"{bound}\", which the key is bound to");
+            return Err(InvalidField::new(
+                "id",
+                format!("server \"{server}\""),
+                allowed,
+            ));
+        }
+        let is_in_use = self
+            .server_named(server)
+            .is_ok_and(|(_, it)| it.online || it.jobs > 0);
+        match self.server_owner(server) {
+            Some(owner) if is_in_use && owner != &*key.owner => Err(InvalidField::new(
+                "id",
+                format!("server \"{server}\" of owner \"{owner}\""),
+                "a server of the key's owner, or one that is offline and has no jobs",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a submitter key may make these launches, in order.
+    ///
+    /// # Errors
+    /// The position and field of the first launch that it may not make.
+    pub fn authorize_launches(
+        &self,
+        key: &ApiKey,
+        launches: &[(usize, &Launch)],
+    ) -> Result<(), (usize, InvalidField)> {
+        let has_children = launches.iter().any(|(_, launch)| launch.parent.is_some());
+        let mut pending = PendingSpecs::new();
+        for &(position, launch) in launches {
+            self.authorize_launch(key, launch, Some(&pending))
+                .map_err(|field| (position, field))?;
+            if has_children && let Ok(resolved) = self.resolve_launch(launch, Some(&pending)) {
+                pending
+                    .entry(launch.id.clone())
+                    .or_insert(resolved.interned.terms);
+            }
+        }
+        Ok(())
+    }
+
+    fn authorize_launch(
+        &self,
+        key: &ApiKey,
+        launch: &Launch,
+        pending: Option<&PendingSpecs>,
+    ) -> Result<(), InvalidField> {
+        if key.role == Role::Admin {
+            return Ok(());
+        }
+        key.authorize_limits(&launch.limits)?;
+        // A retry creates nothing, and must succeed even if the event has changed since.
+        if self.is_own_job(key, "id", &launch.id)? {
+            return Ok(());
+        }
+        if let Some(parent) = &launch.parent {
+            self.is_own_job(key, "workflow.job", &parent.job)?;
+        }
+        // The launch itself fails with the same error.
+        let Ok(definition) = self.definition_of(launch, pending) else {
+            return Ok(());
+        };
+        let Some(event) = definition.event else {
+            let is_covered = !key.is_bound()
+                || definition.node.is_some()
+                || launch.limits.iter().any(|limit| key.has_key_of(limit));
+            let allowed = "an event or capacity key that the key is bound to";
+            return is_covered
+                .then_some(())
+                .ok_or_else(|| InvalidField::new("event", "no event", allowed));
+        };
+        let deny = |allowed| {
+            Err(InvalidField::new(
+                "event",
+                format!("event \"{}\"", event.id),
+                allowed,
+            ))
+        };
+        let own_node = definition
+            .node
+            .filter(|node| node.event.as_ref() == Some(&event.id));
+        // A node has its own pool and limits, so it would take any event out of that event's pool.
+        if !key.limits && definition.node.is_some() && own_node.is_none() {
+            return deny("the workflow node's own event, unless the key has the `limits` right");
+        }
+        // The launch's own limits do not count, or naming a bound key would unlock every event.
+        let node_limits = own_node.map_or(&[][..], |node| &node.limits);
+        let inherited = || self.resolve(&[], Some(event), node_limits);
+        if key.is_bound() && !key.events.contains(&event.id) && !key.has_pool_of(&inherited()) {
+            return deny("an event that the key is bound to, directly or by its capacity key");
+        }
+        Ok(())
+    }
+
+    /// Returns whether the job exists, and fails if it is another owner's.
+    fn is_own_job(&self, key: &ApiKey, field: &str, job: &str) -> Result<bool, InvalidField> {
+        match self.number_of_job(job) {
+            Some(number) if !self.owns_job(key, number) => {
+                let given = format!("job \"{job}\" of another owner");
+                Err(InvalidField::new(field, given, "a job of the key's owner"))
+            }
+            known => Ok(known.is_some()),
+        }
+    }
+
+    /// Runs a check for the key that a command names, and returns the key's owner.
+    fn authorized_owner(
+        &self,
+        id: &Arc<str>,
+        check: impl FnOnce(&ApiKey) -> Result<(), InvalidField>,
+    ) -> Result<Arc<str>, Refusal> {
+        if &**id == BOOTSTRAP {
+            return Ok(Arc::clone(id));
+        }
+        let revoked = || InvalidField::new("authorization", "a revoked key", "a valid key");
+        let stored = self.key(id).ok_or_else(revoked).map_err(Refusal::Invalid)?;
+        check(&stored.key).map_err(Refusal::Invalid)?;
+        Ok(Arc::clone(&stored.key.owner))
+    }
+
+    /// Launches a job and records its origin. A retry keeps the first origin.
+    pub(super) fn launch_with(
+        &mut self,
+        launch: &Launch,
+        key: Option<&Arc<str>>,
+        trace: Option<TraceContext>,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let check = |key: &ApiKey| self.authorize_launch(key, launch, None);
+        let owner = key.map(|id| self.authorized_owner(id, check)).transpose()?;
+        let outcome = self.launch(launch, context)?;
+        if let PendingOutcome::Job(number, false) = outcome {
+            self.job_origins.insert(number, JobOrigin { owner, trace });
+        }
+        Ok(outcome)
+    }
+
+    pub(super) fn claim_server(
+        &mut self,
+        server: &str,
+        key: &Arc<str>,
+    ) -> Result<Outcome, Refusal> {
+        let (number, _) = self.server_named(server)?;
+        let owner = self.authorized_owner(key, |key| self.authorize_server(key, server))?;
+        self.server_owners.insert(number, owner);
+        Ok(Outcome::Done)
+    }
+}
+
+impl ApiKey {
+    fn is_bound(&self) -> bool {
+        !self.events.is_empty() || !self.capacity_keys.is_empty()
+    }
+
+    fn has_key_of(&self, limit: &Limit) -> bool {
+        shared_key(limit).is_some_and(|name| self.capacity_keys.iter().any(|it| &**it == name))
+    }
+
+    /// Inherited rate keys do not count, because unrelated events share them.
+    fn has_pool_of(&self, limits: &[SourcedLimit]) -> bool {
+        limits
+            .iter()
+            .any(|it| matches!(it.limit.kind, LimitKind::Job(_)) && self.has_key_of(&it.limit))
+    }
+
+    fn authorize_limits(&self, limits: &[Limit]) -> Result<(), InvalidField> {
+        // Every permit turns retries off, which bypasses nothing.
+        let is_no_retry = |it: &Limit| matches!(&it.kind, LimitKind::Retry(it) if it.amount == 0);
+        if !self.limits && !limits.iter().all(is_no_retry) {
+            let allowed = "none, because the key lacks the `limits` right";
+            return Err(InvalidField::new("limits", "limits", allowed));
+        }
+        let is_foreign = |limit: &Limit| shared_key(limit).is_some() && !self.has_key_of(limit);
+        match limits.iter().position(is_foreign) {
+            Some(position) if self.is_bound() => Err(InvalidField::new(
+                format!("limits[{position}]"),
+                "another capacity or rate key",
+                "one that the key is bound to",
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The capacity or rate key through which a limit affects other jobs.
+fn shared_key(limit: &Limit) -> Option<&str> {
+    let name = match &limit.kind {
+        LimitKind::Job(job) => job.cap_key.as_deref()?,
+        LimitKind::Rate(rate) => &rate.key,
+        LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => return None,
+    };
+    (limit.enabled && !name.is_empty()).then_some(name)
+}

@@ -1,0 +1,93 @@
+//! Creates, revokes and looks up API keys (S58).
+
+use crate::model::access::{ApiKey, KEYS_MAX, KeyHash, REVOKED_MAX, StoredKey};
+use crate::model::limits::InvalidField;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::state::Pool;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use core::ops::Bound;
+
+impl Pool {
+    /// A key by its id. It may have expired.
+    #[must_use]
+    pub fn key(&self, id: &str) -> Option<&StoredKey> {
+        self.keys.get(&Box::from(id))
+    }
+
+    /// A key by the hash of its secret. It may have expired.
+    #[must_use]
+    pub fn key_with_hash(&self, hash: &KeyHash) -> Option<&Arc<ApiKey>> {
+        self.index.key_hashes.get(hash)
+    }
+
+    /// Lists keys after the cursor, in id order.
+    pub fn keys(&self, after: &str) -> impl Iterator<Item = &StoredKey> {
+        let from = (Bound::Excluded(Box::from(after)), Bound::Unbounded);
+        self.keys.range(from).map(|(_, stored)| stored)
+    }
+
+    /// The number of keys ever revoked.
+    #[must_use]
+    pub fn revocations(&self) -> u64 {
+        let last = self.revoked_keys.iter().next_back();
+        last.map_or(0, |(number, _)| *number)
+    }
+
+    /// Whether nodes without a bootstrap key must require keys.
+    #[must_use]
+    pub fn requires_keys(&self) -> bool {
+        self.keys_required.get(&()) == Some(&true)
+    }
+
+    pub(super) fn require_keys(&mut self, required: bool) -> Outcome {
+        self.keys_required.insert((), required);
+        Outcome::Done
+    }
+
+    pub(super) fn create_key(&mut self, key: &Arc<ApiKey>) -> Result<Outcome, Refusal> {
+        key.check().map_err(Refusal::Invalid)?;
+        match self.key(&key.id) {
+            Some(stored) if stored.key == *key => return Ok(Outcome::Done),
+            Some(_) => return Err(Refusal::IdConflict),
+            None => {}
+        }
+        if let Some(at) = key.expires_at.filter(|at| *at <= self.now()) {
+            let past = InvalidField::new("expires_at", at, "a time in the future");
+            return Err(Refusal::Invalid(past));
+        }
+        let is_revoked = self.revoked_keys.iter().any(|(_, hash)| *hash == key.hash);
+        if is_revoked || self.key_with_hash(&key.hash).is_some() {
+            let used = InvalidField::new("secret", "one that was already used", "a new secret");
+            return Err(Refusal::Invalid(used));
+        }
+        if self.keys.len() >= KEYS_MAX {
+            return Err(Refusal::TooMany {
+                most: KEYS_MAX as u64,
+            });
+        }
+        self.insert_key(StoredKey {
+            key: Arc::clone(key),
+            created_at: self.now(),
+        });
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn insert_key(&mut self, stored: StoredKey) {
+        self.index
+            .key_hashes
+            .insert(stored.key.hash, Arc::clone(&stored.key));
+        self.keys.insert(Box::from(&*stored.key.id), stored);
+    }
+
+    pub(super) fn revoke_key(&mut self, id: &str) -> Outcome {
+        if let Some(stored) = self.keys.remove(&Box::from(id)) {
+            self.index.key_hashes.remove(&stored.key.hash);
+            let number = self.revocations() + 1;
+            self.revoked_keys.insert(number, stored.key.hash);
+            self.revoked_keys
+                .remove(&number.saturating_sub(REVOKED_MAX));
+        }
+        Outcome::Done
+    }
+}

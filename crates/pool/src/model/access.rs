@@ -1,0 +1,143 @@
+//! API keys and the origin of jobs (S58, S59). Since format 2.
+
+use crate::model::id::{check_id, check_key};
+use crate::model::limits::InvalidField;
+use crate::model::time::Instant;
+use crate::model::trace::TraceContext;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of keys, including expired ones.
+pub const KEYS_MAX: usize = 10_000;
+/// Maximum number of events, and of capacity keys, that a key is bound to.
+pub const BINDINGS_MAX: usize = 64;
+/// Number of revoked secrets that are remembered, so that a late retry cannot revive one.
+pub const REVOKED_MAX: u64 = 10_000;
+/// The id and owner of the admin key in the nodes' configuration, which is not stored.
+pub const BOOTSTRAP: &str = "bootstrap";
+/// The audit log's name for a sender without a key.
+pub const ANONYMOUS: &str = "anonymous";
+
+/// The SHA-256 hash of a secret.
+pub type KeyHash = [u8; 32];
+
+/// What a key may do. Stored by position: only append variants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// Only reads.
+    #[default]
+    Viewer,
+    /// Launches jobs, and cancels or executes its own.
+    Submitter,
+    /// Registers servers and executes their jobs.
+    Worker,
+    /// Has no restrictions.
+    Admin,
+}
+
+/// An API key. It never changes after it is created.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiKey {
+    /// The key's name.
+    pub id: Arc<str>,
+    /// The hash of its secret.
+    pub hash: KeyHash,
+    /// The role.
+    pub role: Role,
+    /// Keys with the same owner share their jobs and servers.
+    pub owner: Arc<str>,
+    /// Whether a submitter may set limits on a launch.
+    pub limits: bool,
+    /// The events that a submitter is bound to.
+    pub events: Vec<Box<str>>,
+    /// The capacity and rate keys that a submitter is bound to.
+    pub capacity_keys: Vec<Box<str>>,
+    /// The server that a worker is bound to.
+    pub server: Option<Box<str>>,
+    /// When the key stops working.
+    pub expires_at: Option<Instant>,
+}
+
+/// A row of the key table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredKey {
+    /// The key.
+    pub key: Arc<ApiKey>,
+    /// When it was created.
+    pub created_at: Instant,
+}
+
+/// Who launched a job, and in which trace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobOrigin {
+    /// The owner of the launching key.
+    pub owner: Option<Arc<str>>,
+    /// The trace context of the launch (S61).
+    pub trace: Option<TraceContext>,
+}
+
+impl ApiKey {
+    /// Whether the key has stopped working by `at`.
+    #[must_use]
+    pub fn is_expired(&self, at: Instant) -> bool {
+        self.expires_at.is_some_and(|expires_at| expires_at <= at)
+    }
+
+    /// Whether the key may set limits on a launch.
+    #[must_use]
+    pub fn may_set_limits(&self) -> bool {
+        self.limits || self.role == Role::Admin
+    }
+
+    /// Validates the key.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn check(&self) -> Result<(), InvalidField> {
+        check_id("id", &self.id)?;
+        if matches!(&*self.id, BOOTSTRAP | ANONYMOUS) {
+            let allowed = format!("any id except {BOOTSTRAP} and {ANONYMOUS}");
+            return Err(InvalidField::new("id", &self.id, allowed));
+        }
+        check_id("owner", &self.owner)?;
+        check_bindings("events", &self.events, check_id)?;
+        check_bindings("capacity_keys", &self.capacity_keys, check_key)?;
+        if let Some(server) = &self.server {
+            check_id("server", server)?;
+        }
+        // An option that the role ignores would look like a restriction without being one.
+        let submitter = (Role::Submitter, "submitter");
+        for (field, is_set, (role, name)) in [
+            ("limits", self.limits, submitter),
+            ("events", !self.events.is_empty(), submitter),
+            ("capacity_keys", !self.capacity_keys.is_empty(), submitter),
+            ("server", self.server.is_some(), (Role::Worker, "worker")),
+        ] {
+            if is_set && self.role != role {
+                let allowed = format!("none unless the role is {name}");
+                return Err(InvalidField::new(field, "a value", allowed));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_bindings(
+    field: &str,
+    names: &[Box<str>],
+    check: fn(&str, &str) -> Result<(), InvalidField>,
+) -> Result<(), InvalidField> {
+    if names.len() > BINDINGS_MAX {
+        let given = format!("{} items", names.len());
+        return Err(InvalidField::new(
+            field,
+            given,
+            format!("at most {BINDINGS_MAX}"),
+        ));
+    }
+    let mut names = names.iter().enumerate();
+    names.try_for_each(|(position, name)| check(&format!("{field}[{position}]"), name))
+}
