@@ -18,7 +18,7 @@ pub struct AuditRecord {
     pub at: Timestamp,
     /// The index of its Raft log entry.
     pub index: u64,
-    /// Who made the change: `anonymous@ADDRESS`, since there is no authentication yet. Absent if
+    /// Who made the change: `KEY@ADDRESS`, or `anonymous@ADDRESS` without an API key. Absent if
     /// the command did not arrive over HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
@@ -56,6 +56,9 @@ pub struct AuditEntry {
     /// Changed fields whose values were too large to store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
+    /// The precise action if [`AuditAction`] has no value for it: `create_key` or `revoke_key`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
 }
 
 impl From<AuditRecord> for AuditEntry {
@@ -65,6 +68,7 @@ impl From<AuditRecord> for AuditEntry {
             before: None,
             after: None,
             omitted: Vec::new(),
+            operation: None,
         }
     }
 }

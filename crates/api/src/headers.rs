@@ -26,6 +26,8 @@ pub const IF_NONE_MATCH: &str = "if-none-match";
 pub const ETAG: &str = "etag";
 /// Response header for 429 and 503: seconds until a retry may succeed, rounded up.
 pub const RETRY_AFTER: &str = "retry-after";
+/// Request header, with any value, for writes that use a session cookie. Other sites cannot set it.
+pub const CSRF: &str = "fermata-csrf";
 /// The media type of requests and successful responses.
 pub const JSON: &str = "application/json";
 /// The media type of [`crate::problem::Problem`] (RFC 9457).

@@ -24,10 +24,12 @@
 #![forbid(unsafe_code)]
 
 pub mod audit;
+pub mod auth;
 pub mod bounds;
 pub mod cluster;
 pub mod decode;
 pub mod events;
+pub mod excerpt;
 pub mod headers;
 mod integer;
 pub mod jobs;
@@ -43,4 +45,5 @@ pub mod servers;
 pub mod settings;
 pub mod stats;
 pub mod time;
+pub mod trace;
 pub mod why;

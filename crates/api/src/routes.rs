@@ -54,10 +54,14 @@ pub const OVERRIDE: &str = "/v1/overrides/{id}";
 pub const OVERRIDES: &str = "/v1/overrides";
 /// Counters: `GET`, `DELETE` sets them to zero.
 pub const STATS: &str = "/v1/stats";
+/// `GET`: live updates as server-sent events.
+pub const STREAM: &str = "/v1/stream";
 /// The audit log: `GET`.
 pub const AUDIT: &str = "/v1/audit";
 /// The cluster's nodes: `GET`.
 pub const CLUSTER: &str = "/v1/cluster";
+/// `GET`: a backup of the whole state.
+pub const BACKUP: &str = "/v1/backup";
 /// `GET`: the leader that this node knows, optionally as a long poll.
 pub const LEADER: &str = "/v1/cluster/leader";
 /// `POST` adds a node.
@@ -70,6 +74,14 @@ pub const TRANSFER: &str = "/v1/cluster/transfer";
 pub const FORMAT: &str = "/v1/cluster/format";
 /// `POST`: raises the cluster's format.
 pub const UPGRADE: &str = "/v1/cluster/upgrade";
+/// API keys: `GET` lists, `POST` creates one.
+pub const KEYS: &str = "/v1/keys";
+/// One API key: `DELETE` revokes it.
+pub const KEY: &str = "/v1/keys/{id}";
+/// The sender's identity: `GET`; `POST` logs in, `DELETE` logs out.
+pub const SESSION: &str = "/v1/session";
+/// Whether the cluster requires API keys: `GET`, `PUT`.
+pub const AUTH: &str = "/v1/settings/auth";
 /// Liveness probe.
 pub const LIVEZ: &str = "/livez";
 /// Readiness probe.

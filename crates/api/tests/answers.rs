@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use fermata_api::audit::AuditRecord;
+use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
 use fermata_api::jobs::{BatchAnswer, JobView};
 use fermata_api::pools::{PoolView, WindowView};
@@ -45,6 +46,8 @@ fn views_are_written_as_they_were_read() {
     same::<DryRunAnswer>(&documents["dry_run"]);
     same::<ClusterView>(&documents["cluster"]);
     same::<Page<AuditRecord>>(&documents["audit"]);
+    same::<CreatedKey>(&documents["key"]);
+    same::<SessionView>(&documents["session"]);
     same::<MemoryView>(&documents["memory"]);
     same::<NetworkView>(&documents["network"]);
     same::<StatsView>(&documents["stats"]);

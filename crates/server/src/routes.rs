@@ -1,28 +1,30 @@
 //! Maps paths to handlers and middleware.
 //!
-//! From the outside in: load shedding (also for unknown paths), long polls or the format check,
-//! leader forwarding, and the handler. Probes and metrics have no middleware.
+//! From the outside in: metrics, access control, load shedding, long polls or the format check,
+//! leader forwarding, and the handler. A route is reachable only if `auth::policy` lists it.
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::from_fn_with_state;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::{MethodRouter, delete, get, post, put};
-use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::routes;
-use fermata_pool::format::{FORMAT_LATEST, MEMORY_BUDGET};
+use fermata_pool::format::{API_KEYS, FORMAT_LATEST, MEMORY_BUDGET};
+use http::StatusCode;
 use tokio::time::Instant;
 use tower::Service;
 
 use crate::handlers::{
-    attempts, audit, cluster, definitions, jobs, leader, memory, poll, pools, servers, upgrade, why,
+    attempts, audit, backup, cluster, definitions, jobs, keys, leader, memory, poll, pools,
+    servers, upgrade, why,
 };
+use crate::middleware::auth::{guard, session};
 use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
 use crate::middleware::load_shedding::admit;
 use crate::middleware::long_poll::long_poll;
+use crate::middleware::observe::observe;
 use crate::protocol::deferred::Deferred;
-use crate::protocol::response::ApiError;
 use crate::state::AppState;
 use crate::telemetry::{health, metrics};
 
@@ -32,17 +34,28 @@ pub(crate) fn router(app: &AppState) -> Router {
         .merge(jobs_and_servers(app))
         .merge(rates(app))
         .merge(members(app))
-        .fallback(not_found)
-        .method_not_allowed_fallback(method_not_allowed)
+        .merge(access(app))
+        .route(routes::STREAM, crate::stream::start(app))
         // Load shedding enforces the body limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(from_fn_with_state(app.clone(), admit));
-    let probes = Router::new()
+        .layer(from_fn_with_state(app.clone(), admit))
+        .route(
+            routes::SESSION,
+            get(session::get)
+                .post(session::login)
+                .delete(session::logout),
+        )
+        // The guard responds first. An explicit fallback keeps its layers in the merge below.
+        .fallback(StatusCode::NOT_FOUND)
+        .layer(from_fn_with_state(app.clone(), guard))
+        .layer(from_fn_with_state(app.clone(), observe));
+    let public = Router::new()
         .route(routes::LIVEZ, get(health::livez))
         .route(routes::READYZ, get(health::readyz))
         .route(routes::METRICS, get(metrics::metrics))
-        .method_not_allowed_fallback(method_not_allowed);
-    handlers.merge(probes).with_state(app.clone())
+        .merge(crate::dashboard::router())
+        .layer(from_fn_with_state(app.clone(), guard));
+    handlers.merge(public).with_state(app.clone())
 }
 
 /// Requests that the leader handles.
@@ -172,11 +185,23 @@ fn rates(app: &AppState) -> Router<AppState> {
         )
 }
 
+fn access(app: &AppState) -> Router<AppState> {
+    let with_keys = |handlers| gated(app, |_| API_KEYS, handlers);
+    Router::new()
+        .route(routes::KEYS, with_keys(get(keys::list).post(keys::create)))
+        .route(routes::KEY, with_keys(delete(keys::revoke)))
+        .route(
+            routes::AUTH,
+            with_keys(get(keys::get_settings).put(keys::put_settings)),
+        )
+}
+
 fn members(app: &AppState) -> Router<AppState> {
     Router::new()
         // Each node reports its own view, even without a leader.
         .route(routes::CLUSTER, get(cluster::get))
         .route(routes::FORMAT, get(upgrade::format))
+        .route(routes::BACKUP, get(backup::get))
         .route(routes::LEADER, get(leader::get))
         .route(
             routes::UPGRADE,
@@ -214,16 +239,5 @@ pub(crate) fn handle(
     }
 }
 
-async fn not_found(request: Request) -> Response {
-    let detail = format!("path \"{}\" not found", request.uri().path());
-    ApiError::from(Problem::new(ErrorCode::NotFound, detail)).into_response()
-}
-
-async fn method_not_allowed(request: Request) -> Response {
-    let detail = format!(
-        "{} does not support {}; see the Allow header",
-        request.uri().path(),
-        request.method()
-    );
-    ApiError::from(Problem::new(ErrorCode::MethodNotAllowed, detail)).into_response()
-}
+#[cfg(test)]
+mod tests;

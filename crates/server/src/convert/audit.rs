@@ -4,10 +4,11 @@ use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::keys;
 use super::to_api::{self, text, time};
 
-/// Shown in place of start-action header values, which are not stored.
-const REDACTED: &str = "<redacted>";
+/// Shown in place of start-action header values.
+pub(crate) const REDACTED: &str = "<redacted>";
 
 /// Selects the old or the new value.
 type Side = fn(&FieldChange) -> &Value;
@@ -41,8 +42,13 @@ pub(crate) fn record(
             Action::AddMember => AuditAction::AddMember,
             Action::RemoveMember => AuditAction::RemoveMember,
             Action::Transfer => AuditAction::Transfer,
+            // Released clients cannot parse a new action.
+            Action::CreateKey | Action::RevokeKey => AuditAction::PutSettings,
         },
-        target: text(&record.target),
+        target: match record.action {
+            Action::CreateKey | Action::RevokeKey => Some(format!("key:{}", record.target)),
+            _ => text(&record.target),
+        },
         revision: record.revision,
         change: match values {
             Some(values) => summary(record.action, values),
@@ -62,6 +68,15 @@ pub(crate) fn entry(record: audit::AuditRecord, values: Option<&AuditValues>) ->
     entry
 }
 
+/// The name of an action that [`AuditAction`] lacks.
+pub(crate) fn operation(action: Action) -> Option<String> {
+    match action {
+        Action::CreateKey => Some("create_key".to_owned()),
+        Action::RevokeKey => Some("revoke_key".to_owned()),
+        _ => None,
+    }
+}
+
 /// The `change` field. It reads as in format 1, so that scripts see no difference after an upgrade.
 fn summary(action: Action, values: &AuditValues) -> Option<String> {
     let first = values.fields.first().map(|it| (&it.before, &it.after));
@@ -69,6 +84,10 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
         (Action::PutEvent | Action::PutCategory | Action::PutServer | Action::PutSettings, _) => {
             edit_summary(action, values)
         }
+        (Action::CreateKey, Some((_, Value::Role(role)))) => {
+            format!("key created: {}", keys::role(*role))
+        }
+        (Action::RevokeKey, _) => "key revoked".to_owned(),
         (Action::PutOverride, _) => override_summary(values, AFTER),
         (Action::DeleteOverride, None) => "none was set".to_owned(),
         (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE)),
@@ -132,6 +151,7 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
         Value::Texts(texts) => to_raw_value(texts),
         Value::Json(params) => to_raw_value(&to_api::params(params)),
         Value::Kind(kind) => to_raw_value(&to_api::event_type(*kind)),
+        Value::Role(role) => to_raw_value(&keys::role(*role)),
         Value::Algo(algo) => to_raw_value(&to_api::algorithm(*algo)),
         Value::ResolveLimits(resolve) => to_raw_value(&to_api::resolve_limits(*resolve)),
         Value::Limits(limits) => to_raw_value(&Vec::from_iter(limits.iter().map(to_api::limit))),
@@ -184,5 +204,11 @@ fn name(field: Field) -> &'static str {
         Field::PeerAddress => "peer_address",
         Field::Leader => "leader",
         Field::MemoryBudget => "budget_bytes",
+        Field::Role => "role",
+        Field::Owner => "owner",
+        Field::Events => "events",
+        Field::CapacityKeys => "capacity_keys",
+        Field::Server => "server",
+        Field::KeysRequired => "required",
     }
 }

@@ -37,7 +37,10 @@ const RESERVED_HEADERS: [HeaderName; 6] = [
     TRANSFER_ENCODING,
 ];
 
-pub(crate) fn invalid(fault: InvalidField) -> Problem {
+pub(crate) fn invalid(mut fault: InvalidField) -> Problem {
+    /// Fits the longest valid key with its quotes and length.
+    const GIVEN_BYTES_MAX: usize = 160;
+    fault.given = fermata_api::excerpt::sanitize(&fault.given, GIVEN_BYTES_MAX);
     Problem::new(ErrorCode::InvalidRequest, fault.to_string()).with_field(fault.field)
 }
 
@@ -118,14 +121,18 @@ pub(crate) fn event(body: events::Event, id: &str) -> Result<Event, Problem> {
 
 /// Validates the action when it is defined, so that it can always be sent.
 fn start_action(action: events::StartAction) -> Result<Box<StartAction>, Problem> {
-    let allowed = "http://HOST[:PORT]/PATH, without a user or password";
+    let allowed = "http[s]://HOST[:PORT]/PATH, without a user or password";
     let host = action.url.parse::<Uri>().ok().and_then(|url| {
         let authority = url.authority()?;
-        let is_plain = url.scheme() == Some(&Scheme::HTTP) && !authority.as_str().contains('@');
+        let is_http = [Scheme::HTTP, Scheme::HTTPS].contains(url.scheme()?);
+        let is_plain = is_http && !authority.as_str().contains('@');
         is_plain.then(|| authority.host().to_owned())
     });
     if host.is_none_or(|host| host.is_empty()) {
-        let given = format!("{:?}", action.url);
+        let given = match action.url.contains('@') {
+            true => "a URL with credentials".to_owned(),
+            false => format!("{:?}", action.url),
+        };
         return Err(invalid(InvalidField::new("on_start.url", given, allowed)));
     }
     let mut headers = Vec::with_capacity(action.headers.len());
@@ -137,10 +144,21 @@ fn start_action(action: events::StartAction) -> Result<Box<StartAction>, Problem
                 "valid HTTP headers other than the reserved {}",
                 RESERVED_HEADERS.map(|name| name.to_string()).join(", ")
             );
-            let given = format!("{name:?}: {value:?}");
+            let given = match is_free {
+                true => format!("an invalid value for {name:?}"),
+                false => format!("{name:?}"),
+            };
             return Err(invalid(InvalidField::new(
                 "on_start.headers",
                 given,
+                allowed,
+            )));
+        }
+        if value == super::audit::REDACTED {
+            let allowed = "the real value, which only an admin key can read";
+            return Err(invalid(InvalidField::new(
+                "on_start.headers",
+                value,
                 allowed,
             )));
         }

@@ -5,6 +5,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod from_api;
+pub(crate) mod keys;
 pub(crate) mod rates;
 pub(crate) mod rejections;
 pub(crate) mod to_api;

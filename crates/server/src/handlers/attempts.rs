@@ -23,6 +23,7 @@ use tokio::time::timeout_at;
 use crate::convert::rejections;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, OptionalJson, Query};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
@@ -34,11 +35,13 @@ pub(crate) struct EmptyBody {}
 
 pub(crate) async fn cancel(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
 ) -> Result<Response, ApiError> {
+    app.authorize_cancel(&principal, deadline, &job).await?;
     let command = Command::Cancel { job: job.clone() };
     app.propose_for_job(deadline, &job, command).await?;
     Ok(json(StatusCode::OK, &app.job(&job)?))
@@ -46,12 +49,15 @@ pub(crate) async fn cancel(
 
 pub(crate) async fn started(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Extension(slot): Extension<Arc<RequestSlot>>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(StartedRequest { attempt }): Json<StartedRequest>,
 ) -> Result<Response, ApiError> {
+    app.authorize_attempt(&principal, deadline, &job, Some(attempt))
+        .await?;
     let command = Command::Started {
         job: job.clone(),
         attempt,
@@ -70,11 +76,14 @@ pub(crate) async fn started(
 
 pub(crate) async fn completed(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(body): Json<CompletedRequest>,
 ) -> Result<Response, ApiError> {
+    app.authorize_attempt(&principal, deadline, &job, Some(body.attempt))
+        .await?;
     let description = description("description", body.description)?;
     let command = Command::Completed {
         job: job.clone(),
@@ -90,11 +99,14 @@ pub(crate) async fn completed(
 
 pub(crate) async fn heartbeat(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(body): OptionalJson<HeartbeatRequest>,
 ) -> Result<Response, ApiError> {
+    app.authorize_attempt(&principal, deadline, &job, body.attempt)
+        .await?;
     // A server's job has no lease of its own; the worker's polls keep it alive. An unknown job may
     // just mean that this node is a deposed leader, which the renewal below detects.
     let is_servers = app

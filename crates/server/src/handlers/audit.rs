@@ -42,8 +42,10 @@ pub(crate) async fn list(
             .take(items_max)
             .map(|(number, record)| {
                 let values = pool.audit_values(number);
-                let record = audit::record(number, record, values);
-                audit::entry(record, values.filter(|_| with_values))
+                let view = audit::record(number, record, values);
+                let mut entry = audit::entry(view, values.filter(|_| with_values));
+                entry.operation = audit::operation(record.action);
+                entry
             })
             .collect();
         let last = items.last().map(|entry| entry.record.number.to_string());

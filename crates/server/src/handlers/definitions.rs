@@ -17,11 +17,14 @@ use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, ExpectedRevision, Id, Json, Query};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 
+#[expect(clippy::too_many_arguments, reason = "each is an extractor")]
 pub(crate) async fn put_event(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Id(id): Id,
@@ -32,17 +35,21 @@ pub(crate) async fn put_event(
     let expected = extract::expected(&headers, body.revision)?;
     let if_revision = expected.revision;
     let event = Box::new(from_api::event(body, &id)?);
+    if let Some(action) = &event.on_start {
+        app.options.start_action_hosts.check(&action.url)?;
+    }
     let command = Command::PutEvent { event, if_revision };
     app.edit(actor, deadline, expected, command).await?;
-    event_response(&app, &id)
+    event_response(&app, &principal, &id)
 }
 
 pub(crate) async fn get_event(
     State(app): State<AppState>,
+    principal: Principal,
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    event_response(&app, &id)
+    event_response(&app, &principal, &id)
 }
 
 pub(crate) async fn delete_event(
@@ -62,11 +69,14 @@ pub(crate) async fn delete_event(
 
 pub(crate) async fn list_events(
     State(app): State<AppState>,
+    principal: Principal,
     Query(query): Query<PageQuery>,
 ) -> Response {
     let events = |pool: &Pool, after: &str, most| {
         let events = pool.events(after).take(most);
-        events.map(|stored| to_api::event(&stored)).collect()
+        events
+            .map(|stored| principal.redact(to_api::event(&stored)))
+            .collect()
     };
     let page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
     json(StatusCode::OK, &page)
@@ -173,10 +183,11 @@ impl AppState {
     }
 }
 
-fn event_response(app: &AppState, id: &str) -> Result<Response, ApiError> {
-    let event = app
-        .replica
-        .read(|pool| pool.event(id).map(|stored| to_api::event(&stored)));
+fn event_response(app: &AppState, principal: &Principal, id: &str) -> Result<Response, ApiError> {
+    let event = app.replica.read(|pool| {
+        pool.event(id)
+            .map(|stored| principal.redact(to_api::event(&stored)))
+    });
     let Some(event) = event else {
         let missing = Refusal::EventMissing { event: id.into() };
         return Err(rejections::refusal(missing).into());

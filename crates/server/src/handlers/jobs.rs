@@ -12,7 +12,7 @@ use fermata_api::jobs::{
 };
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::query::Page;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::Launch;
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobFilter;
@@ -21,14 +21,17 @@ use tokio::time::Instant;
 
 use crate::convert::to_api::{self, Detail};
 use crate::convert::{from_api, rates, rejections};
+use crate::handlers::ownership::Launcher;
 use crate::handlers::pagination;
 use crate::handlers::rate_headers::{self, Rate};
 use crate::idempotency::{fingerprint, job_id};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Id, Query};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{self, ApiError, json};
 use crate::state::capacity::RequestSlot;
 use crate::state::{AppState, unexpected};
+use crate::telemetry::trace_context;
 
 /// Maximum rows scanned per page. A selective filter returns a short page instead of blocking the
 /// state machine.
@@ -36,6 +39,7 @@ const ROWS_MAX: usize = 10_000;
 
 pub(crate) async fn launch(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Query(query): Query<LaunchQuery>,
     request: Request,
@@ -49,6 +53,10 @@ pub(crate) async fn launch(
     }
     let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
     let key = key.as_deref();
+    let launcher = Launcher {
+        key: app.owning_key(&principal),
+        trace: trace_context::of_launch(&app, &request),
+    };
     // Reading the body drops the request, but the body must stay counted while it is in memory.
     let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
     let body = extract::body(request, &app).await?;
@@ -58,18 +66,20 @@ pub(crate) async fn launch(
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(&body).unwrap_or_default();
             let launch = from_api::launch(*request, &id, fingerprint::of_launch(json))?;
+            app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
                 app.dry_run_one(&launch)
             } else {
-                app.launch_one(deadline, launch).await
+                app.launch_one(deadline, &launcher, launch).await
             }
         }
         Launches::Batch(items) => {
             let checked = app.check_batch(items, key)?;
+            app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
                 Ok(app.dry_run_all(checked)?)
             } else {
-                app.launch_all(deadline, checked).await
+                app.launch_all(deadline, &launcher, checked).await
             }
         }
     }
@@ -227,9 +237,14 @@ impl AppState {
         })
     }
 
-    async fn launch_one(&self, deadline: Deadline, launch: Launch) -> Result<Response, ApiError> {
+    async fn launch_one(
+        &self,
+        deadline: Deadline,
+        launcher: &Launcher,
+        launch: Launch,
+    ) -> Result<Response, ApiError> {
         let id = launch.id.clone();
-        let command = Command::Launch(Box::new(launch));
+        let command = launcher.command(launch);
         match self.propose(deadline, command).await? {
             Outcome::Job(_) => Ok(self.launch_response(self.job(&id)?)),
             outcome => Err(unexpected(&outcome)),
@@ -277,6 +292,7 @@ impl AppState {
     async fn launch_all(
         &self,
         deadline: Deadline,
+        launcher: &Launcher,
         launches: Vec<Result<Launch, Problem>>,
     ) -> Result<Response, ApiError> {
         // The response repeats each job's parameters, so it can be far larger than the request.
@@ -296,7 +312,7 @@ impl AppState {
         for launch in launches {
             checked.push(launch.map(|launch| {
                 let id = launch.id.clone();
-                commands.push(Command::Launch(Box::new(launch)));
+                commands.push(launcher.command(launch));
                 id
             }));
         }

@@ -2,12 +2,15 @@
 
 pub(crate) mod attempts;
 pub(crate) mod audit;
+pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod definitions;
 pub(crate) mod dry_run;
 pub(crate) mod jobs;
+pub(crate) mod keys;
 pub(crate) mod leader;
 pub(crate) mod memory;
+pub(crate) mod ownership;
 pub(crate) mod pagination;
 pub(crate) mod poll;
 pub(crate) mod pools;

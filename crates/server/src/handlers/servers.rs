@@ -13,15 +13,19 @@ use http::{HeaderMap, StatusCode};
 
 use super::attempts::EmptyBody;
 use super::definitions::with_etag;
+use super::ownership::ServerAction;
 use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Id, Json, OptionalJson, Query};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 
+#[expect(clippy::too_many_arguments, reason = "each is an extractor")]
 pub(crate) async fn put(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Id(id): Id,
@@ -32,6 +36,12 @@ pub(crate) async fn put(
     let expected = extract::expected(&headers, body.revision)?;
     let if_revision = expected.revision;
     let server = from_api::server(body, &id)?;
+    let action = match server.enabled {
+        true => ServerAction::Enable,
+        false => ServerAction::Use,
+    };
+    app.authorize_server(&principal, deadline, &id, action)
+        .await?;
     let command = Command::PutServer {
         server,
         if_revision,
@@ -50,12 +60,15 @@ pub(crate) async fn get(
 
 pub(crate) async fn delete(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Id(server): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
+    app.authorize_server(&principal, deadline, &server, ServerAction::Delete)
+        .await?;
     let expected = extract::expected(&headers, None)?;
     let command = Command::DeleteServer {
         server: server.clone(),
@@ -86,11 +99,14 @@ pub(crate) async fn drain(
 
 pub(crate) async fn leave(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Id(server): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(LeaveRequest { incarnation }): Json<LeaveRequest>,
 ) -> Result<Response, ApiError> {
+    app.authorize_server(&principal, deadline, &server, ServerAction::Use)
+        .await?;
     let holder = from_api::holder(&server, incarnation);
     // End the abandoned attempts now instead of waiting for the lease to expire.
     app.propose(deadline, Command::ServerLost(holder)).await?;

@@ -42,7 +42,6 @@ pub(crate) async fn admit(State(app): State<AppState>, request: Request, next: N
 }
 
 async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<Bytes, ApiError> {
-    app.check_cluster(&parts.headers)?;
     let deadline = Deadline::of(&parts.headers, Instant::now())?;
     let slot = app.capacity.admit()?;
     let announced = parts.headers.get(CONTENT_LENGTH);
@@ -64,7 +63,7 @@ async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<
 
 /// Discards a rejected body. A client that is still sending when its connection closes would never
 /// see the error.
-async fn drain(body: &mut Body) {
+pub(super) async fn drain(body: &mut Body) {
     let read = async {
         let mut left = DRAINED_BYTES_MAX;
         while let Some(Ok(frame)) = body.frame().await {

@@ -1,17 +1,19 @@
 //! Identifies the sender of a request for the audit log.
 //!
-//! There is no authentication yet, so the actor is the client's address: `anonymous@192.0.2.7`. A
-//! forwarding node passes it on in a header that is only trusted between nodes, so clients cannot
-//! spoof it.
+//! The actor is the id of the API key and the client's address, such as `ci@192.0.2.7` or
+//! `anonymous@192.0.2.7`. A forwarding node passes it on in a header that is only trusted between
+//! nodes, so clients cannot spoof it.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
 
 use axum::extract::FromRequestParts;
+use fermata_pool::access::ANONYMOUS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-const ANONYMOUS: &str = "anonymous";
+use crate::protocol::principal::Principal;
+
 /// Carries the actor of a forwarded request.
 const HEADER: HeaderName = HeaderName::from_static("fermata-actor");
 
@@ -21,6 +23,20 @@ pub(crate) struct Actor(Box<str>);
 impl Actor {
     pub(crate) fn at(address: IpAddr) -> Self {
         Self(format!("{ANONYMOUS}@{}", address.to_canonical()).into())
+    }
+
+    /// A node that acts on its own configuration.
+    pub(crate) fn node(node: u64) -> Self {
+        Self(format!("{ANONYMOUS}@node-{node}").into())
+    }
+
+    /// Names the sender's key, if it has one.
+    pub(crate) fn with_key(&self, principal: &Principal) -> Self {
+        match (&principal.key, self.0.split_once('@')) {
+            (Some(key), Some((_, address))) => Self(format!("{}@{address}", key.id).into()),
+            (Some(key), None) => Self(Box::from(&*key.id)),
+            (None, _) => self.clone(),
+        }
     }
 
     pub(crate) fn into_name(self) -> Box<str> {
@@ -46,6 +62,7 @@ impl<S: Sync> FromRequestParts<S> for Actor {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
         let known = parts.extensions.get::<Self>().cloned();
-        Ok(known.unwrap_or_else(|| Self(ANONYMOUS.into())))
+        let actor = known.unwrap_or_else(|| Self(ANONYMOUS.into()));
+        Ok(actor.with_key(parts.extensions.get().unwrap_or(&Principal::ANONYMOUS)))
     }
 }

@@ -4,4 +4,5 @@ pub(crate) mod actor;
 pub(crate) mod deadline;
 pub(crate) mod deferred;
 pub(crate) mod extract;
+pub(crate) mod principal;
 pub(crate) mod response;

@@ -1,7 +1,9 @@
 //! State shared by all requests: the replica, capacity limits and the leader's bookkeeping.
 
+pub(crate) mod access;
 pub(crate) mod capacity;
 pub(crate) mod format;
+pub(crate) mod metrics;
 pub(crate) mod notifications;
 pub(crate) mod polls;
 pub(crate) mod start_actions;
@@ -9,6 +11,7 @@ pub(crate) mod start_actions;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use fermata_api::excerpt::excerpt;
 use fermata_api::headers::{AGE_MS, APPLIED_INDEX, CLUSTER, MEMBERS};
 use fermata_api::jobs::JobView;
 use fermata_api::problem::{ErrorCode, Problem};
@@ -20,7 +23,7 @@ use http::{HeaderMap, HeaderValue};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
-use crate::config::Config;
+use crate::config::{Config, Options};
 use crate::convert::rejections;
 use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
@@ -28,7 +31,9 @@ use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::header_text;
 use crate::protocol::response::ApiError;
+use crate::state::access::Access;
 use crate::state::capacity::Capacity;
+use crate::state::metrics::Metrics;
 use crate::state::notifications::Notifications;
 use crate::state::polls::Polls;
 use crate::state::start_actions::StartActions;
@@ -39,10 +44,13 @@ pub(crate) struct AppState(Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) replica: Replica,
+    pub(crate) options: Options,
     /// The cluster id, sent with every response.
-    cluster: HeaderValue,
+    pub(crate) cluster: HeaderValue,
+    pub(crate) access: Access,
     pub(crate) notifications: Notifications,
     pub(crate) capacity: Capacity,
+    pub(crate) metrics: Metrics,
     pub(crate) polls: Polls,
     pub(crate) start_actions: StartActions,
     /// Becomes true at shutdown, which ends all long polls.
@@ -58,7 +66,12 @@ impl Deref for AppState {
 }
 
 impl AppState {
-    pub(crate) fn new(replica: Replica, config: &Config, closing: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(
+        replica: Replica,
+        config: &Config,
+        options: Options,
+        closing: watch::Receiver<bool>,
+    ) -> Self {
         // The id is hexadecimal, so it is a valid header value.
         let cluster = HeaderValue::try_from(replica.status().cluster);
         Self(Arc::new(Shared {
@@ -66,6 +79,9 @@ impl AppState {
             replica,
             notifications: Notifications::default(),
             capacity: Capacity::new(config),
+            metrics: Metrics::new(),
+            access: Access::default(),
+            options,
             polls: Polls::new(),
             start_actions: StartActions::default(),
             closing,
@@ -109,7 +125,8 @@ impl AppState {
         command: Command,
     ) -> Result<Outcome, ApiError> {
         self.require_format(command.format()).await?;
-        let proposal = timeout_at(deadline.at, self.replica.propose(command));
+        let proposal = self.metrics.time_commit(self.replica.propose(command));
+        let proposal = timeout_at(deadline.at, proposal);
         match proposal.await.map_err(|_| ApiError::unknown())?? {
             Outcome::Refused(refusal) => Err(rejections::refusal(refusal).into()),
             outcome => Ok(outcome),
@@ -150,7 +167,8 @@ impl AppState {
             return Ok(Vec::new());
         };
         self.require_format(format).await?;
-        let proposal = timeout_at(deadline.at, self.replica.propose_all(commands));
+        let proposal = self.metrics.time_commit(self.replica.propose_all(commands));
+        let proposal = timeout_at(deadline.at, proposal);
         let Proposed { outcomes, .. } = proposal.await.map_err(|_| ApiError::unknown())??;
         Ok(outcomes)
     }
@@ -199,7 +217,7 @@ impl AppState {
     pub(crate) fn check_cluster(&self, headers: &HeaderMap) -> Result<(), Problem> {
         match headers.get(CLUSTER) {
             Some(meant) if meant != self.cluster => {
-                let (meant, ours) = (header_text(meant), header_text(&self.cluster));
+                let (meant, ours) = (excerpt(&header_text(meant)), header_text(&self.cluster));
                 let detail = format!("the request is for cluster {meant}, but this is {ours}");
                 Err(Problem::new(ErrorCode::WrongCluster, detail))
             }

@@ -13,8 +13,8 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use fermata_server::Config;
 use fermata_server::member::{self, NodeId, Replica, Start, Timing, Zone};
+use fermata_server::{Config, Options};
 use http::{HeaderMap, Method, Request};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
@@ -187,14 +187,29 @@ const DEFAULT_BINARY: (u32, member::UpgradePolicy) =
 
 impl Node {
     pub(crate) async fn start(node: NodeId, start: Start, config: Config) -> Self {
-        Self::start_with(Handle::current(), node, start, config, DEFAULT_BINARY).await
+        Self::start_with(
+            Handle::current(),
+            node,
+            start,
+            config,
+            Options::default(),
+            DEFAULT_BINARY,
+        )
+        .await
     }
 
     /// A node that supports formats up to `format_max` and runs with `--hold-format`.
     pub(crate) async fn start_held(node: NodeId, start: Start, format_max: u32) -> Self {
         let binary = (format_max, member::UpgradePolicy::Hold);
-        let node =
-            Self::start_with(Handle::current(), node, start, Config::default(), binary).await;
+        let node = Self::start_with(
+            Handle::current(),
+            node,
+            start,
+            Config::default(),
+            Options::default(),
+            binary,
+        )
+        .await;
         node.until_led().await;
         node
     }
@@ -206,9 +221,34 @@ impl Node {
             1,
             Start::Bootstrap,
             Config::default(),
+            Options::default(),
             DEFAULT_BINARY,
         )
         .await
+    }
+
+    /// A node with optional features, once it knows a leader.
+    pub(crate) async fn configured(node: NodeId, start: Start, options: Options) -> Self {
+        Self::configured_binary(node, start, options, DEFAULT_BINARY).await
+    }
+
+    pub(crate) async fn configured_binary(
+        node: NodeId,
+        start: Start,
+        options: Options,
+        binary: (u32, member::UpgradePolicy),
+    ) -> Self {
+        let node = Self::start_with(
+            Handle::current(),
+            node,
+            start,
+            Config::default(),
+            options,
+            binary,
+        )
+        .await;
+        node.until_led().await;
+        node
     }
 
     async fn start_with(
@@ -216,6 +256,7 @@ impl Node {
         node: NodeId,
         start: Start,
         config: Config,
+        options: Options,
         (format_max, policy): (u32, member::UpgradePolicy),
     ) -> Self {
         let folder = tempfile::tempdir().unwrap();
@@ -242,7 +283,8 @@ impl Node {
         let shutdown = async move {
             let _ = stopped.await;
         };
-        let serving = fermata_server::serve(listener, replica.clone(), config, shutdown);
+        let serving =
+            fermata_server::serve_with(listener, replica.clone(), config, options, shutdown);
         Self {
             replica,
             url,

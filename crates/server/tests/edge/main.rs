@@ -3,19 +3,26 @@
 #![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
 
 mod audit;
+mod auth;
 mod bad_requests;
 mod bad_workers;
 mod callers;
+mod dashboard;
 mod definitions;
 mod drains;
+mod excerpts;
 mod forwarding;
 mod harness;
 mod jobs;
 mod memory;
+mod metrics;
 mod network;
+mod peer_tls;
 mod poll;
 mod retries;
 mod start_actions;
+mod stream;
 mod threads;
+mod trace_context;
 mod upgrade;
 mod why;

@@ -294,7 +294,7 @@ async fn what_cannot_be_sent_is_refused_when_it_is_defined() {
     let many: serde_json::Map<String, Value> =
         (0..17).map(|n| (format!("x-{n}"), json!(""))).collect();
     for (action, field) in [
-        (json!({"url": "https://hooks/"}), "on_start.url"),
+        (json!({"url": "ftp://hooks/"}), "on_start.url"),
         (json!({"url": "hooks"}), "on_start.url"),
         (json!({"url": "http://"}), "on_start.url"),
         (json!({"url": "http://me:secret@hooks/"}), "on_start.url"),

@@ -47,13 +47,16 @@ use crate::convert::from_api;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::deferred::Deferred;
 use crate::protocol::extract::{Id, Json, Query};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
 use crate::state::polls::{Poll, PollWait, RESEND_MS, Registration, Updates, attempt_ref};
+use crate::telemetry::trace_context::TracedPoll;
 
 pub(crate) async fn poll(
     State(app): State<AppState>,
+    principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Extension(slot): Extension<Arc<RequestSlot>>,
     Id(server): Id,
@@ -65,6 +68,7 @@ pub(crate) async fn poll(
         .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
     let ended = body.completed.iter().map(attempt_of).collect();
     let holder = from_api::holder(&server, body.incarnation);
+    app.claim_server(&principal, deadline, &holder).await?;
     let poll = Poll {
         arrival: app.replica.server_came(&holder),
         hold: PollWait::new(body.wait_ms, deadline),
@@ -157,7 +161,8 @@ impl AppState {
             None => Box::pin(self.renew_lease(poll)).await?,
         };
         self.polls.record_sent(poll, &updates, Instant::now());
-        Ok(json(StatusCode::OK, &renewal.into_body(updates)))
+        let body = TracedPoll::new(self, renewal.into_body(updates));
+        Ok(json(StatusCode::OK, &body))
     }
 
     /// Renews the worker's lease at the end of a long poll (S41).

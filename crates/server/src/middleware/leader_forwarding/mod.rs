@@ -23,6 +23,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::POLL_WAIT_MS_MAX;
+use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::{headers, routes};
 use fermata_replica::{ForwardError, Leadership, Member};
@@ -36,6 +37,7 @@ use crate::middleware::leader_forwarding::wire::{ForwardedRequest, ForwardedResp
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{flag, header_text};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, NoLeader};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
@@ -44,8 +46,9 @@ use crate::state::capacity::RequestSlot;
 const LEADER_RETRY_MS: u64 = 25;
 /// The headers that reach handlers. The leader filters too, so a header missing from this list
 /// fails on every node and not only after forwarding.
-const ALLOWED_HEADERS: [HeaderName; 4] = [
+const ALLOWED_HEADERS: [HeaderName; 5] = [
     CONTENT_TYPE,
+    HeaderName::from_static(fermata_api::trace::TRACEPARENT),
     HeaderName::from_static(headers::IDEMPOTENCY_KEY),
     HeaderName::from_static(headers::IF_MATCH),
     HeaderName::from_static(headers::IF_NONE_MATCH),
@@ -207,9 +210,7 @@ impl RoutedRequest<'_> {
             return Attempt::Done(error.into_response());
         }
         self.call.headers = self.parts.headers.clone();
-        if let Some(actor) = self.parts.extensions.get::<Actor>() {
-            actor.write(&mut self.call.headers);
-        }
+        write_sender(&self.parts, &mut self.call.headers);
         if self.mode == ResponseMode::Immediate || self.deadline.is_given {
             // The leader's response must get back before the deadline here.
             let transit = self.app.replica.timers().round_trip_max().min(deadline / 4);
@@ -275,14 +276,23 @@ impl RoutedRequest<'_> {
     }
 }
 
+/// Tells the leader who sent the request. An older leader reads only the actor.
+fn write_sender(parts: &Parts, headers: &mut HeaderMap) {
+    let principal = parts.extensions.get().unwrap_or(&Principal::ANONYMOUS);
+    principal.write(headers);
+    if let Some(actor) = parts.extensions.get::<Actor>() {
+        actor.with_key(principal).write(headers);
+    }
+}
+
 fn unsupported_precondition(parts: &Parts) -> Option<Problem> {
     let mut names = [headers::IF_MATCH, headers::IF_NONE_MATCH].into_iter();
     let (name, value) = names.find_map(|name| Some((name, parts.headers.get(name)?)))?;
     let detail = format!(
         "invalid {name}: got {}, but {} has no revision; only events, categories, servers and \
                 settings do",
-        header_text(value),
-        parts.uri.path()
+        excerpt(&header_text(value)),
+        excerpt(parts.uri.path())
     );
     let problem = Problem::new(ErrorCode::InvalidRequest, detail);
     (!parts.method.is_safe()).then(|| problem.with_field(name))

@@ -1,0 +1,274 @@
+//! API keys, roles and sessions: `/v1/keys`, `/v1/session` and `/v1/settings/auth`.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::bounds;
+use crate::time::Timestamp;
+
+/// Maximum number of events, and of capacity keys, that an API key is bound to.
+pub const BINDINGS_MAX: usize = 64;
+
+const SECRET_PREFIX: &str = "fermata_";
+const SECRET_RANDOM_BYTES: usize = 32;
+
+/// What an API key may do. Every role can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Role {
+    /// Only reads.
+    Viewer,
+    /// Launches jobs, and cancels or executes its own.
+    Submitter,
+    /// Registers servers and executes their jobs.
+    Worker,
+    /// Has no restrictions.
+    Admin,
+}
+
+impl Role {
+    /// Returns the role's JSON string.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Submitter => "submitter",
+            Self::Worker => "worker",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.as_str())
+    }
+}
+
+/// The secret of an API key. `Debug` hides it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(String);
+
+impl Secret {
+    /// Builds a secret from the output of a cryptographic random number generator.
+    #[must_use]
+    pub fn from_random(bytes: [u8; SECRET_RANDOM_BYTES]) -> Self {
+        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        Self(format!("{SECRET_PREFIX}{digits}"))
+    }
+
+    /// Whether `text` has the form that [`Secret::from_random`] produces.
+    #[must_use]
+    pub fn is_well_formed(text: &str) -> bool {
+        text.strip_prefix(SECRET_PREFIX).is_some_and(|digits| {
+            digits.len() == 2 * SECRET_RANDOM_BYTES
+                && digits
+                    .bytes()
+                    .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+        })
+    }
+
+    /// Returns the text to send as a bearer token.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Secret(<redacted>)")
+    }
+}
+
+/// The body of `POST /v1/keys`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct KeyRequest {
+    /// The key's name in lists and in the audit log.
+    pub id: String,
+    /// The role.
+    pub role: Role,
+    /// Keys with the same owner share their jobs and servers (S59). Defaults to `id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// Lets a submitter set `limits` on a launch.
+    #[serde(default)]
+    pub limits: bool,
+    /// Binds a submitter to these events.
+    #[serde(default, deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")]
+    pub events: Vec<String>,
+    /// Binds a submitter to these capacity and rate keys.
+    #[serde(default, deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")]
+    pub capacity_keys: Vec<String>,
+    /// Binds a worker to this server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// When the key stops working.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+    /// Makes the request safe to retry. If absent, the server generates the secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<Secret>,
+}
+
+impl KeyRequest {
+    /// A key without bindings or expiry.
+    #[must_use]
+    pub fn new(id: impl Into<String>, role: Role) -> Self {
+        Self {
+            id: id.into(),
+            role,
+            owner: None,
+            limits: false,
+            events: Vec::new(),
+            capacity_keys: Vec::new(),
+            server: None,
+            expires_at: None,
+            secret: None,
+        }
+    }
+}
+
+/// An API key without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyView {
+    /// The key's name.
+    pub id: String,
+    /// The role.
+    pub role: Role,
+    /// See [`KeyRequest::owner`].
+    pub owner: String,
+    /// Whether the key may set `limits` on a launch.
+    pub limits: bool,
+    /// See [`KeyRequest::events`].
+    pub events: Vec<String>,
+    /// See [`KeyRequest::capacity_keys`].
+    pub capacity_keys: Vec<String>,
+    /// See [`KeyRequest::server`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// When the key was created.
+    pub created_at: Timestamp,
+    /// When the key stops working.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+    /// Whether that time has passed. An expired key is listed until it is revoked.
+    pub expired: bool,
+}
+
+impl KeyView {
+    /// A key without bindings or expiry.
+    #[must_use]
+    pub fn new(id: &str, role: Role, created_at: Timestamp) -> Self {
+        Self {
+            id: id.to_owned(),
+            role,
+            owner: id.to_owned(),
+            limits: false,
+            events: Vec::new(),
+            capacity_keys: Vec::new(),
+            server: None,
+            created_at,
+            expires_at: None,
+            expired: false,
+        }
+    }
+}
+
+/// The response to `POST /v1/keys`, which is the only one that contains the secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CreatedKey {
+    /// The key.
+    #[serde(flatten)]
+    pub key: KeyView,
+    /// Its secret.
+    pub secret: Secret,
+}
+
+impl CreatedKey {
+    /// Pairs a key with its secret.
+    #[must_use]
+    pub fn new(key: KeyView, secret: Secret) -> Self {
+        Self { key, secret }
+    }
+}
+
+/// Whether a node asks for API keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum AuthStatus {
+    /// Keys are ignored.
+    #[default]
+    Off,
+    /// Keys are checked, but requests without one pass.
+    Optional,
+    /// Requests need a key.
+    Required,
+}
+
+/// The body of `POST /v1/session`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LoginRequest {
+    /// The secret of an API key, or the bootstrap key.
+    pub key: Secret,
+}
+
+/// The sender's identity and rights: the response to `GET` and `POST /v1/session`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SessionView {
+    /// Whether this node asks for keys.
+    pub auth: AuthStatus,
+    /// The sender's role, or null if the sender must log in.
+    pub role: Option<Role>,
+    /// The id of the sender's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Whether the sender may set `limits` on a launch.
+    pub limits: bool,
+    /// See [`KeyRequest::events`].
+    pub events: Vec<String>,
+    /// See [`KeyRequest::capacity_keys`].
+    pub capacity_keys: Vec<String>,
+    /// See [`KeyRequest::server`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// When the key or the session expires, whichever is first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+}
+
+/// The body of `GET` and `PUT /v1/settings/auth`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AuthSettings {
+    /// Whether nodes that have no bootstrap key require API keys.
+    pub required: bool,
+}
+
+/// The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`, because released clients
+/// cannot parse a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Denial {
+    /// The key is missing, unknown, revoked or expired.
+    Unauthenticated,
+    /// The key's role, bindings or owner do not allow the request.
+    Forbidden,
+    /// The `Origin` header names another site.
+    ForeignOrigin,
+    /// A write with a session cookie lacks [`crate::headers::CSRF`].
+    Csrf,
+}

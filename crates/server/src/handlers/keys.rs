@@ -1,0 +1,136 @@
+//! `/v1/keys` and `/v1/settings/auth` (S58).
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, Secret};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::query::{CallQuery, PageQuery};
+use fermata_pool::Pool;
+use fermata_pool::access::BOOTSTRAP;
+use fermata_pool::command::Command;
+use http::header::CACHE_CONTROL;
+use http::{HeaderValue, StatusCode};
+
+use crate::config::auth::hash_secret;
+use crate::convert::keys;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Id, Json, Query};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+pub(crate) async fn create(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(mut body): Json<KeyRequest>,
+) -> Result<Response, ApiError> {
+    let secret = body
+        .secret
+        .take()
+        .unwrap_or_else(|| Secret::from_random(rand::random()));
+    let hash = hash_secret(secret.expose());
+    let is_bootstrap = app
+        .options
+        .auth
+        .as_ref()
+        .is_some_and(|it| it.bootstrap_hash == hash);
+    if is_bootstrap || !Secret::is_well_formed(secret.expose()) {
+        let detail = "invalid secret: expected fermata_ and 64 new random lowercase hex digits";
+        return Err(Problem::new(ErrorCode::InvalidRequest, detail)
+            .with_field("secret")
+            .into());
+    }
+    let key = Arc::new(keys::from_request(body, hash)?);
+    let command = Command::CreateKey(Arc::clone(&key));
+    if let Err(mut error) = app.propose_by(actor, deadline, command).await {
+        if error.problem.code == ErrorCode::IdConflict {
+            error.problem.detail = format!(
+                "API key \"{}\" already exists; revoke it or choose another id",
+                key.id
+            );
+        }
+        return Err(error);
+    }
+    let stored = app.replica.read(|pool| pool.key(&key.id).cloned());
+    let view = keys::view(&stored.ok_or_else(|| unknown(&key.id))?, app.replica.now());
+    Ok(no_store(json(
+        StatusCode::CREATED,
+        &CreatedKey::new(view, secret),
+    )))
+}
+
+pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
+    let now = app.replica.now();
+    let views = |pool: &Pool, after: &str, most| {
+        pool.keys(after)
+            .take(most)
+            .map(|it| keys::view(it, now))
+            .collect()
+    };
+    json(
+        StatusCode::OK,
+        &app.page(&query, views, |key| key.id.clone()),
+    )
+}
+
+pub(crate) async fn revoke(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(key): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    if &*key == BOOTSTRAP {
+        let detail = "the bootstrap key cannot be revoked; restart the nodes with a new one";
+        return Err(Problem::new(ErrorCode::InvalidRequest, detail)
+            .with_field("id")
+            .into());
+    }
+    // A mistyped id must not look like a revocation.
+    app.confirm(deadline).await?;
+    if app.replica.read(|pool| pool.key(&key).is_none()) {
+        return Err(unknown(&key).into());
+    }
+    app.propose_by(actor, deadline, Command::RevokeKey { key })
+        .await?;
+    app.recheck_access();
+    Ok(no_content())
+}
+
+pub(crate) async fn get_settings(
+    State(app): State<AppState>,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Response {
+    let mut settings = AuthSettings::default();
+    settings.required = app.replica.read(Pool::requires_keys);
+    json(StatusCode::OK, &settings)
+}
+
+pub(crate) async fn put_settings(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<AuthSettings>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::RequireKeys(body.required))
+        .await?;
+    Ok(json(StatusCode::OK, &body))
+}
+
+/// Keeps a response with credentials out of caches.
+pub(crate) fn no_store(mut response: Response) -> Response {
+    response
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+fn unknown(id: &str) -> Problem {
+    Problem::new(ErrorCode::NotFound, format!("API key \"{id}\" not found"))
+}

@@ -1,0 +1,215 @@
+//! Applies a key's bindings and ownership to jobs and servers (S58, S59).
+
+use std::sync::Arc;
+
+use fermata_api::auth::Denial;
+use fermata_api::problem::Problem;
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, Role};
+use fermata_pool::command::{Command, Executor, Holder, Launch};
+use fermata_pool::format::API_KEYS;
+use fermata_pool::job::State;
+use fermata_pool::outcome::Refusal;
+use fermata_pool::trace::TraceContext;
+
+use crate::convert::rejections::{self, unknown_job};
+use crate::protocol::deadline::Deadline;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+/// What a launch records about its sender.
+pub(crate) struct Launcher {
+    pub(crate) key: Option<Arc<str>>,
+    pub(crate) trace: Option<TraceContext>,
+}
+
+impl Launcher {
+    pub(crate) fn command(&self, launch: Launch) -> Command {
+        let launch = Box::new(launch);
+        match (self.key.clone(), self.trace) {
+            (None, None) => Command::Launch(launch),
+            (key, trace) => Command::LaunchWith { launch, key, trace },
+        }
+    }
+}
+
+/// What a request does to a server.
+#[derive(Clone, Copy)]
+pub(crate) enum ServerAction {
+    Use,
+    Enable,
+    Delete,
+}
+
+impl AppState {
+    /// The id of the sender's key, unless the format cannot store owners.
+    pub(crate) fn owning_key(&self, principal: &Principal) -> Option<Arc<str>> {
+        let key = principal.key.as_ref()?;
+        let is_stored =
+            principal.replicated_key().is_some() || self.replica.read(Pool::format) >= API_KEYS;
+        is_stored.then(|| Arc::clone(&key.id))
+    }
+
+    /// Clients do not retry a denial, so a quorum confirms the state before one is returned.
+    async fn authorize(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        check: impl Fn(&Pool, &ApiKey) -> Result<(), ApiError>,
+    ) -> Result<(), ApiError> {
+        let Some(key) = principal.restricted_key() else {
+            return Ok(());
+        };
+        if self.replica.read(|pool| check(pool, key)).is_ok() {
+            return Ok(());
+        }
+        Box::pin(self.confirm(deadline)).await?;
+        self.replica.read(|pool| check(pool, key))
+    }
+
+    pub(crate) async fn authorize_launch(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        launch: &Launch,
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            pool.authorize_launches(key, &[(0, launch)])
+                .map_err(|(_, fault)| ApiError::forbidden_field(key, fault))
+        };
+        self.authorize(principal, deadline, check).await
+    }
+
+    /// One forbidden item rejects the whole batch.
+    pub(crate) async fn authorize_batch(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        items: &[Result<Launch, Problem>],
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            let items = items.iter().enumerate();
+            let valid: Vec<_> = items
+                .filter_map(|(at, it)| Some((at, it.as_ref().ok()?)))
+                .collect();
+            pool.authorize_launches(key, &valid).map_err(|(at, fault)| {
+                ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))
+            })
+        };
+        self.authorize(principal, deadline, check).await
+    }
+
+    pub(crate) async fn authorize_cancel(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        job: &str,
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            let view = pool.job(job).ok_or_else(|| unknown_job(job))?;
+            require(
+                pool.owns_job(key, view.number),
+                key,
+                "does not own job",
+                job,
+            )
+        };
+        self.authorize(principal, deadline, check).await
+    }
+
+    /// Checks that the sender may confirm, renew or complete an attempt.
+    pub(crate) async fn authorize_attempt(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        job: &str,
+        attempt: Option<u32>,
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            let view = pool.job(job).ok_or_else(|| unknown_job(job))?;
+            let is_current = attempt.is_none_or(|attempt| attempt == view.job.attempt);
+            let is_executor = match (view.terms.executor, view.server) {
+                (Executor::Caller, _) => pool.owns_job(key, view.number),
+                _ if key.role != Role::Worker => false,
+                (_, Some(server)) if is_current => pool.authorize_server(key, server).is_ok(),
+                // Reports about an ended job change nothing.
+                _ if matches!(view.job.state, State::Ended(_)) => true,
+                // That attempt could start on another server before this command is applied.
+                _ => return Err(rejections::refusal(Refusal::StaleAttempt).into()),
+            };
+            require(is_executor, key, "is not the executor of job", job)
+        };
+        let checked = self.authorize(principal, deadline, check).await;
+        checked.map_err(|error| self.with_job(job, error))
+    }
+
+    pub(crate) async fn authorize_server(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        server: &str,
+        action: ServerAction,
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            pool.authorize_server(key, server)
+                .map_err(|fault| ApiError::forbidden_field(key, fault))?;
+            let Some(stored) = pool.server(server) else {
+                return Ok(());
+            };
+            // A worker must not undo an operator's decision, also not by registering anew.
+            let is_enabled = stored.definition.enabled;
+            match action {
+                ServerAction::Use => Ok(()),
+                ServerAction::Enable => require(is_enabled, key, "cannot enable server", server),
+                ServerAction::Delete => {
+                    let is_own =
+                        key.server.is_some() || pool.server_owner(server) == Some(&key.owner);
+                    require(is_own, key, "does not own server", server)?;
+                    require(is_enabled, key, "cannot delete disabled server", server)
+                }
+            }
+        };
+        self.authorize(principal, deadline, check).await
+    }
+
+    /// Authorizes a poll, and makes the sender the server's owner if it is not yet.
+    pub(crate) async fn claim_server(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        worker: &Holder,
+    ) -> Result<(), ApiError> {
+        let Some(key) = &principal.key else {
+            return Ok(());
+        };
+        let server = &worker.server;
+        self.authorize_server(principal, deadline, server, ServerAction::Use)
+            .await?;
+        let must_claim = self.replica.read(|pool| {
+            // A late poll of a replaced worker must not take the server back.
+            let is_superseded = pool
+                .server(server)
+                .is_some_and(|it| it.superseded.contains(&worker.incarnation));
+            pool.format() >= API_KEYS
+                && !is_superseded
+                && pool.server_owner(server) != Some(&key.owner)
+        });
+        if must_claim {
+            let command = Command::ClaimServer {
+                server: server.clone(),
+                key: Arc::clone(&key.id),
+            };
+            Box::pin(self.propose(deadline, command)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn require(is_allowed: bool, key: &ApiKey, cause: &str, id: &str) -> Result<(), ApiError> {
+    if is_allowed {
+        return Ok(());
+    }
+    let detail = format!("API key \"{}\" {cause} \"{id}\"", key.id);
+    Err(ApiError::denied(Denial::Forbidden, detail))
+}

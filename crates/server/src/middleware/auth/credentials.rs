@@ -1,0 +1,151 @@
+//! Identifies the sender by a bearer token, a session cookie or the word of a forwarding peer.
+
+use std::sync::Arc;
+
+use fermata_api::auth::{AuthStatus, Denial, Secret};
+use fermata_api::headers::CSRF;
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, BOOTSTRAP};
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use subtle::ConstantTimeEq;
+use tokio::time::Instant;
+
+use super::sync::sync;
+use super::token::Token;
+use crate::config::auth::hash_secret;
+use crate::middleware::leader_forwarding::Forwarded;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::principal::{FORWARDED_KEY, Principal, tag};
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+/// Returns `None` if the node requires a key and the request has none.
+pub(super) async fn authenticate(
+    app: &AppState,
+    parts: &Parts,
+) -> Result<Option<Principal>, ApiError> {
+    let headers = &parts.headers;
+    if parts.extensions.get::<Forwarded>().is_some()
+        && let Some(value) = headers.get(FORWARDED_KEY)
+    {
+        return by_peer(app, headers, value.to_str().unwrap_or_default())
+            .await
+            .map(Some);
+    }
+    let status = app.auth_status();
+    if status == AuthStatus::Off {
+        return Ok(Some(Principal::ANONYMOUS));
+    }
+    if let Some(secret) = bearer(headers) {
+        return by_secret(app, headers, secret).await.map(Some);
+    }
+    match by_cookie(app, headers).await? {
+        Some(_) if !parts.method.is_safe() && !headers.contains_key(CSRF) => {
+            let detail = format!("a write with a session cookie needs the {CSRF} header");
+            Err(ApiError::denied(Denial::Csrf, detail))
+        }
+        None if status == AuthStatus::Optional => Ok(Some(Principal::ANONYMOUS)),
+        principal => Ok(principal),
+    }
+}
+
+/// Other schemes are ignored, because they may be meant for a reverse proxy.
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(AUTHORIZATION)?.as_bytes();
+    let mut words = value.splitn(2, |byte| *byte == b' ');
+    let is_bearer = words.next()?.eq_ignore_ascii_case(b"bearer");
+    let secret = std::str::from_utf8(words.next().unwrap_or_default());
+    is_bearer.then(|| secret.unwrap_or_default().trim())
+}
+
+pub(super) async fn by_secret(
+    app: &AppState,
+    headers: &HeaderMap,
+    secret: &str,
+) -> Result<Principal, ApiError> {
+    let hash = hash_secret(secret);
+    let auth = app.options.auth.as_ref();
+    if auth.is_some_and(|auth| auth.bootstrap_hash.ct_eq(&hash).into()) {
+        return Ok(Principal::bootstrap());
+    }
+    let found = match Secret::is_well_formed(secret) {
+        true => find(app, headers, |pool| pool.key_with_hash(&hash).cloned()).await?,
+        false => None,
+    };
+    valid(app, found)
+}
+
+/// The peer has checked the secret, but may not have seen a revocation yet.
+async fn by_peer(app: &AppState, headers: &HeaderMap, value: &str) -> Result<Principal, ApiError> {
+    let (id, given) = value.split_once(' ').unwrap_or_default();
+    valid(
+        app,
+        by_id(app, headers, id, |key| given.parse() == Ok(tag(key))).await?,
+    )
+}
+
+/// An outdated cookie counts as none, so that the browser can log in again.
+async fn by_cookie(app: &AppState, headers: &HeaderMap) -> Result<Option<Principal>, ApiError> {
+    let (Some(auth), Some(token)) = (&app.options.auth, Token::read(app, headers)) else {
+        return Ok(None);
+    };
+    let found = by_id(app, headers, token.key, |key| {
+        token.is_signed_for(auth, key)
+    })
+    .await?;
+    let found = found.map(|found| Principal {
+        session_ends_at: Some(token.ends_at),
+        ..found
+    });
+    Ok(found.filter(|found| app.check_expiry(found).is_ok()))
+}
+
+async fn by_id(
+    app: &AppState,
+    headers: &HeaderMap,
+    id: &str,
+    is_proven: impl Fn(&ApiKey) -> bool,
+) -> Result<Option<Principal>, ApiError> {
+    if id == BOOTSTRAP {
+        let principal = Principal::bootstrap();
+        return Ok(principal
+            .key
+            .as_deref()
+            .is_some_and(is_proven)
+            .then_some(principal));
+    }
+    let lookup = |pool: &Pool| {
+        Some(&pool.key(id)?.key)
+            .filter(|key| is_proven(key))
+            .cloned()
+    };
+    find(app, headers, lookup).await
+}
+
+/// Looks up a replicated key. A miss is final only after a sync, since the key may be new.
+async fn find(
+    app: &AppState,
+    headers: &HeaderMap,
+    lookup: impl Fn(&Pool) -> Option<Arc<ApiKey>>,
+) -> Result<Option<Principal>, ApiError> {
+    if app.are_keys_fresh()
+        && let Some(key) = app.replica.read(&lookup)
+    {
+        return Ok(Some(Principal::of(key)));
+    }
+    let deadline = Deadline::of(headers, Instant::now())?;
+    Box::pin(sync(app, deadline.at)).await?;
+    Ok(app.replica.read(lookup).map(Principal::of))
+}
+
+fn valid(app: &AppState, found: Option<Principal>) -> Result<Principal, ApiError> {
+    let detail = match app.options.auth {
+        Some(_) => "the API key is unknown or was revoked",
+        None => "the API key is unknown or was revoked, and this node has no bootstrap key",
+    };
+    let principal = found.ok_or_else(|| ApiError::denied(Denial::Unauthenticated, detail))?;
+    app.check_expiry(&principal)?;
+    Ok(principal)
+}

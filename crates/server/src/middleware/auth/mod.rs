@@ -1,0 +1,144 @@
+//! Checks the origin, key and role of every request before its body is read.
+//!
+//! The leader checks a forwarded request again. Bindings and ownership depend on the body, so the
+//! handlers check those.
+
+mod credentials;
+pub(crate) mod policy;
+pub(crate) mod session;
+mod sync;
+mod token;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use fermata_api::auth::{AuthStatus, Denial};
+use fermata_api::excerpt::excerpt;
+use http::header::{EXPECT, ORIGIN};
+use http::request::Parts;
+use http::{HeaderMap, Method};
+
+use self::policy::Access;
+use crate::config::PublicUrl;
+use crate::convert::keys;
+use crate::middleware::load_shedding::drain;
+use crate::protocol::deferred::Deferred;
+use crate::protocol::extract::header_text;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+pub(crate) use sync::maintain;
+
+/// Attaches the [`Principal`] to a request, or rejects it.
+pub(crate) async fn guard(State(app): State<AppState>, request: Request, next: Next) -> Response {
+    let (mut parts, mut body) = request.into_parts();
+    let principal = match authorize(&app, &parts).await {
+        Ok(principal) => principal,
+        Err(error) => {
+            // Reading would tell a client that waits for `100 Continue` to send the body.
+            if !parts.headers.contains_key(EXPECT) {
+                tokio::spawn(async move { drain(&mut body).await });
+            }
+            return rejection(&app, error);
+        }
+    };
+    if let Some(principal) = &principal {
+        parts.extensions.insert(principal.clone());
+    }
+    let is_safe = parts.method.is_safe();
+    // A `DELETE` never waits long, and a key may revoke itself.
+    let revocable =
+        principal.filter(|it| it.replicated_key().is_some() && parts.method != Method::DELETE);
+    let handled = next.run(Request::from_parts(parts, body));
+    let Some(principal) = revocable else {
+        return handled.await;
+    };
+    let response = while_authorized(&app, &principal, is_safe, handled).await;
+    if response.extensions().get::<Deferred>().is_none() {
+        return response;
+    }
+    let rest =
+        async move { while_authorized(&app, &principal, is_safe, Deferred::of(response)).await };
+    Deferred::new(rest).into_response()
+}
+
+/// Cancels the request, as a disconnect would, when the sender loses access.
+async fn while_authorized(
+    app: &AppState,
+    principal: &Principal,
+    is_safe: bool,
+    response: impl Future<Output = Response>,
+) -> Response {
+    tokio::select! {
+        biased;
+        response = response => response,
+        error = app.access_ended(principal) => match error.is_no_leader && !is_safe {
+            // `no_leader` would promise that the write had no effect.
+            true => rejection(app, ApiError::unknown()),
+            false => rejection(app, error),
+        },
+    }
+}
+
+fn rejection(app: &AppState, error: ApiError) -> Response {
+    let mut response = error.into_response();
+    app.set_cluster_header(response.headers_mut());
+    response
+}
+
+async fn authorize(app: &AppState, parts: &Parts) -> Result<Option<Principal>, ApiError> {
+    let access = policy::access(&parts.method, parts.uri.path())?;
+    if access != Access::Asset {
+        check_origin(app, &parts.headers)?;
+    }
+    if matches!(access, Access::Asset | Access::Public) {
+        return Ok(None);
+    }
+    // A client of another cluster must hear that, and not that its key is wrong.
+    app.check_cluster(&parts.headers)?;
+    let principal = credentials::authenticate(app, parts).await?;
+    if access == Access::Identified {
+        return Ok(principal);
+    }
+    let principal = principal.ok_or_else(ApiError::missing_key)?;
+    match &principal.key {
+        Some(key) if !access.allows(key.role) => {
+            let (role, needed) = (keys::role(key.role), access.name());
+            let detail = format!(
+                "API key \"{}\" has the role {role}, but this request needs {needed}",
+                key.id
+            );
+            Err(ApiError::denied(Denial::Forbidden, detail))
+        }
+        None if access == Access::AdminKey && app.auth_status() == AuthStatus::Off => {
+            let detail = "authentication is off; start the nodes with --bootstrap-key-file";
+            Err(ApiError::denied(Denial::Forbidden, detail))
+        }
+        None if access == Access::AdminKey => Err(ApiError::missing_key()),
+        _ => Ok(Some(principal)),
+    }
+}
+
+/// Rejects requests from other sites. `Host` proves nothing, because DNS rebinding makes it match.
+fn check_origin(app: &AppState, headers: &HeaderMap) -> Result<(), ApiError> {
+    let is_own = |origin: PublicUrl| {
+        let members = app.replica.members().into_iter();
+        let mut advertised = members.filter_map(|it| it.client_url.parse::<PublicUrl>().ok());
+        advertised.any(|url| url.serves(&origin))
+            || app
+                .options
+                .public_urls
+                .iter()
+                .any(|url| url.serves(&origin))
+    };
+    let mut origins = headers.get_all(ORIGIN).iter().map(header_text);
+    let Some(foreign) = origins.find(|origin| !origin.parse().is_ok_and(is_own)) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "origin \"{}\" is not an address of this cluster; allow it with --public-url",
+        excerpt(&foreign)
+    );
+    Err(ApiError::denied(Denial::ForeignOrigin, detail))
+}

@@ -1,0 +1,119 @@
+//! Keeps this node's copy of the API keys current.
+//!
+//! A sync gets a read index from a leader with a quorum, and waits until it is applied here.
+//! Heartbeats would not do: a follower still gets them when it is partitioned with its leader.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use fermata_api::{headers, routes};
+use fermata_pool::command::Command;
+use fermata_pool::format::API_KEYS;
+use fermata_replica::ForwardError;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method, Uri};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::config::AuthMode;
+use crate::middleware::leader_forwarding::wire::{ForwardedRequest, ForwardedResponse};
+use crate::protocol::actor::Actor;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+use crate::state::access::{RECHECK_INTERVAL, unverifiable};
+
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// Background syncs per staleness limit.
+const SYNCS_PER_LIMIT: u32 = 6;
+
+/// Syncs in the background and ends requests that have lost access. Runs until it is aborted.
+pub(crate) async fn maintain(app: AppState) {
+    // Separate loops, so that an unresponsive leader does not delay the rechecks.
+    let recheck = async {
+        loop {
+            app.recheck_access();
+            sleep(RECHECK_INTERVAL).await;
+        }
+    };
+    let refresh = async {
+        loop {
+            // A failure is retried in the next round.
+            let _ = timeout(SYNC_TIMEOUT, record_requirement(&app)).await;
+            let is_due = !app.keys_synced_within(app.key_staleness_max() / SYNCS_PER_LIMIT);
+            if is_due && app.replica.read(|pool| pool.keys("").next().is_some()) {
+                let _ = sync(&app, Instant::now() + SYNC_TIMEOUT).await;
+            }
+            sleep(RECHECK_INTERVAL).await;
+        }
+    };
+    tokio::join!(recheck, refresh);
+}
+
+/// Waits until this node has every key change that was committed before the call.
+pub(super) async fn sync(app: &AppState, until: Instant) -> Result<(), ApiError> {
+    let called_at = Instant::now();
+    let synced = async {
+        let _turn = app.access.syncing.lock().await;
+        if *app.access.synced_at.borrow() > Some(called_at) {
+            return Some(());
+        }
+        let started_at = Instant::now();
+        catch_up(app).await?;
+        app.access.synced_at.send_replace(Some(started_at));
+        Some(())
+    };
+    let synced = timeout_at(until.min(called_at + SYNC_TIMEOUT), synced).await;
+    synced.ok().flatten().ok_or_else(unverifiable)
+}
+
+async fn catch_up(app: &AppState) -> Option<()> {
+    // Any linearizable read will do, and leaders of every version serve this one.
+    let read = request(Method::HEAD, routes::SETTINGS, "");
+    let response = match app.replica.forward(read.encode(), SYNC_TIMEOUT).await {
+        Err(ForwardError::Here) => return app.replica.confirm().await.ok(),
+        response => ForwardedResponse::decode(&response.ok()?.into()).ok()?,
+    };
+    let index = response
+        .headers
+        .get(headers::APPLIED_INDEX)
+        .filter(|_| response.status.is_success())?;
+    let index: u64 = index.to_str().ok()?.parse().ok()?;
+    let mut applied = app.replica.applied();
+    applied.wait_for(|applied| *applied >= index).await.ok()?;
+    Some(())
+}
+
+/// Records in the replicated state that this node requires keys.
+async fn record_requirement(app: &AppState) {
+    let mode = app.options.auth.as_ref().map(|auth| auth.mode);
+    if mode != Some(AuthMode::Required)
+        || app
+            .replica
+            .read(|pool| pool.format() < API_KEYS || pool.requires_keys())
+    {
+        return;
+    }
+    let actor = Actor::node(app.replica.status().node);
+    let mut write = request(Method::PUT, routes::AUTH, r#"{"required":true}"#);
+    actor.write(&mut write.headers);
+    if let Err(ForwardError::Here) = app.replica.forward(write.encode(), SYNC_TIMEOUT).await {
+        let command = Command::By {
+            actor: actor.with_key(&Principal::bootstrap()).into_name(),
+            command: Box::new(Command::RequireKeys(true)),
+        };
+        let _ = app.replica.propose(command).await;
+    }
+}
+
+/// A request from this node itself to the leader.
+fn request(method: Method, path: &'static str, body: &'static str) -> ForwardedRequest {
+    let mut headers = HeaderMap::new();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(headers::JSON));
+    Principal::bootstrap().write(&mut headers);
+    ForwardedRequest {
+        method,
+        uri: Uri::from_static(path),
+        headers,
+        body: Bytes::from_static(body.as_bytes()),
+    }
+}

@@ -1,0 +1,141 @@
+//! The authenticated sender of a request, and the errors that deny it.
+
+use std::sync::{Arc, LazyLock};
+
+use axum::extract::FromRequestParts;
+use fermata_api::auth::Denial;
+use fermata_api::events::Event;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
+use fermata_pool::limits::InvalidField;
+use fermata_pool::time::Instant;
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::convert::audit::REDACTED;
+use crate::protocol::response::ApiError;
+
+/// Names the key of a forwarded request. It is read only from peers, and never copied from clients.
+pub(crate) const FORWARDED_KEY: HeaderName = HeaderName::from_static("fermata-key");
+
+static BOOTSTRAP_KEY: LazyLock<Arc<ApiKey>> = LazyLock::new(|| {
+    Arc::new(ApiKey {
+        id: BOOTSTRAP.into(),
+        owner: BOOTSTRAP.into(),
+        role: Role::Admin,
+        ..ApiKey::default()
+    })
+});
+
+/// A sender that passed authentication.
+#[derive(Clone)]
+pub(crate) struct Principal {
+    /// `None` for an anonymous sender, on a node that does not require keys.
+    pub(crate) key: Option<Arc<ApiKey>>,
+    /// Set if the sender used a session cookie.
+    pub(crate) session_ends_at: Option<Instant>,
+}
+
+impl Principal {
+    pub(crate) const ANONYMOUS: Self = Self {
+        key: None,
+        session_ends_at: None,
+    };
+
+    pub(crate) fn of(key: Arc<ApiKey>) -> Self {
+        Self {
+            key: Some(key),
+            session_ends_at: None,
+        }
+    }
+
+    pub(crate) fn bootstrap() -> Self {
+        Self::of(Arc::clone(&BOOTSTRAP_KEY))
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.key.as_ref().map_or(Role::Admin, |key| key.role)
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.role() == Role::Admin
+    }
+
+    /// The key, if bindings and ownership apply to it.
+    pub(crate) fn restricted_key(&self) -> Option<&ApiKey> {
+        self.key.as_deref().filter(|_| !self.is_admin())
+    }
+
+    /// The key, if it can be revoked.
+    pub(crate) fn replicated_key(&self) -> Option<&ApiKey> {
+        self.key.as_deref().filter(|key| &*key.id != BOOTSTRAP)
+    }
+
+    pub(crate) fn expires_at(&self) -> Option<Instant> {
+        let of_key = self.key.as_ref().and_then(|key| key.expires_at);
+        of_key.into_iter().chain(self.session_ends_at).min()
+    }
+
+    /// Hides start-action header values from everyone but admins.
+    pub(crate) fn redact(&self, mut event: Event) -> Event {
+        if let Some(action) = event.on_start.as_mut().filter(|_| !self.is_admin()) {
+            for value in action.headers.values_mut() {
+                *value = REDACTED.to_owned();
+            }
+        }
+        event
+    }
+
+    /// Adds the key's id and tag to a request that is being forwarded. The secret stays here.
+    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+        if let Some(key) = &self.key {
+            let value = HeaderValue::try_from(format!("{} {}", key.id, tag(key)));
+            // Ids are valid in headers. An empty value would be rejected.
+            headers.insert(FORWARDED_KEY, value.unwrap_or(HeaderValue::from_static("")));
+        }
+    }
+}
+
+/// Tells a key from a revoked one that had the same id.
+pub(crate) fn tag(key: &ApiKey) -> u64 {
+    key.hash
+        .first_chunk()
+        .copied()
+        .map_or(0, u64::from_le_bytes)
+}
+
+impl<S: Sync> FromRequestParts<S> for Principal {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        parts
+            .extensions
+            .get()
+            .cloned()
+            .ok_or_else(ApiError::missing_key)
+    }
+}
+
+impl ApiError {
+    pub(crate) fn denied(denial: Denial, detail: impl Into<String>) -> Self {
+        let mut error = Self::from(Problem::new(ErrorCode::InvalidRequest, detail));
+        error.denial = Some(denial);
+        error
+    }
+
+    pub(crate) fn missing_key() -> Self {
+        let detail = "this request needs an API key in `Authorization: Bearer KEY`";
+        Self::denied(Denial::Unauthenticated, detail)
+    }
+
+    /// A binding or another owner rules out the value of a field.
+    pub(crate) fn forbidden_field(key: &ApiKey, fault: InvalidField) -> Self {
+        let detail = format!(
+            "not allowed for API key \"{}\": got {}, expected {}",
+            key.id, fault.given, fault.allowed
+        );
+        let mut error = Self::denied(Denial::Forbidden, detail);
+        error.problem.field = Some(fault.field);
+        error
+    }
+}
