@@ -5,6 +5,7 @@
 mod fake;
 
 use fake::{DEADLINE, FakeNode, soon};
+use fermata_api::auth::{KeyRequest, Role};
 use fermata_api::events::{Category, Event};
 use fermata_api::problem::ErrorCode;
 use fermata_api::settings::Settings;
@@ -56,6 +57,11 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
         "network" => client.cluster_status().await.map(json),
         "memory" => client.memory().await.map(json),
         "audit" => client.audit(&Default::default()).await.map(json),
+        "key" => client
+            .create_key(KeyRequest::new("k", Role::Viewer))
+            .await
+            .map(json),
+        "session" => client.session().await.map(json),
         "stats" => client.stats().await.map(json),
         "event" => client.event("e").await.map(json),
         "category" => client.category("c").await.map(json),
