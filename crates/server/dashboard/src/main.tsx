@@ -63,7 +63,7 @@ function App() {
   const { section, id, path } = route.use();
   if (!current) return <Connecting />;
   if (!current.role || section === "login") return <LoginView />;
-  const hasStream = section === "pools" || (section === "system" && !id);
+  const hasStream = section === "pools" || (["jobs", "system"].includes(section) && !id);
   return (
     <Shell>
       {!hasStream && <Heartbeat />}

@@ -210,6 +210,7 @@ export interface Topics {
     blocked_pools: string[];
     history: History;
   };
+  jobs: { items: Job[]; before: number | null };
   stats: Stats;
 }
 

@@ -86,7 +86,7 @@ export function Field({ name, label, kind, options, hint, value, onChange, ...re
   const id = useId();
   const error = useContext(FormError);
   const invalid = error?.field?.replace(/\[\d+\]$/, "") === name;
-  const note = invalid ? error?.message : hint;
+  const note = invalid ? error?.message.replace(`invalid ${name}:`, "Invalid value:") : hint;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
   const text = {
     ...common,

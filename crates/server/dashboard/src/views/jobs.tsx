@@ -1,12 +1,17 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { Query } from "../api/http";
 import type { Job } from "../api/types";
 import { Filter } from "../components/filter";
-import { Empty, PageHeader } from "../components/layout";
-import { byId, type Column, PagedTable } from "../components/table";
+import { Empty, LoadState, PageHeader } from "../components/layout";
+import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
 import { Ago, JobState, Link } from "../components/values";
 import { words } from "../format";
 import { href, route, setQuery } from "../state/route";
+import { useStream } from "../state/stream";
 
-const STATES = ["delayed", "queued", "starting", "active", "complete", "aborted"];
+const UNFINISHED = ["delayed", "queued", "starting", "active"];
+const STATES = [...UNFINISHED, "complete", "aborted"];
 
 const COLUMNS: Column<Job>[] = [
   { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
@@ -18,6 +23,43 @@ const COLUMNS: Column<Job>[] = [
   { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
 ];
 
+interface ListProps {
+  query: Query;
+  empty: VNode;
+}
+
+function NewestFirst({ query, empty }: ListProps) {
+  const [cursors, setCursors] = useState<number[]>([]);
+  const before = cursors.at(-1);
+  const { jobs } = useStream(["jobs"], { ...query, before, limit: PAGE_SIZE });
+  if (!jobs) return <LoadState />;
+  const next = jobs.before;
+  const gap = (
+    <Empty title="No matches on this page">Try another page, or list the oldest jobs first.</Empty>
+  );
+  return (
+    <>
+      <Table
+        rows={jobs.items}
+        columns={COLUMNS}
+        rowKey={byId}
+        empty={next || before ? gap : empty}
+      />
+      <Pager
+        label={`Page ${cursors.length + 1}`}
+        previous={before ? () => setCursors(cursors.slice(0, -1)) : undefined}
+        next={next ? () => setCursors([...new Set([...cursors, next])]) : undefined}
+      />
+    </>
+  );
+}
+
+function OldestFirst(props: ListProps) {
+  // Only for the clock and the stale banner.
+  useStream(["stats"]);
+  return <PagedTable {...props} path="jobs" columns={COLUMNS} rowKey={byId} />;
+}
+
 function openJob(event: Event) {
   event.preventDefault();
   const id = new FormData(event.target as HTMLFormElement).get("id") as string;
@@ -25,7 +67,11 @@ function openJob(event: Event) {
 }
 
 export function JobsView() {
-  const { state, event, pool, server } = route.use().query;
+  const { event, pool, server, ...params } = route.use().query;
+  const state = STATES.find((name) => name === params.state);
+  // Behind a large backlog, the jobs that run or start next are the old ones.
+  const order = params.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");
+  const List = order === "oldest" ? OldestFirst : NewestFirst;
   const query = { state, event, pool, server };
   const empty = Object.values(query).some(Boolean) ? (
     <Empty title="No jobs match">
@@ -38,7 +84,7 @@ export function JobsView() {
   );
   return (
     <>
-      <PageHeader title="Jobs" subtitle="In launch order, oldest first">
+      <PageHeader title="Jobs">
         <form class="actions" onSubmit={openJob}>
           <input name="id" aria-label="Job ID" placeholder="Job ID" required />
           <button>Open</button>
@@ -61,15 +107,16 @@ export function JobsView() {
           <Filter name="event" label="Event" />
           <Filter name="pool" label="Pool" />
           <Filter name="server" label="Server" />
+          <select
+            aria-label="Order"
+            value={order}
+            onChange={({ currentTarget }) => setQuery({ order: currentTarget.value })}
+          >
+            <option value="newest">Newest first</option>
+            <option value="oldest">Oldest first</option>
+          </select>
         </div>
-        <PagedTable
-          key={JSON.stringify(query)}
-          path="jobs"
-          query={query}
-          columns={COLUMNS}
-          rowKey={byId}
-          empty={empty}
-        />
+        <List key={JSON.stringify(query)} query={query} empty={empty} />
       </div>
     </>
   );

@@ -1,0 +1,141 @@
+// Runs sample traffic on three nodes and writes docs/images/dashboard.png.
+// Usage: node scripts/screenshot.js [DIR]    DIR also gets every page in light, dark and phone size.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { button, launchBrowser, logIn, newPage, see, visit } from "../tests/harness/browser.js";
+import { Cluster } from "../tests/harness/cluster.js";
+
+const README_IMAGE = join(import.meta.dirname, "../../../../docs/images/dashboard.png");
+const DESKTOP = { width: 1440, height: 900 };
+const LOOKS = [
+  ["light", "light", DESKTOP],
+  ["dark", "dark", DESKTOP],
+  ["phone", "light", { width: 390, height: 844 }],
+];
+
+// ID, title, initial jobs, job limit.
+const EVENTS = [
+  [
+    "crm-sync",
+    "Sync CRM accounts",
+    420,
+    { amount: 5, rate: 100, window: 60, cap_key: "salesforce" },
+  ],
+  [
+    "send-email",
+    "Transactional email",
+    14,
+    { amount: 8, rate: 120, window: 60, style: "sliding", cap_key: "sendgrid" },
+  ],
+  [
+    "scan-repo",
+    "Scan repositories",
+    75,
+    { amount: 4, rate: 30, window: 60, style: "token_bucket", cap_key: "github" },
+  ],
+  ["charge", "Charge subscriptions", 36, { amount: 6, rate: 500, window: 3600, cap_key: "stripe" }],
+  ["geocode", "Geocode addresses", 48, { amount: 2, rate: 250, window: 86400 }],
+  ["deploy", "Production deploy", 3, { amount: 1, rate: 4, window: 3600 }],
+  ["export", "Warehouse export", 9, { amount: 3, rate: 24, window: 86400 }],
+];
+
+// File name, route, text to wait for, and a button to press first.
+const PAGES = [
+  ["pools", "pools", "cap:stripe"],
+  ["reset", "pools", "may start at once", "Reset"],
+  ["override", "pools", "Set override", "Override"],
+  ["pool", "pools/cap:github", "Running jobs"],
+  ["jobs", "jobs", "cap:sendgrid"],
+  ["job-waiting", "jobs/sync-acme", "Why it waits"],
+  ["job-finished", "jobs/export-eu", "Succeeded"],
+  ["events", "events", "Sync CRM"],
+  ["launch", "events/crm-sync", "The job ", "Launch"],
+  ["event", "events/crm-sync", "Max jobs"],
+  ["workflow", "events/import", "Node fetch"],
+  ["cluster", "cluster", "worker-eu"],
+  ["statistics", "system", "Job outcomes"],
+  ["settings", "system/settings", "Timeouts"],
+  ["audit", "system/audit", "Save event"],
+  ["keys", "system/keys", "billing"],
+  ["empty", "pools?search=nothing", "No pools match"],
+];
+
+async function seed(cluster) {
+  for (const region of ["eu", "us"]) {
+    await cluster.worker(`worker-${region}`, 'sleep 2; echo "$FERMATA_JOB: 1204 records written"', [
+      "--max-jobs=16",
+      `--group=${region}`,
+    ]);
+  }
+  for (const [id, title, jobs, limit] of EVENTS) {
+    await cluster.event(id, limit, { title });
+    await cluster.launch(id, jobs);
+  }
+  await cluster.launch("crm-sync", 1, { id: "sync-acme", params: { account: "acme", full: true } });
+  await cluster.launch("export", 1, { id: "export-eu", params: { region: "eu" } });
+  await cluster.launch("geocode", 1, {
+    limits: [{ type: "job", amount: 4, rate: 250, window: 86400 }],
+  });
+  await cluster.api("PUT", "overrides/cap:stripe", {
+    count: 20,
+    note: "Vendor incident",
+    expires_at: new Date(Date.now() + 7_200_000),
+  });
+  await cluster.api("PUT", "events/import", {
+    title: "Nightly import",
+    type: "workflow",
+    nodes: [{ id: "fetch", limits: [{ type: "job", amount: 3 }] }, { id: "load" }],
+  });
+  await cluster.api("PUT", "events/warm-cache", {
+    limits: [{ type: "rate", key: "cdn-purge", count: 5, per_seconds: 3600 }],
+  });
+  await cluster.launch("warm-cache", 9);
+  await cluster.key("billing", "submitter", { events: ["charge"] });
+}
+
+async function captureLooks(page, directory, name) {
+  for (const [look, colorScheme, viewport] of LOOKS) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(viewport);
+    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+    await page.screenshot({
+      path: join(directory, `${name}-${look}.png`),
+      fullPage: true,
+      caret: "initial",
+    });
+  }
+  await page.setViewportSize(DESKTOP);
+}
+
+const directory = process.argv[2];
+const cluster = new Cluster();
+const browser = await launchBrowser();
+try {
+  await cluster.start();
+  const { page, errors } = await newPage(browser);
+  await page.goto(cluster.nodes[0].url);
+  await see(page, "API key");
+  if (directory) await captureLooks(page, directory, "login");
+  await logIn(page, await cluster.key("oncall", "admin"));
+  await seed(cluster);
+  // Gives the charts some history.
+  for (let second = 0; second < 20; second++) {
+    await cluster.launch("send-email", 2);
+    await sleep(1000);
+  }
+  await page.emulateMedia({ colorScheme: "dark" });
+  await button(page, "Use the light theme").waitFor();
+  await page.screenshot({ path: README_IMAGE });
+  for (const [name, path, text, action] of directory ? PAGES : []) {
+    await visit(page, path);
+    if (action) await button(page, action).first().press("Enter");
+    await see(page, text);
+    await captureLooks(page, directory, name);
+    await page.keyboard.press("Escape");
+  }
+  assert.deepEqual(errors, []);
+} finally {
+  cluster.stop();
+  await browser.close();
+}
