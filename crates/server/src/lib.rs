@@ -35,6 +35,7 @@ mod state;
 mod stream;
 mod telemetry;
 mod tls;
+mod waiting;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -60,12 +61,13 @@ pub use fermata_replica::RATE_SPANS_TARGET;
 pub use listener::ServeError;
 pub use middleware::observe::REQUEST_SPANS_TARGET;
 pub use tls::peers::PeerTransport;
+pub use waiting::serve_waiting;
 
 /// The types needed to open the replica that [`serve`] takes.
 pub mod member {
     pub use fermata_replica::{
         Config, FORMAT_LATEST, MEMBERS_MAX, Member, NodeId, Options, Replica, ReplicaError, Start,
-        Timer, Timers, TimersError, Timing, UpgradePolicy, Zone, automatic_id,
+        Timer, Timers, TimersError, Timing, UpgradePolicy, Zone, automatic_id, backup,
     };
 }
 

@@ -129,9 +129,14 @@ impl Node {
             format_max: FORMAT_LATEST,
         };
         let transport = Arc::new(settings.security.peer_transport());
-        let replica = Replica::open_with_transport(member, settings.options()?, transport)
-            .await
-            .map_err(CommandError::replica)?;
+        let opening = Replica::open_with_transport(member, settings.options()?, transport);
+        let opened = match settings.bootstrap_expect {
+            Some(_) => {
+                Box::pin(fermata_server::serve_waiting(&listener, &options, opening)).await?
+            }
+            None => opening.await,
+        };
+        let replica = opened.map_err(CommandError::replica)?;
         let (close_http, closing) = oneshot::channel();
         let serving =
             fermata_server::serve_with(listener, replica.clone(), config, options, async {

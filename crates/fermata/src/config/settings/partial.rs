@@ -196,14 +196,7 @@ impl PartialSettings {
             path: path.to_owned(),
             source,
         })?;
-        toml::from_str(&text).map_err(|mut error| {
-            // Do not quote the line: someone may have put a key in the file.
-            error.set_input(None);
-            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-            let line = 1 + before.filter(|&byte| byte == b'\n').count();
-            let (path, reason) = (path.display(), error.to_string().trim().replace('\n', " "));
-            CommandError::Usage(format!("cannot parse {path}: line {line}: {reason}"))
-        })
+        toml::from_str(&text).map_err(|error| CommandError::toml(path, &text, error))
     }
 
     /// Bootstraps a single-node cluster, unless `data` already contains one.

@@ -1,7 +1,7 @@
 //! Resource limits and optional features of the HTTP server.
 
 mod allowed_hosts;
-mod auth;
+pub(crate) mod auth;
 
 use fermata_tls::{Identity, Trust};
 
