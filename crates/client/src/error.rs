@@ -50,7 +50,7 @@ pub enum ClientError {
         cause: Cause,
     },
     /// The request was sent but got no definite response before the deadline. It may have been
-    /// applied or may still be.
+    /// applied or may still be. Reads and dry runs never end this way.
     #[error("the outcome is unknown after {waited:.1?}; last error: {cause}")]
     Unknown {
         /// The job ids of a launch, including generated ones. Use them to look the jobs up or to

@@ -765,6 +765,8 @@ fn only_nodes_are_accepted() {
         "",
         "127.0.0.1:7400",
         "ftp://a:1",
+        "http://a:74000",
+        "http://:1",
         "http://a:1/v1",
         "http://u:p@a:1",
         "http://a:1?x",

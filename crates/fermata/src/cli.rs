@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 
 use crate::commands::{
-    audit, backup, certs, cluster, completions, demo, dev, event, exec, inspect, internal, job,
-    key, man, overrides, pool, restore, serve, server, worker,
+    audit, backup, category, certs, cluster, completions, demo, dev, event, exec, inspect,
+    internal, job, key, man, overrides, pool, restore, serve, server, settings, stats, worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -22,6 +22,7 @@ const FORMAT_VARIABLE: &str = "FERMATA_OUTPUT";
 pub(crate) struct Cli {
     /// Output format; with json, streamed results are printed one per line
     #[arg(
+        short,
         long,
         global = true,
         value_enum,
@@ -61,6 +62,12 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     /// Create a CA and TLS certificates for nodes
     Certs(certs::CertsArgs),
+    /// List, show and delete categories, whose limits events inherit
+    Category(category::CategoryArgs),
+    /// Show and change the cluster's settings
+    Settings(settings::SettingsArgs),
+    /// Show job counts and totals
+    Stats(stats::StatsArgs),
     /// Create, list and revoke API keys
     Key(key::KeyArgs),
     /// Show the audit log of configuration changes
@@ -75,6 +82,8 @@ enum Command {
     Inspect(inspect::InspectArgs),
     /// Print a shell completion script
     Completions(completions::CompletionsArgs),
+    /// Print the version of this binary
+    Version,
     /// Write manual pages to a directory
     Man(man::ManArgs),
 }
@@ -86,7 +95,7 @@ pub(crate) fn main() -> ExitCode {
     if let Some(done) = internal::run(&arguments) {
         return finish(done, format_of_environment);
     }
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::try_parse_from(subcommand_first(std::env::args_os().collect())) {
         Ok(cli) => cli,
         Err(error) => {
             // A closed pipe while printing help is not an error.
@@ -96,6 +105,35 @@ pub(crate) fn main() -> ExitCode {
     };
     let format = cli.output;
     finish(run(cli.command, format), || format)
+}
+
+/// Moves leading shared options behind the subcommand. Declaring them on [`Cli`] would offer `--url`
+/// to commands such as `serve`, which would ignore it.
+fn subcommand_first(mut argv: Vec<OsString>) -> Vec<OsString> {
+    const SHARED: [&str; 7] = [
+        "--url",
+        "--deadline-s",
+        "--deadline",
+        "--api-key-file",
+        "--ca-cert",
+        "--output",
+        "-o",
+    ];
+    let mut at = 1;
+    while let Some(word) = argv.get(at).map(|word| word.to_string_lossy()) {
+        let name = word.split('=').next().unwrap_or_default();
+        if SHARED.contains(&&*word) {
+            at += 2;
+        } else if SHARED.contains(&name) || word.starts_with("-o") {
+            at += 1;
+        } else {
+            if !word.starts_with('-') && word != "help" {
+                argv[1..=at].rotate_right(1);
+            }
+            break;
+        }
+    }
+    argv
 }
 
 /// Prints the error, if any, and returns the exit code.
@@ -129,6 +167,9 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Override(_)
         | Command::Server(_)
         | Command::Cluster(_)
+        | Command::Category(_)
+        | Command::Settings(_)
+        | Command::Stats(_)
         | Command::Key(_)
         | Command::Audit(_) => Some(logging::start_response_warnings(format)?),
         _ => None,
@@ -146,6 +187,13 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Server(args) => server::run(&args, printer),
         Command::Cluster(args) => cluster::run(&args, printer),
         Command::Certs(args) => certs::run(&args, printer),
+        Command::Category(args) => category::run(&args, printer),
+        Command::Settings(args) => settings::run(&args, printer),
+        Command::Stats(args) => stats::run(&args, printer),
+        Command::Version => {
+            let version = serde_json::json!({ "version": env!("CARGO_PKG_VERSION") });
+            printer.show(&version, |_| Cli::command().render_version())
+        }
         Command::Key(args) => key::run(&args, printer),
         Command::Audit(args) => audit::run(&args, printer),
         Command::Backup(args) => backup::run(&args, printer),

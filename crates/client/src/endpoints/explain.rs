@@ -18,7 +18,9 @@ impl Client {
     /// The error that would reject the launch, such as `event_missing`. A predicted abort is a
     /// successful result.
     pub async fn dry_run(&self, launch: LaunchRequest) -> Result<WhyView, ClientError> {
-        let call = ApiRequest::new(Method::POST, dry_run()?).json(&with_id(launch))?;
+        let call = ApiRequest::new(Method::POST, dry_run()?)
+            .read_only()
+            .json(&with_id(launch))?;
         self.send(&call).await?.value()
     }
 
@@ -34,7 +36,9 @@ impl Client {
         let batch = LaunchBatch {
             jobs: launches.into_iter().map(with_id).collect(),
         };
-        let call = ApiRequest::new(Method::POST, dry_run()?).json(&batch)?;
+        let call = ApiRequest::new(Method::POST, dry_run()?)
+            .read_only()
+            .json(&batch)?;
         self.send(&call).await?.value()
     }
 

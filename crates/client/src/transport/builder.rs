@@ -88,7 +88,7 @@ impl ClientBuilder {
     /// Creates the client. Connections are opened on the first request.
     ///
     /// # Errors
-    /// There is no URL, a URL is not `http[s]://HOST:PORT`, or the key is malformed.
+    /// There is no URL, a URL is not `http[s]://HOST:PORT[/PREFIX]`, or the key is malformed.
     pub fn build(self) -> Result<Client, ClientError> {
         let options = self.options;
         let nodes = Arc::new(Nodes::new(self.urls)?);
@@ -158,7 +158,7 @@ impl Client {
     /// Connections are opened on the first request.
     ///
     /// # Errors
-    /// The list is empty, or a URL is not `http[s]://HOST:PORT`.
+    /// The list is empty, or a URL is not `http[s]://HOST:PORT[/PREFIX]`.
     pub fn connect<I, S>(urls: I) -> Result<Self, ClientError>
     where
         I: IntoIterator<Item = S>,
@@ -170,7 +170,7 @@ impl Client {
     /// Like [`Client::connect`], with options.
     ///
     /// # Errors
-    /// The list is empty, or a URL is not `http[s]://HOST:PORT`.
+    /// The list is empty, or a URL is not `http[s]://HOST:PORT[/PREFIX]`.
     pub fn connect_with<I, S>(urls: I, options: ClientOptions) -> Result<Self, ClientError>
     where
         I: IntoIterator<Item = S>,

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use fermata_api::headers as names;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_tls::Connector;
-use http::{HeaderValue, Method, Request, StatusCode};
+use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -195,16 +195,14 @@ impl Client {
                     is_unknown,
                 },
                 // The earlier attempt may have been applied while the key was still valid.
-                Ok(answer)
-                    if is_unknown && answer.is_unauthenticated() && call.method != Method::GET =>
-                {
+                Ok(answer) if is_unknown && answer.is_unauthenticated() && !call.is_read => {
                     let cause = Cause::Answered {
                         detail: answer.error().to_string(),
                         code: exact_code(&answer.body).ok(),
                         status: answer.status.as_u16(),
                         url: answer.url,
                     };
-                    return Err(final_error(cause, is_unknown, began.elapsed()));
+                    return Err(final_error(call, cause, is_unknown, began.elapsed()));
                 }
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
@@ -221,7 +219,7 @@ impl Client {
                 _ => failure.cause,
             };
             if is_over {
-                return Err(final_error(cause, is_unknown, began.elapsed()));
+                return Err(final_error(call, cause, is_unknown, began.elapsed()));
             }
             if has_warned {
                 debug!(%cause, target = call.target, "retrying the request");
@@ -261,8 +259,9 @@ impl Client {
         let began = Instant::now();
         let ends = Deadlines::new(call, answer_timeout);
         let attempt = self.attempt(call, ends).await;
-        let answer = attempt
-            .map_err(|failure| final_error(failure.cause, failure.is_unknown, began.elapsed()))?;
+        let answer = attempt.map_err(|failure| {
+            final_error(call, failure.cause, failure.is_unknown, began.elapsed())
+        })?;
         if !answer.status.is_success() {
             exact_code(&answer.body).map_err(|error| answer.unexpected(&error))?;
         }
@@ -422,8 +421,8 @@ impl Client {
 }
 
 /// Builds the error for a request without a final response.
-fn final_error(cause: Cause, is_unknown: bool, waited: Duration) -> ClientError {
-    if is_unknown {
+fn final_error(call: &ApiRequest, cause: Cause, is_unknown: bool, waited: Duration) -> ClientError {
+    if is_unknown && !call.is_read {
         ClientError::Unknown {
             launched: Vec::new(),
             waited,

@@ -342,7 +342,7 @@ pub(super) fn is_same_node(one: &str, other: &str) -> bool {
     authority(one) == authority(other)
 }
 
-/// Validates a URL and normalizes it to `SCHEME://HOST:PORT`.
+/// Validates a URL and normalizes it to `SCHEME://HOST:PORT[/PREFIX]`.
 fn base(url: &str) -> Result<String, ClientError> {
     let invalid = |reason| ClientError::InvalidUrl {
         // Someone may have put the key in the URL.
@@ -358,12 +358,23 @@ fn base(url: &str) -> Result<String, ClientError> {
     let Some(scheme @ ("http" | "https")) = uri.scheme_str() else {
         return Err(invalid("its scheme is not http or https"));
     };
-    if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-        return Err(invalid("it has a path or query"));
+    if uri.query().is_some() {
+        return Err(invalid("it has a query"));
+    }
+    let prefix = uri.path().trim_end_matches('/');
+    if prefix.ends_with("/v1") {
+        return Err(invalid("it ends with /v1, which the client adds"));
     }
     let authority = uri.authority().ok_or_else(|| invalid("it has no host"))?;
     if authority.as_str().contains('@') {
         return Err(invalid("it contains credentials"));
     }
-    Ok(format!("{scheme}://{authority}"))
+    if authority.host().is_empty() {
+        return Err(invalid("it has no host"));
+    }
+    // hyper would silently connect to the scheme's default port.
+    if authority.port().is_none() && authority.as_str().trim_end_matches(':') != authority.host() {
+        return Err(invalid("its port is not a number up to 65535"));
+    }
+    Ok(format!("{scheme}://{authority}{prefix}"))
 }

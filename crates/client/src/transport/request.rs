@@ -43,6 +43,8 @@ pub(crate) struct ApiRequest {
     /// Path and query.
     pub(crate) target: String,
     pub(crate) body: Option<Bytes>,
+    /// Whether the request changes nothing, so that its outcome cannot be unknown.
+    pub(super) is_read: bool,
     pub(crate) repeat: RetryPolicy,
     /// The long-poll duration, or zero.
     pub(crate) hold: Duration,
@@ -58,6 +60,7 @@ pub(crate) struct ApiRequest {
 impl ApiRequest {
     pub(crate) fn new(method: Method, target: impl Into<String>) -> Self {
         Self {
+            is_read: method == Method::GET,
             method,
             target: target.into(),
             body: None,
@@ -79,6 +82,11 @@ impl ApiRequest {
 
     pub(crate) fn once_only(mut self) -> Self {
         self.repeat = RetryPolicy::OnceOnly;
+        self
+    }
+
+    pub(crate) fn read_only(mut self) -> Self {
+        self.is_read = true;
         self
     }
 

@@ -144,3 +144,15 @@ async fn a_download_streams_and_reports_truncation() {
     drop(connection);
     assert!(download.chunk().await.is_err());
 }
+
+#[tokio::test]
+async fn a_path_prefix_precedes_the_route() {
+    let mut node = FakeNode::start().await;
+    let client = client(&format!("{}/tools/fermata/", node.url));
+    let (result, ()) = tokio::join!(client.revoke_key("k"), async {
+        let asked = node.asked().await;
+        assert_eq!(asked.target, "/tools/fermata/v1/keys/k");
+        asked.answer(200, &json!({}));
+    });
+    result.unwrap();
+}

@@ -2,7 +2,7 @@
 
 use fermata_api::audit::{AuditEntry, AuditRecord, FieldValues};
 
-use super::pagination::{ListArgs, next_page_hint};
+use super::pagination::{ListArgs, show_page};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -34,18 +34,18 @@ pub(crate) fn run(args: &AuditArgs, printer: Printer) -> Result<(), CommandError
     if args.values {
         let pages = async |query| client.audit_values(&query).await;
         let page = block_on(args.list.fetch_unfiltered(pages))?;
-        return printer.show(&page, |_| {
-            page.items.iter().map(with_values).collect::<String>() + &next_page_hint(&page)
+        return show_page(printer, &page, |_| {
+            page.items.iter().map(with_values).collect::<String>()
         });
     }
     let page = block_on(
         args.list
             .fetch_unfiltered(async |query| client.audit(&query).await),
     )?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = ["TIME", "ACTOR", "ACTION", "TARGET", "REVISION", "CHANGE"];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, heading, &rows)
     })
 }
 

@@ -1,18 +1,16 @@
 //! `fermata key`: creates, lists and revokes API keys (S58).
 
-use std::io::{Write as _, stderr};
-
 use clap::Subcommand;
 use fermata_api::auth::{KeyRequest, KeyView, Role, Secret};
 use fermata_client::Client;
 
 use super::batch::for_each;
-use super::pagination::{ListArgs, next_page_hint};
+use super::pagination::{ListArgs, show_page};
 use crate::config::arguments;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
-use crate::output::printer::{Format, Printer, Tone};
+use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::process::runtime::block_on;
 
@@ -111,13 +109,10 @@ async fn create(client: &Client, args: &CreateArgs, printer: Printer) -> Result<
     request.server = args.server.clone();
     request.expires_at = args.expiry.timestamp()?;
     let created = client.create_key(request).await?;
-    if printer.format == Format::Text {
-        let CreateArgs { id, role, .. } = args;
-        let _ = writeln!(
-            stderr(),
-            "Created {role} key {id}. Its secret is shown only once."
-        );
-    }
+    let CreateArgs { id, role, .. } = args;
+    printer.aside(&format!(
+        "Created {role} key {id}. Its secret is shown only once.\n"
+    ));
     printer.show(&created, |_| format!("{}\n", created.secret.expose()))
 }
 
@@ -125,10 +120,10 @@ async fn list(client: &Client, args: &ListArgs, printer: Printer) -> Result<(), 
     let page = args
         .fetch_unfiltered(async |query| client.keys(&query).await)
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = ["ID", "ROLE", "OWNER", "LIMITS", "BOUND TO", "EXPIRES AT"];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, heading, &rows)
     })
 }
 

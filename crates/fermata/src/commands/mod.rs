@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod backup;
 mod batch;
+pub(crate) mod category;
 pub(crate) mod certs;
 pub(crate) mod cluster;
 pub(crate) mod completions;
@@ -21,4 +22,6 @@ pub(crate) mod pool;
 pub(crate) mod restore;
 pub(crate) mod serve;
 pub(crate) mod server;
+pub(crate) mod settings;
+pub(crate) mod stats;
 pub(crate) mod worker;

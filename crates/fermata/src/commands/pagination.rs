@@ -5,9 +5,11 @@ use std::future::Future;
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::query::{Page, PageQuery};
 use fermata_client::ClientError;
+use serde::Serialize;
 
 use crate::config::arguments::number;
 use crate::error::CommandError;
+use crate::output::printer::Printer;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ListArgs {
@@ -64,11 +66,17 @@ impl ListArgs {
     }
 }
 
-/// The hint printed below a truncated list.
-pub(crate) fn next_page_hint<T>(page: &Page<T>) -> String {
-    page.after.as_ref().map_or_else(String::new, |after| {
-        format!("\nNext page: --after {}\n", quoted(after))
-    })
+/// Prints a page. The hint for a truncated list goes to stderr, so that pipes get only rows.
+pub(crate) fn show_page<T: Serialize>(
+    printer: Printer,
+    page: &Page<T>,
+    text: impl FnOnce(Printer) -> String,
+) -> Result<(), CommandError> {
+    printer.show(page, text)?;
+    if let Some(after) = &page.after {
+        printer.aside(&format!("\nNext page: --after {}\n", quoted(after)));
+    }
+    Ok(())
 }
 
 /// Quotes for a POSIX shell, since keys are untrusted and the hint is meant to be pasted.

@@ -1,4 +1,4 @@
-//! `fermata server`: lists, enables, disables and drains servers.
+//! `fermata server`: lists, shows, enables, disables, drains and deletes servers.
 
 use std::time::Duration;
 
@@ -10,14 +10,18 @@ use fermata_client::Client;
 use tokio::time::{Instant, sleep};
 
 use super::batch::for_each;
-use super::pagination::{ListArgs, next_page_hint};
-use crate::config::arguments::{id, number};
+use super::pagination::{ListArgs, show_page};
+use crate::config::arguments::id;
+use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::printer::{Printer, Tone};
-use crate::output::table::{Cell, cell, enabled, maybe, table};
+use crate::output::table::{Cell, cell, enabled, fields, maybe, table};
 use crate::process::runtime::block_on;
 
+const HEADING: [&str; 8] = [
+    "SERVER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN",
+];
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
@@ -38,6 +42,19 @@ pub(crate) struct ServerArgs {
 enum ServerAction {
     /// List servers
     List(ListArgs),
+    /// Show a server
+    #[command(visible_alias = "get")]
+    Show {
+        /// Server id
+        #[arg(value_parser = id)]
+        id: String,
+    },
+    /// Delete servers; drain them first, or their workers kill their jobs and exit
+    Delete {
+        /// Server ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
     /// Allow servers to accept new jobs
     Enable {
         /// Server ids
@@ -59,9 +76,9 @@ enum ServerAction {
         /// Stop waiting after this time and exit with 7
         #[arg(
             long,
-            value_name = "SECONDS",
+            value_name = "DURATION",
             requires = "wait",
-            value_parser = number(1..=DURATION_S_MAX)
+            value_parser = seconds(1..=DURATION_S_MAX)
         )]
         timeout: Option<u64>,
     },
@@ -78,6 +95,25 @@ pub(crate) fn run(args: &ServerArgs, printer: Printer) -> Result<(), CommandErro
     block_on(async {
         match &args.action {
             ServerAction::List(list) => show_list(&client, list, printer).await,
+            ServerAction::Show { id } => {
+                let server = client.server(id).await?;
+                printer.show(&server, |printer| {
+                    let names = HEADING.map(str::to_lowercase);
+                    fields(
+                        printer,
+                        names.iter().map(String::as_str).zip(row(&server).map(Some)),
+                    )
+                })
+            }
+            ServerAction::Delete { id } => {
+                for_each(id, printer.format, async |id| {
+                    let deleted = client.delete_server(id).await;
+                    deleted.map_err(|error| CommandError::for_item("server", id, error))?;
+                    let response = serde_json::json!({ "deleted": id });
+                    printer.show_next(&response, |_| format!("{id} deleted\n"))
+                })
+                .await
+            }
             ServerAction::Enable { id } => set_enabled(&client, id, true, printer).await,
             ServerAction::Drain { id, wait, timeout } => {
                 let mut asked = Vec::new();
@@ -190,12 +226,9 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
     let page = list
         .fetch_unfiltered(async |query| client.servers(&query).await)
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
-        let heading = [
-            "SERVER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN",
-        ];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, HEADING, &rows)
     })
 }
 

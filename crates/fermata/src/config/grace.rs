@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::arguments::number;
+use super::duration::seconds;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct GraceArgs {
@@ -10,9 +10,10 @@ pub(crate) struct GraceArgs {
     #[arg(
         long,
         env = "FERMATA_GRACE_S",
-        value_name = "SECONDS",
+        visible_alias = "grace",
+        value_name = "DURATION",
         default_value_t = 10,
-        value_parser = number(0..=86_400_u64)
+        value_parser = seconds(0..=86_400)
     )]
     grace_s: u64,
 }

@@ -1,20 +1,22 @@
 //! The flags for connecting to a cluster.
 
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use fermata_client::{Client, ClientOptions, Trust};
 
-use super::arguments::number;
+use super::duration::seconds;
 use super::secrets::{key_variable, read_key_file};
 use crate::error::CommandError;
 
 pub(crate) const URL_DEFAULT: &str = "http://127.0.0.1:7400";
+const PORT_DEFAULT: u16 = 7400;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RemoteArgs {
-    /// Node URLs; one is enough, and more allow failover
+    /// Node URLs or HOST[:PORT]; one is enough, and more allow failover
     #[arg(
         long,
         global = true,
@@ -31,16 +33,32 @@ pub(crate) struct RemoteArgs {
         global = true,
         help_heading = "Cluster",
         env = "FERMATA_DEADLINE_S",
-        value_name = "SECONDS",
+        visible_alias = "deadline",
+        value_name = "DURATION",
         default_value_t = 10,
-        value_parser = number(1..=3_600_u64)
+        value_parser = seconds(1..=3_600)
     )]
     deadline_s: u64,
     /// File with the API key [default: the key in FERMATA_API_KEY]
-    #[arg(long, global = true, help_heading = "Cluster", env = "FERMATA_API_KEY_FILE", hide_env_values = true, value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Cluster",
+        env = "FERMATA_API_KEY_FILE",
+        hide_env_values = true,
+        value_name = "FILE",
+        value_hint = clap::ValueHint::FilePath
+    )]
     api_key_file: Option<OsString>,
     /// PEM file with the CAs that verify https:// nodes [default: the system's]
-    #[arg(long, global = true, help_heading = "Cluster", env = "FERMATA_CA_CERT", value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Cluster",
+        env = "FERMATA_CA_CERT",
+        value_name = "FILE",
+        value_hint = clap::ValueHint::FilePath
+    )]
     ca_cert: Option<OsString>,
     #[arg(skip)]
     is_anonymous: bool,
@@ -66,11 +84,16 @@ impl RemoteArgs {
             answer_timeout: ClientOptions::default().answer_timeout.min(deadline),
             ..ClientOptions::default()
         };
-        let mut builder = Client::builder(&self.url).options(options);
-        if let Some(key) = self.api_key()? {
+        let (key, ca_file) = (self.api_key()?, path(self.ca_cert.as_ref()));
+        let urls = self
+            .url
+            .iter()
+            .map(|url| complete_url(url.trim(), key.is_some(), ca_file.is_some()));
+        let mut builder = Client::builder(urls).options(options);
+        if let Some(key) = key {
             builder = builder.api_key(key);
         }
-        if let Some(file) = path(self.ca_cert.as_ref()) {
+        if let Some(file) = ca_file {
             builder = builder.trust(Trust::from_file(file)?);
         }
         Ok(builder.build()?)
@@ -88,4 +111,43 @@ impl RemoteArgs {
 /// An empty value counts as unset, as is usual for environment variables.
 fn path(value: Option<&OsString>) -> Option<&Path> {
     value.filter(|value| !value.is_empty()).map(Path::new)
+}
+
+/// Adds a scheme and port to `HOST[:PORT][/PREFIX]`. The guess never exposes a key on the network.
+fn complete_url(url: &str, has_key: bool, has_ca: bool) -> String {
+    let (authority, prefix) = url.split_at(url.find('/').unwrap_or(url.len()));
+    if authority.is_empty() || authority.ends_with(':') {
+        return url.to_owned();
+    }
+    let (host, port) = match authority.rsplit_once(':') {
+        Some((host, port)) if !authority.ends_with(']') => (host, port.to_owned()),
+        _ => (authority, PORT_DEFAULT.to_string()),
+    };
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    let is_local = host == "localhost" || address.is_ok_and(|it| it.is_loopback());
+    let scheme = if has_ca || (has_key && !is_local) {
+        "https"
+    } else {
+        "http"
+    };
+    format!("{scheme}://{host}:{port}{prefix}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::complete_url;
+
+    #[test]
+    fn a_missing_scheme_is_https_if_a_key_would_leave_the_machine() {
+        for (given, has_key, has_ca, expected) in [
+            ("n1", false, false, "http://n1:7400"),
+            ("n1:80/a", true, false, "https://n1:80/a"),
+            ("[::1]", true, false, "http://[::1]:7400"),
+            ("localhost:1", false, true, "https://localhost:1"),
+            ("http://n1", true, true, "http://n1"),
+            ("", false, false, ""),
+        ] {
+            assert_eq!(complete_url(given, has_key, has_ca), expected);
+        }
+    }
 }

@@ -8,6 +8,7 @@ use fermata_api::time::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 
+use super::duration::parse_s;
 use crate::error::CommandError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,19 +64,10 @@ pub(crate) fn until(text: &str) -> Result<Until, String> {
     })
 }
 
-/// Parses a number with a unit into seconds.
-pub(crate) fn duration_s(text: &str) -> Result<u64, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit_s = match &text[digits.len()..] {
-        "s" => Some(1),
-        "m" => Some(60),
-        "h" => Some(3_600),
-        "d" => Some(86_400),
-        _ => None,
-    };
-    let number: Option<u64> = digits.parse().ok();
-    let seconds = number.zip(unit_s).and_then(|(n, unit)| n.checked_mul(unit));
-    seconds
+/// Requires a unit, since someone who types `--for 2` rarely means seconds.
+fn duration_s(text: &str) -> Result<u64, String> {
+    parse_s(text)
+        .filter(|_| text.ends_with(char::is_alphabetic))
         .filter(|seconds| (1..=DURATION_S_MAX).contains(seconds))
         .ok_or_else(|| "expected a duration such as 90s, 15m, 2h or 1d, up to 366d".to_owned())
 }
@@ -182,6 +174,7 @@ mod tests {
             ("90s", 90),
             ("15m", 900),
             ("2h", 7_200),
+            ("1h30m", 5_400),
             ("366d", 31_622_400),
         ];
         for (text, seconds) in cases {
@@ -196,7 +189,7 @@ mod tests {
             "1.5h",
             "1w",
             "367d",
-            "1h30m",
+            "1h30",
             "18446744073709551615d",
         ] {
             assert!(duration_s(wrong).is_err(), "{wrong:?}");

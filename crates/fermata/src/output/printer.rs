@@ -78,6 +78,13 @@ impl Printer {
         }
     }
 
+    /// Prints text for a human reader to stderr. JSON output has none.
+    pub(crate) fn aside(self, text: &str) {
+        if self.format == Format::Text && stderr_is_writable() {
+            let _ = stderr().write_all(text.as_bytes());
+        }
+    }
+
     /// Colours the text if colours are enabled.
     pub(crate) fn paint(self, tone: Tone, text: &str) -> String {
         let code = match tone {

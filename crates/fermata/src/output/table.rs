@@ -86,6 +86,27 @@ pub(crate) fn fields<'a>(
     text
 }
 
+/// Like [`fields`], for a response's JSON fields. Nested ones are named `outer.inner`.
+pub(crate) fn json_fields(printer: Printer, response: &impl serde::Serialize) -> String {
+    let json = serde_json::to_value(response).unwrap_or_default();
+    let mut lines = Vec::new();
+    for (name, value) in json.as_object().into_iter().flatten() {
+        match value.as_object() {
+            Some(inner) => {
+                lines.extend(inner.iter().map(|(key, it)| (format!("{name}.{key}"), it)))
+            }
+            None => lines.push((name.clone(), value)),
+        }
+    }
+    let cells = lines.iter().map(|(name, value)| {
+        (
+            name.as_str(),
+            Some(value.as_str().map_or_else(|| cell(value), cell)),
+        )
+    });
+    fields(printer, cells)
+}
+
 fn render(cell: &Cell) -> &str {
     if cell.text.is_empty() {
         EMPTY

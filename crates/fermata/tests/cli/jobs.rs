@@ -146,7 +146,7 @@ fn where_a_list_goes_on_can_be_copied_to_a_shell() {
     for (shown, next) in keys.iter().enumerate().skip(1) {
         let list = ["override", "list", "--limit", &shown.to_string()];
         let said = cluster.run(&list).ends(0, keys[shown - 1]);
-        let hint = said.out.rsplit("Next page: ").next().expect("a hint");
+        let hint = said.err.rsplit("Next page: ").next().expect("a hint");
         let mut shell = isolated("sh");
         shell.arg("-c").arg(format!("\"$0\" override list {hint}"));
         shell.arg(cluster.client().get_program());

@@ -7,6 +7,7 @@ mod compatibility;
 mod credentials;
 mod exec;
 mod failover;
+mod habits;
 mod harness;
 mod help;
 mod jobs;

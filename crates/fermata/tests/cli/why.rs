@@ -70,17 +70,17 @@ fn a_job_says_why_it_waits() {
 fn a_dry_run_says_what_would_happen_and_does_nothing() {
     let cluster = Cluster::start();
     let dry = |id: &str| cluster.run(&[&submit(id, ONE)[..], &["--dry-run"]].concat());
-    dry("a").ends(0, "a  starting  attempt 1 on its caller");
+    dry("a").ends(0, "a  would start  on its caller");
     cluster.run(&["job", "show", "a"]).ends(3, "unknown_job");
     for id in ["a", "b", "c"] {
         dry(id).ends(0, "open");
     }
     cluster.run(&submit("a", ONE)).ends(0, "starting");
-    dry("b").ends(0, "b  queued  next in queue");
+    dry("b").ends(0, "b  would be queued  next in queue");
     cluster.run(&submit("b", ONE)).ends(0, "queued");
     cluster.run(&submit("c", ONE)).ends(0, "queued");
     dry("d")
-        .ends(4, "d  aborted  queue_full")
+        .ends(4, "d  would be aborted  queue_full")
         .ends(4, "the job would be aborted: queue_full");
     dry("a").ends(0, "a  starting");
     let other = ["job", "submit", "--id", "a", "--dry-run"];

@@ -5,7 +5,7 @@ use fermata_api::bounds::{AMOUNT_MAX, RATE_MAX, WINDOW_S_MAX};
 use fermata_api::limits::{Align, JobLimit, Limit, Mode, QueueLimit, Style};
 
 use crate::config::arguments::{key, number};
-use crate::config::time::duration_s;
+use crate::config::duration::parse_s;
 use crate::error::CommandError;
 
 /// Window lengths that can be aligned to local time (S3).
@@ -23,7 +23,7 @@ pub(super) struct LimitArgs {
         value_parser = number(1..=AMOUNT_MAX)
     )]
     max: Option<u64>,
-    /// Maximum starts per window, such as 100/60 (seconds), 100/1m or 5/1h
+    /// Maximum starts per window, such as 10/s, 100/m, 5/1h30m or 100/60 (seconds)
     #[arg(long, value_name = "STARTS/WINDOW", value_parser = rate)]
     rate: Option<Rate>,
     /// Rate algorithm: `fixed` resets at clock boundaries, `sliding` limits every interval of the
@@ -132,14 +132,17 @@ impl LimitArgs {
     }
 }
 
-/// Parses `100/60` or `100/1m`.
+/// Parses `100/60`, `100/1m` or `100/m`.
 fn rate(text: &str) -> Result<Rate, String> {
     let read = || {
         let (starts, window) = text.split_once('/')?;
         let starts: Option<u64> = starts.parse().ok();
-        let window_s: Option<u64> = match window.parse() {
-            Ok(seconds) => Some(seconds),
-            Err(_) => duration_s(window).ok(),
+        let window_s = match window {
+            "s" | "sec" | "second" => Some(1),
+            "m" | "min" | "minute" => Some(60),
+            "h" | "hour" => Some(3_600),
+            "d" | "day" => Some(86_400),
+            _ => parse_s(window),
         };
         Some(Rate {
             starts: starts.filter(|starts| (1..=RATE_MAX).contains(starts))?,
@@ -219,6 +222,9 @@ mod tests {
         let is = |starts, window_s| Ok(Rate { starts, window_s });
         assert_eq!(rate("100/60"), is(100, 60));
         assert_eq!(rate("5/2h"), is(5, 7_200));
+        assert_eq!(rate("10/s"), is(10, 1));
+        assert_eq!(rate("1/m"), is(1, 60));
+        assert_eq!(rate("1/1h30m"), is(1, 5_400));
         for wrong in [
             "",
             "100",
@@ -227,7 +233,7 @@ mod tests {
             "0/60",
             "100/0",
             "-1/60",
-            "1/m",
+            "1/ms",
             "1.5/60",
             "1/60/2",
             "5/8d",

@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use fermata_api::bounds::PARAMS_BYTES_MAX;
+use fermata_api::bounds::{DURATION_S_MAX, PARAMS_BYTES_MAX};
 use fermata_api::jobs::{JobState, JobView, Priority};
 use fermata_api::params::Params;
 use fermata_client::{Client, LaunchRequest, Permit, PermitError, PermitOptions};
@@ -22,10 +22,10 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::config::arguments::{number, priority};
+use crate::config::arguments::priority;
+use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
 use crate::config::remote::RemoteArgs;
-use crate::config::time::duration_s;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
@@ -116,7 +116,7 @@ pub(crate) struct ExecArgs {
     #[command(flatten)]
     limits: LimitArgs,
     /// Maximum time to wait for a permit, such as 90s, 10m or 2h [default: no limit]
-    #[arg(long, value_name = "DURATION", value_parser = duration_s)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]
     wait: Option<u64>,
     /// Do not wait: run now, or exit with 75
     #[arg(long, conflicts_with_all = ["wait", "queue"])]
@@ -132,9 +132,10 @@ pub(crate) struct ExecArgs {
     /// has --grace-s to stop, but at most a third of the lease
     #[arg(
         long,
-        value_name = "SECONDS",
+        visible_alias = "lease",
+        value_name = "DURATION",
         default_value_t = 30,
-        value_parser = number(3..=86_400_u64)
+        value_parser = seconds(3..=86_400)
     )]
     lease_s: u64,
     #[command(flatten)]

@@ -1,5 +1,6 @@
 //! `fermata job`: submits, lists, watches and cancels jobs.
 
+mod logs;
 mod submit;
 mod view;
 mod watch;
@@ -10,7 +11,7 @@ use fermata_api::jobs::{JobState, JobsQuery};
 use fermata_client::Client;
 
 use super::batch::for_each;
-use super::pagination::{ListArgs, next_page_hint};
+use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
 use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
@@ -46,11 +47,14 @@ enum JobAction {
     /// List jobs
     List(JobListArgs),
     /// Show a job with its limits and log
+    #[command(visible_alias = "get")]
     Show {
         /// Job id
         #[arg(value_parser = id)]
         id: String,
     },
+    /// Print a job's history and the tail of its output
+    Logs(logs::LogsArgs),
     /// Explain why a job is waiting and when it can start
     #[command(after_help = WHY_HELP)]
     Why {
@@ -126,6 +130,7 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
                 let job = client.job(id).await?;
                 printer.show(&job, |printer| view::details(&job, printer))
             }
+            JobAction::Logs(logs) => logs::run(&client, logs, printer).await,
             JobAction::Why { id } => {
                 let why = client.why(id).await?;
                 printer.show(&why, |printer| why::details(&why, printer))
@@ -163,8 +168,8 @@ async fn show_list(
             client.jobs(&query).await
         })
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(view::row).collect();
-        table(printer, view::HEADING, &rows) + &next_page_hint(&page)
+        table(printer, view::HEADING, &rows)
     })
 }

@@ -17,6 +17,7 @@ use super::watch::{WaitTimeout, succeeded, wait};
 use super::{view, why};
 use crate::config::arguments::{id, number, priority};
 use crate::config::definitions::{invalid_json, read_text, without_line};
+use crate::config::duration::seconds;
 use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
 use crate::output::printer::{Format, Printer, Tone};
@@ -56,7 +57,12 @@ pub(super) struct SubmitArgs {
     #[arg(long = "target", value_name = "SERVER|GROUP", value_parser = id)]
     targets: Vec<String>,
     /// Delay before the job may start
-    #[arg(long, value_name = "SECONDS", value_parser = number(0..=DURATION_S_MAX))]
+    #[arg(
+        long,
+        visible_alias = "delay",
+        value_name = "DURATION",
+        value_parser = seconds(0..=DURATION_S_MAX)
+    )]
     delay_s: Option<u64>,
     /// Run the job on a server (the default) or in the caller. A caller must send heartbeats, which
     /// this command does not do
@@ -135,7 +141,13 @@ async fn dry_run(
 ) -> Result<(), CommandError> {
     launch.id = args.id.clone();
     let why = client.dry_run(launch).await?;
-    printer.show(&why, |printer| why::details(&why, printer))?;
+    // Repeating a launch returns the existing job, whose state is no prediction.
+    if args.id.is_some() && client.job(&why.id).await.is_ok() {
+        printer.aside("This job already exists, so nothing would be launched.\n");
+        printer.show(&why, |printer| why::details(&why, printer))?;
+    } else {
+        printer.show(&why, |printer| why::prediction(&why, printer))?;
+    }
     if why.reason.is_some() || why.state == JobState::Aborted || why.aborts_at.is_some() {
         return Err(CommandError::WouldBeAborted { reason: why.reason });
     }

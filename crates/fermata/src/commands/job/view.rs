@@ -77,6 +77,17 @@ pub(super) fn details(job: &JobView, printer: Printer) -> String {
         ("limit", Some(cell(text)))
     });
     let mut text = fields(printer, one.into_iter().chain(limits));
+    text.push_str(&history(job, printer));
+    if let Some(description) = &job.description {
+        let heading = printer.paint(Tone::Strong, "description");
+        text.push_str(&format!("{heading}\n{}", indented(description)));
+    }
+    text
+}
+
+/// The job's meta log, one entry per line.
+pub(super) fn history(job: &JobView, printer: Printer) -> String {
+    let mut text = String::new();
     for meta in &job.meta {
         let at = printer.paint(Tone::Faint, &meta.at.to_string());
         let what = match meta.text.as_str() {
@@ -85,10 +96,6 @@ pub(super) fn details(job: &JobView, printer: Printer) -> String {
             other => printable(other).into_owned(),
         };
         text.push_str(&format!("{at}  {what}\n"));
-    }
-    if let Some(description) = &job.description {
-        let heading = printer.paint(Tone::Strong, "description");
-        text.push_str(&format!("{heading}\n{}", indented(description)));
     }
     text
 }

@@ -8,7 +8,8 @@ use fermata_client::Client;
 use tokio::time::Instant;
 
 use super::view;
-use crate::config::arguments::{id, number};
+use crate::config::arguments::id;
+use crate::config::duration::seconds;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -27,7 +28,7 @@ pub(super) struct WatchArgs {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct WaitTimeout {
     /// Stop waiting after this time and exit with 7 [default: no limit]
-    #[arg(long, value_name = "SECONDS", value_parser = number(1..=DURATION_S_MAX))]
+    #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]
     timeout: Option<u64>,
 }
 

@@ -10,7 +10,28 @@ use crate::output::table::{Cell, cell, maybe, table};
 use crate::text::{json_name, printable};
 
 pub(super) fn details(why: &WhyView, printer: Printer) -> String {
-    let mut text = status_line(why, printer);
+    with_gates(status_line(why, printer), why, printer)
+}
+
+/// Like [`details`], for a job that does not exist.
+pub(super) fn prediction(why: &WhyView, printer: Printer) -> String {
+    let (tone, verdict, more) = match why.state {
+        JobState::Delayed => (Tone::Plain, "would be delayed", None),
+        JobState::Queued => (Tone::Plain, "would be queued", Some(queue_position(why))),
+        JobState::Aborted => (
+            Tone::Bad,
+            "would be aborted",
+            why.reason.as_ref().map(json_name),
+        ),
+        JobState::Starting | JobState::Active | JobState::Complete => {
+            let server = why.server.as_deref().unwrap_or("its caller");
+            (Tone::Good, "would start", Some(format!("on {server}")))
+        }
+    };
+    with_gates(line(why, &printer.paint(tone, verdict), more), why, printer)
+}
+
+fn with_gates(mut text: String, why: &WhyView, printer: Printer) -> String {
     if why.gates.is_empty() {
         return text;
     }
@@ -64,10 +85,13 @@ fn status_line(why: &WhyView, printer: Printer) -> String {
         }
         JobState::Aborted => (Tone::Bad, why.reason.map(|reason| json_name(&reason))),
     };
+    line(why, &printer.paint(tone, &json_name(&why.state)), more)
+}
+
+fn line(why: &WhyView, state: &str, more: Option<String>) -> String {
     let pool = why.pool.as_ref().map(|pool| format!("pool {pool}"));
     let parts = [more, pool].into_iter().flatten();
     let more: String = parts.map(|part| format!("  {part}")).collect();
-    let state = printer.paint(tone, &json_name(&why.state));
     format!("{}  {state}{}\n", why.id, printable(&more))
 }
 

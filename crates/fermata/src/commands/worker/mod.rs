@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::config::arguments::{id, number};
+use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -117,9 +118,10 @@ pub(crate) struct WorkerArgs {
     #[arg(
         long,
         env = "FERMATA_DRAIN_TIMEOUT_S",
-        value_name = "SECONDS",
+        visible_alias = "drain-timeout",
+        value_name = "DURATION",
         default_value_t = 3_600,
-        value_parser = number(0..=DURATION_S_MAX)
+        value_parser = seconds(0..=DURATION_S_MAX)
     )]
     drain_timeout_s: u64,
     /// Append a durable record of each job's start and end to this file, for audits
