@@ -80,7 +80,7 @@ impl Renewal {
                 Err(ClientError::Refused(problem)) if problem.code != ErrorCode::WrongCluster => {
                     return ClientError::Refused(problem);
                 }
-                Err(error) if error.is_denial() && !denials.should_retry() => return error,
+                Err(error) if denials.record(&error) => return error,
                 Err(error) => {
                     // Warn only if the failure outlasts a normal failover.
                     if !has_warned && last.elapsed() >= self.lease / 2 {

@@ -49,7 +49,7 @@ enum ServerAction {
         #[arg(value_parser = id)]
         id: String,
     },
-    /// Delete servers; drain them first, or their workers kill their jobs and exit
+    /// Delete servers that have no running jobs; their workers exit
     Delete {
         /// Server ids
         #[arg(required = true, value_parser = id)]

@@ -102,6 +102,7 @@ fn what_cannot_be_is_refused_by_name() {
             "--advertise",
         ),
         (&["1", "--listen", "localhost:7400"], "--listen"),
+        (&["1", "--advertise", "http://h:1/a"], "without a path"),
         (&["1", "--advertise", "ftp://h:1"], "http://HOST:PORT"),
         (&["1", "--time-zone", "Mars/Phobos"], "Mars/Phobos"),
         (&["1", "--profile", "slow"], "fast, standard"),

@@ -124,7 +124,7 @@ where
             Err(ClientError::Refused(problem)) if !self.is_recoverable(problem.code) => {
                 return Err(WorkerError::Refused(problem));
             }
-            Err(error) if error.is_denial() && !self.denials.should_retry() => {
+            Err(error) if self.denials.record(&error) => {
                 return Err(WorkerError::Denied(error));
             }
             Err(error @ (ClientError::InvalidRequest(_) | ClientError::InvalidUrl { .. })) => {
