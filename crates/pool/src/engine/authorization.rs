@@ -67,17 +67,34 @@ impl Pool {
                 allowed,
             ));
         }
+        if self.server_owner(server) == Some(&key.owner) {
+            return Ok(());
+        }
+        if key.server.is_none() && self.is_reserved_from(key, server) {
+            let allowed = "a server to which no key of another owner is bound";
+            return Err(InvalidField::new(
+                "id",
+                format!("server \"{server}\""),
+                allowed,
+            ));
+        }
         let is_in_use = self
             .server_named(server)
             .is_ok_and(|(_, it)| it.online || it.jobs > 0);
         match self.server_owner(server) {
-            Some(owner) if is_in_use && owner != &*key.owner => Err(InvalidField::new(
+            Some(owner) if is_in_use => Err(InvalidField::new(
                 "id",
                 format!("server \"{server}\" of owner \"{owner}\""),
                 "a server of the key's owner, or one that is offline and has no jobs",
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Otherwise an unbound key could take the server while its worker restarts.
+    fn is_reserved_from(&self, key: &ApiKey, server: &str) -> bool {
+        self.keys("")
+            .any(|it| it.key.server.as_deref() == Some(server) && it.key.owner != key.owner)
     }
 
     /// Checks that a submitter key may make these launches, in order.
@@ -113,6 +130,11 @@ impl Pool {
             return Ok(());
         }
         key.authorize_limits(&launch.limits)?;
+        if key.is_bound() && !key.limits && launch.targets.as_ref().is_some_and(|it| !it.is_empty())
+        {
+            let allowed = "none, because the key is bound and lacks the `limits` right";
+            return Err(InvalidField::new("targets", "targets", allowed));
+        }
         // A retry creates nothing, and must succeed even if the event has changed since.
         if self.is_own_job(key, "id", &launch.id)? {
             return Ok(());

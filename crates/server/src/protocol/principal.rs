@@ -76,9 +76,12 @@ impl Principal {
         of_key.into_iter().chain(self.session_ends_at).min()
     }
 
-    /// Hides start-action header values from everyone but admins.
+    /// Hides a start action's query and header values from everyone but admins.
     pub(crate) fn redact(&self, mut event: Event) -> Event {
         if let Some(action) = event.on_start.as_mut().filter(|_| !self.is_admin()) {
+            if let Some((base, _)) = action.url.split_once('?') {
+                action.url = format!("{base}?{REDACTED}");
+            }
             for value in action.headers.values_mut() {
                 *value = REDACTED.to_owned();
             }

@@ -36,7 +36,7 @@ struct Conditions {
 }
 
 impl AppState {
-    /// A node without a bootstrap key follows the cluster, so that forgetting the key opens nothing.
+    /// A node without a bootstrap key follows the cluster, so forgetting the key opens nothing.
     pub(crate) fn auth_status(&self) -> AuthStatus {
         match self.options.auth.as_ref().map(|auth| auth.mode) {
             Some(AuthMode::Required) => AuthStatus::Required,
@@ -112,7 +112,7 @@ impl AppState {
         }
     }
 
-    fn check_access(&self, principal: &Principal) -> Result<(), ApiError> {
+    pub(crate) fn check_access(&self, principal: &Principal) -> Result<(), ApiError> {
         if principal.key.is_none() && self.auth_status() == AuthStatus::Required {
             return Err(ApiError::missing_key());
         }
@@ -135,5 +135,5 @@ impl AppState {
 
 /// A 503, because a worker that gets a 401 gives up.
 pub(crate) fn unverifiable() -> ApiError {
-    ApiError::no_leader("this node cannot verify the API key without a leader")
+    ApiError::no_leader("without a leader, this node can verify only the bootstrap key")
 }

@@ -96,7 +96,12 @@ pub(crate) async fn route_to_leader(
         return ApiError::from(problem).into_response();
     }
     if parts.method.is_safe() && flag(&parts.uri, "consistency", "stale") {
+        let principal = parts.extensions.get().cloned();
         let mut response = next.run(Request::from_parts(parts, body)).await;
+        // No leader checks this read, and a node that is catching up may require keys by now.
+        if let Err(error) = app.check_access(&principal.unwrap_or(Principal::ANONYMOUS)) {
+            return error.into_response();
+        }
         app.set_staleness_headers(response.headers_mut());
         return response;
     }

@@ -69,6 +69,7 @@ async fn an_event_binding_covers_ad_hoc_jobs_workflows_and_ids() {
             json!({"event": "a", "limits": [{"type": "retry", "amount": 1, "duration": 0}]}),
             Some("limits"),
         ),
+        (json!({"event": "a", "targets": ["s"]}), Some("targets")),
         (json!({}), Some("event")),
         (
             json!({"event": "a", "limits": [cap("ours")]}),

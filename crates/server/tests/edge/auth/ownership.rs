@@ -82,6 +82,8 @@ async fn a_server_in_use_belongs_to_its_owner_across_a_rotation() {
     );
     report(&node, 200, &new).await;
     node.expect(200, &new, leave.0, leave.1).await;
+    node.expect(403, &other, POLL, poll(2)).await;
+    node.expect(204, ROOT, "DELETE /v1/keys/w", json!({})).await;
     node.expect(200, &other, POLL, poll(2)).await;
     node.expect(403, &new, POLL, poll(3)).await;
 }

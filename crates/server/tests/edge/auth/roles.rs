@@ -100,7 +100,8 @@ async fn a_denial_precedes_the_body_and_parses_in_released_clients() {
 async fn only_admins_read_start_action_headers() {
     let node = secured().await;
     let viewer = node.create_key("v", json!({"role": "viewer"})).await;
-    let event = json!({"on_start": {"url": node.url, "headers": {"x-token": "hunter2"}}});
+    let url = format!("{}/hook?token=hunter2", node.url);
+    let event = json!({"on_start": {"url": url, "headers": {"x-token": "hunter2"}}});
     node.expect(200, ROOT, "PUT /v1/events/e", event).await;
     node.expect(
         201,
