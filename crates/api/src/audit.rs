@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use utoipa::ToSchema;
 
 use crate::integer;
 use crate::query::{Consistency, PageQuery};
 use crate::time::Timestamp;
 
 /// A change made by an operator. Records are listed newest first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRecord {
     /// Sequence number, starting at 1, without gaps.
     pub number: u64,
@@ -41,7 +42,7 @@ pub type FieldValues = BTreeMap<String, Box<RawValue>>;
 /// An audit record with its values: an item of `GET /v1/audit?values=true`.
 ///
 /// Records written while the cluster was on format 1 have no values.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct AuditEntry {
     /// Who changed what, and when.
@@ -49,9 +50,11 @@ pub struct AuditEntry {
     pub record: AuditRecord,
     /// The old values of the changed fields. Absent if the target was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
     pub before: Option<FieldValues>,
     /// The new values of the changed fields. Absent if the target was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
     pub after: Option<FieldValues>,
     /// Changed fields whose values were too large to store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -74,24 +77,24 @@ impl From<AuditRecord> for AuditEntry {
 }
 
 /// The query of `GET /v1/audit`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AuditQuery {
-    /// See [`PageQuery::limit`].
+    /// Maximum number of items per page.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
         deserialize_with = "integer::optional_text::<_, _, 1, { crate::bounds::PAGE_ITEMS_MAX as u64 }>"
     )]
     pub limit: Option<u32>,
-    /// See [`PageQuery::after`].
+    /// The cursor from the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// See [`PageQuery::consistency`].
+    /// `stale` reads this node's own copy instead of the leader's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
-    /// See [`PageQuery::redirect`].
+    /// Makes a follower respond with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
     /// Include before and after values. Needs format 2.
@@ -112,7 +115,7 @@ impl From<PageQuery> for AuditQuery {
 }
 
 /// The kind of change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditAction {
     /// An event was defined or edited.

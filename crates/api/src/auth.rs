@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::bounds;
 use crate::time::Timestamp;
@@ -14,9 +15,10 @@ const SECRET_PREFIX: &str = "fermata_";
 const SECRET_RANDOM_BYTES: usize = 32;
 
 /// What an API key may do. Every role can read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[schema(as = KeyRole)]
 pub enum Role {
     /// Only reads.
     Viewer,
@@ -48,7 +50,7 @@ impl fmt::Display for Role {
 }
 
 /// The secret of an API key. `Debug` hides it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 pub struct Secret(String);
 
@@ -85,7 +87,7 @@ impl fmt::Debug for Secret {
 }
 
 /// The body of `POST /v1/keys`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct KeyRequest {
@@ -135,7 +137,7 @@ impl KeyRequest {
 }
 
 /// An API key without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct KeyView {
     /// The key's name.
@@ -182,7 +184,7 @@ impl KeyView {
 }
 
 /// The response to `POST /v1/keys`, which is the only one that contains the secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct CreatedKey {
     /// The key.
@@ -201,7 +203,7 @@ impl CreatedKey {
 }
 
 /// Whether a node asks for API keys.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum AuthStatus {
@@ -215,7 +217,7 @@ pub enum AuthStatus {
 }
 
 /// The body of `POST /v1/session`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LoginRequest {
@@ -224,7 +226,7 @@ pub struct LoginRequest {
 }
 
 /// The sender's identity and rights: the response to `GET` and `POST /v1/session`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct SessionView {
     /// Whether this node asks for keys.
@@ -249,7 +251,7 @@ pub struct SessionView {
 }
 
 /// The body of `GET` and `PUT /v1/settings/auth`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AuthSettings {
@@ -259,7 +261,7 @@ pub struct AuthSettings {
 
 /// The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`, because released clients
 /// cannot parse a new one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Denial {

@@ -1,12 +1,13 @@
 //! Cluster status, membership and format upgrades.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// One node's view of the cluster: `GET /v1/cluster`.
 ///
 /// The node queries its peers and omits the details of those that do not respond in time. This
 /// works without a leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterView {
     /// The id of the cluster, the same on every node and disk.
     pub cluster_id: String,
@@ -31,7 +32,7 @@ pub struct ClusterView {
 }
 
 /// The full response to `GET /v1/cluster`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct ClusterStatus {
     /// The nodes and the leader.
@@ -51,7 +52,7 @@ impl ClusterStatus {
 }
 
 /// The responding node's timers and its round trips to the other nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct NetworkView {
     /// The heartbeat interval.
@@ -67,7 +68,7 @@ pub struct NetworkView {
 }
 
 /// The round trip from the responding node to a peer.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct PeerRoundTrip {
     /// The peer's id.
@@ -80,7 +81,7 @@ pub struct PeerRoundTrip {
 }
 
 /// A warning about a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Warning {
     /// The kind of warning.
     pub code: WarningCode,
@@ -91,7 +92,7 @@ pub struct Warning {
 }
 
 /// The kind of warning.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WarningCode {
     /// The time zone differs from the leader's, so a leader change shifts local windows (S24).
@@ -107,7 +108,7 @@ pub enum WarningCode {
 }
 
 /// One node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
     /// The id: never reused.
     pub id: u64,
@@ -150,7 +151,7 @@ pub struct NodeView {
 }
 
 /// A node's Raft role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// Handles writes and replicates the log.
@@ -166,7 +167,7 @@ pub enum Role {
 }
 
 /// The body of `POST /v1/cluster/members`, which adds a node and returns a [`ClusterView`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a node: an object")]
 pub struct MemberBody {
     /// An id that this cluster has never used.
@@ -179,7 +180,7 @@ pub struct MemberBody {
 
 /// The body of `POST /v1/cluster/transfer`, which transfers leadership and returns a
 /// [`ClusterView`] with the new leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct TransferRequest {
     /// The new leader. Defaults to the most up-to-date follower.
@@ -188,7 +189,7 @@ pub struct TransferRequest {
 }
 
 /// The response to `GET /v1/cluster/format` and `POST /v1/cluster/upgrade`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct FormatView {
     /// The format in use.
@@ -200,7 +201,7 @@ pub struct FormatView {
 }
 
 /// A node that holds the cluster's format back.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct FormatBlocker {
     /// The node's id.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::bounds::{self, LIMITS_MAX, NODES_MAX, TARGETS_MAX};
 use crate::jobs::Priority;
@@ -14,7 +15,7 @@ use crate::limits::Limit;
 use crate::params::Params;
 
 /// A named job definition. A `PUT` replaces all of it; absent fields take their defaults.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an event: an object")]
 pub struct Event {
     /// The id. Optional in a `PUT`, where it must match the path.
@@ -66,7 +67,7 @@ pub struct Event {
 }
 
 /// A node of a workflow: jobs launched from it share a pool within one execution (S9).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a node: an object")]
 pub struct Node {
     /// The id, unique within the workflow.
@@ -83,7 +84,7 @@ pub struct Node {
 }
 
 /// A category, which supplies the limit types that its events do not set (S7).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a category: an object")]
 pub struct Category {
     /// The id. Optional in a `PUT`, where it must match the path.
@@ -110,7 +111,7 @@ pub struct Category {
 /// duration counts toward `start_timeout`.
 ///
 /// Anyone who can read the event can read the headers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(
     deny_unknown_fields,
     expecting = "a start action: an object with `url`"
@@ -131,7 +132,7 @@ pub struct StartAction {
 }
 
 /// What happens to a job whose start action fails.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
     /// The job does not run. It completes with code 125 and the failure as its description. The
@@ -143,7 +144,7 @@ pub enum OnFailure {
 }
 
 /// What a definition describes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EventType {
     /// A job that an executor runs.
@@ -154,7 +155,7 @@ pub enum EventType {
 }
 
 /// How a server is picked among the eligible ones (S18).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Algorithm {
     /// The one with the fewest starting and active jobs, then by id.
@@ -171,7 +172,7 @@ pub enum Algorithm {
 }
 
 /// When a job's limits are resolved (S8).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResolveLimits {
     /// When it is launched.

@@ -1,12 +1,13 @@
 //! `GET /v1/cluster/leader`: lets a client learn of an election from a follower.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// How long a node waits for a new leader before it responds with the current one.
 pub const LEADER_WAIT_S: u64 = 30;
 
 /// The query string.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct LeaderQuery {
@@ -16,7 +17,7 @@ pub struct LeaderQuery {
 }
 
 /// One node's view of leadership.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct LeaderView {
     /// Whether the responding node is the leader.
@@ -27,7 +28,7 @@ pub struct LeaderView {
 }
 
 /// An elected leader.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Leader {
     /// The Raft term in which it was elected.

@@ -41,6 +41,7 @@ pub mod pools;
 pub mod problem;
 pub mod query;
 pub mod routes;
+mod schema;
 pub mod servers;
 pub mod settings;
 pub mod stats;

@@ -3,13 +3,14 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::limits::{Align, Style};
 use crate::time::Timestamp;
 use crate::{bounds, integer};
 
 /// A pool in a response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PoolView {
     /// The id (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`.
     pub id: String,
@@ -36,7 +37,7 @@ pub struct PoolView {
 }
 
 /// A pool's effective limits, including overrides.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitsInForce {
     /// Maximum concurrent jobs; absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,7 +51,7 @@ pub struct LimitsInForce {
 }
 
 /// An effective rate limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RateInForce {
     /// Maximum starts per window.
     pub count: u64,
@@ -67,7 +68,7 @@ pub struct RateInForce {
 }
 
 /// What a queue's head waits for (S20).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "gate", rename_all = "snake_case")]
 pub enum Gate {
     /// A slot of its pool.
@@ -84,7 +85,7 @@ pub enum Gate {
 }
 
 /// An active window or bucket (S30).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WindowView {
     /// The pool's id, or `rate:KEY`.
     pub id: String,
@@ -113,7 +114,7 @@ pub struct WindowView {
 }
 
 /// An override of a pool or `rate:KEY` (S33): the body of `PUT /v1/overrides/{id}`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an override: an object")]
 pub struct Override {
     /// Replaces the rate and the burst; 0 blocks all jobs that use the rate limit.
@@ -177,7 +178,7 @@ impl fmt::Display for Override {
 }
 
 /// An override and its target: an item of `GET /v1/overrides`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OverrideView {
     /// The pool's id, or `rate:KEY`.
     pub id: String,

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
+use utoipa::ToSchema;
 
 use crate::excerpt::sanitize;
 use crate::jobs::JobView;
@@ -17,7 +18,9 @@ pub const DETAIL_BYTES_MAX: usize = 1_024;
 pub const FIELD_BYTES_MAX: usize = 128;
 
 /// Why a request failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
     /// The body is not valid JSON.
@@ -227,7 +230,7 @@ impl fmt::Display for ErrorCode {
 }
 
 /// What must change to retry an aborted launch, whose id stays in use (S40).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryWith {
     /// Use a new id or idempotency key.
@@ -238,7 +241,7 @@ pub enum RetryWith {
 ///
 /// The JSON form also has `type` (`urn:fermata:problem:CODE`), `title` and `status`, which are
 /// derived from the code.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize, ToSchema)]
 pub struct Problem {
     /// The stable code.
     pub code: ErrorCode,

@@ -1,11 +1,12 @@
 //! Common query parameters and pagination.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::integer;
 
 /// The query of `GET /v1/events` and of other lists without a filter.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PageQuery {
     /// The page size, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
@@ -27,7 +28,7 @@ pub struct PageQuery {
 }
 
 /// The query of routes without parameters of their own.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CallQuery {
     /// The read consistency. Applies to reads only.
@@ -39,7 +40,7 @@ pub struct CallQuery {
 }
 
 /// The read consistency.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
     /// Reads from the leader, confirmed by a quorum.

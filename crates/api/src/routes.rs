@@ -82,6 +82,8 @@ pub const KEY: &str = "/v1/keys/{id}";
 pub const SESSION: &str = "/v1/session";
 /// Whether the cluster requires API keys: `GET`, `PUT`.
 pub const AUTH: &str = "/v1/settings/auth";
+/// The OpenAPI document.
+pub const OPENAPI: &str = "/openapi.json";
 /// Liveness probe.
 pub const LIVEZ: &str = "/livez";
 /// Readiness probe.

@@ -18,6 +18,7 @@
 //!   so that the cluster need not wait for its lease to expire.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX};
 use crate::integer;
@@ -30,7 +31,7 @@ use crate::time::Timestamp;
 /// defaults.
 ///
 /// `revision` makes the write conditional, like `If-Match`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a server: an object")]
 pub struct ServerBody {
     /// The groups that targets can refer to, at most [`GROUPS_MAX`].
@@ -64,7 +65,7 @@ impl Default for ServerBody {
 }
 
 /// A server in a response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerView {
     /// The id.
     pub id: String,
@@ -98,7 +99,7 @@ pub struct ServerView {
 }
 
 /// A worker's heartbeat and long poll: the body of `POST /v1/servers/{id}/poll`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a poll: an object")]
 pub struct PollRequest {
     /// Identifies the worker process. It must differ from all earlier incarnations.
@@ -136,7 +137,7 @@ pub struct PollRequest {
 
 /// The body of `POST /v1/servers/{id}/leave`. The server goes offline immediately. Its `starting`
 /// attempts are requeued, and its `active` ones end as `server_lost`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `incarnation`")]
 pub struct LeaveRequest {
     /// Identifies the worker process. It must differ from all earlier incarnations.
@@ -144,7 +145,7 @@ pub struct LeaveRequest {
 }
 
 /// One attempt of one job.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `job` and `attempt`")]
 pub struct AttemptRef {
     /// The job.
@@ -154,7 +155,7 @@ pub struct AttemptRef {
 }
 
 /// The result of an attempt.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(
     deny_unknown_fields,
     expecting = "an object with `job`, `attempt` and `code`"
@@ -172,7 +173,7 @@ pub struct Completion {
 }
 
 /// The response to a poll. It renews the lease, counted from when the poll was sent (S41).
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PollAnswer {
     /// Attempts in `starting` that the worker does not hold.
     #[serde(default)]
@@ -197,7 +198,7 @@ pub struct PollAnswer {
 }
 
 /// An attempt that is offered to a worker.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Offer {
     /// The job.
     pub job: String,
@@ -233,7 +234,7 @@ pub struct StartNotice {
 }
 
 /// An attempt that must be stopped.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StopOrder {
     /// The job.
     pub job: String,
@@ -244,7 +245,7 @@ pub struct StopOrder {
 }
 
 /// Why an attempt must be stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StopReason {
     /// The job was cancelled. It keeps its slot until the completion is reported (S48).
@@ -256,7 +257,7 @@ pub enum StopReason {
 }
 
 /// The result of one confirmation or completion.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttemptResult {
     /// The job.
     pub job: String,

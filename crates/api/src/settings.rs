@@ -1,13 +1,14 @@
 //! The cluster's settings: `GET` and `PUT /v1/settings` (S7, S51).
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::bounds::{self, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, LIMITS_MAX};
 use crate::limits::Limit;
 use crate::{integer, object};
 
 /// Cluster-wide settings. A `PUT` replaces all of them; absent fields take their defaults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default, expecting = "settings: an object")]
 pub struct Settings {
     /// Fallback limits for the types that no other source sets (S7).
@@ -69,7 +70,7 @@ impl Default for Settings {
 }
 
 /// Fallback limits for the types that no other source sets (S7).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(
     deny_unknown_fields,
     default,
@@ -86,7 +87,7 @@ pub struct UniversalLimits {
 
 /// The body of `PUT /v1/settings/memory` (S57). It is separate from [`Settings`], which older
 /// clients parse strictly and replace as a whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `budget_bytes`")]
 #[non_exhaustive]
 pub struct MemoryBudget {
@@ -104,7 +105,7 @@ impl MemoryBudget {
 }
 
 /// The memory budget and its use (S57).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct MemoryView {
     /// The budget. Absent while the cluster is on format 1.

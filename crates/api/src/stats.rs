@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::jobs::AbortReason;
 use crate::time::Timestamp;
 
 /// Counters since the last reset, and current job counts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatsView {
     /// When the counters were last reset.
     pub since: Timestamp,
@@ -33,7 +34,7 @@ pub struct StatsView {
 }
 
 /// Current jobs, by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobCounts {
     /// Not due yet.
     pub delayed: u64,
@@ -48,7 +49,7 @@ pub struct JobCounts {
 }
 
 /// Rate limit decisions, by outcome (S44).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RateOutcomes {
     /// The start was allowed.
     pub acquired: u64,

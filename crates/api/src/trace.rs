@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// The request header that carries the caller's trace context. An invalid value is ignored.
 pub const TRACEPARENT: &str = "traceparent";
 
 /// Further fields of a [`PollAnswer`](crate::servers::PollAnswer), in the same JSON object.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct PollTraces {
     /// The `traceparent` of each job that this poll confirmed and that has one, by job id.

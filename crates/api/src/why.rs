@@ -12,6 +12,7 @@
 //! - Future local windows use the responding node's time zone (S24).
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::jobs::{AbortReason, JobState};
 use crate::limits::Mode;
@@ -20,7 +21,7 @@ use crate::problem::Problem;
 use crate::time::Timestamp;
 
 /// Explains a job's state, or predicts it in a dry run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WhyView {
     /// The job's id. A dry run without an id gets a generated one.
     pub id: String,
@@ -75,7 +76,7 @@ pub struct WhyView {
 }
 
 /// One admission check of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GateView {
     /// The kind of gate and its current usage.
     #[serde(flatten)]
@@ -92,7 +93,7 @@ pub struct GateView {
 }
 
 /// The kinds of gates: `gate` in JSON.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "gate", rename_all = "snake_case")]
 pub enum GateKind {
     /// The pool's concurrency.
@@ -140,7 +141,7 @@ pub enum GateKind {
 }
 
 /// A candidate server and its free capacity.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerRoom {
     /// Its id.
     pub id: String,
@@ -159,14 +160,14 @@ pub struct ServerRoom {
 ///
 /// Each job sees the capacity that earlier items would use. No time is marked exact if jobs compete
 /// or are delayed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunAnswer {
     /// One result per job, in request order.
     pub results: Vec<DryRunResult>,
 }
 
 /// The prediction for one batch item. Exactly one of `why` and `problem` is set.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunResult {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,

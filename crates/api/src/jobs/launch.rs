@@ -5,6 +5,7 @@ use std::fmt;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
+use utoipa::ToSchema;
 
 use super::{Executor, JobView, Priority, Wait, WorkflowNode};
 use crate::bounds::{self, BATCH_JOBS_MAX, LIMITS_MAX, TARGETS_MAX};
@@ -18,7 +19,7 @@ use crate::{integer, object};
 ///
 /// An absent field differs from an explicit default, because retries are compared before defaults
 /// are applied (S40).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a job: an object")]
 pub struct LaunchRequest {
     /// The job's id, which makes retries safe (S40). Generated if absent.
@@ -94,7 +95,7 @@ pub struct BatchItem<'a> {
 }
 
 /// The request body of a batch launch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `jobs`")]
 pub struct LaunchBatch {
     /// The jobs, at most [`BATCH_JOBS_MAX`].
@@ -160,7 +161,7 @@ fn is_batch(body: &[u8]) -> bool {
 }
 
 /// The query of `POST /v1/jobs`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LaunchQuery {
     /// Delays the response until the job reaches this point.
@@ -183,14 +184,14 @@ pub struct LaunchQuery {
 }
 
 /// The response to a batch launch. Its status is 200 even if items failed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BatchAnswer {
     /// One result per job, in request order.
     pub results: Vec<LaunchResult>,
 }
 
 /// The result of one batch item. Exactly one of `job` and `problem` is set.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LaunchResult {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,

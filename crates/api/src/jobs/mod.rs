@@ -4,6 +4,7 @@ mod launch;
 mod priority;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::bounds;
 use crate::integer;
@@ -19,7 +20,7 @@ pub use launch::{
 pub use priority::Priority;
 
 /// A node of a running workflow.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `job` and `node`")]
 pub struct WorkflowNode {
     /// The parent: a workflow job that has not ended.
@@ -29,7 +30,7 @@ pub struct WorkflowNode {
 }
 
 /// Who executes a job (S13).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Executor {
     /// A worker on a server that the cluster picks.
@@ -39,7 +40,7 @@ pub enum Executor {
 }
 
 /// The query of `GET /v1/jobs/{id}`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobQuery {
     /// Delays the response until the job reaches this point.
@@ -61,7 +62,7 @@ pub struct JobQuery {
 }
 
 /// The point that a long poll waits for. A final state ends every wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Wait {
     /// It has been started: `starting` or later.
@@ -71,7 +72,7 @@ pub enum Wait {
 }
 
 /// The query of `GET /v1/jobs`. A job must match all filters.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobsQuery {
     /// Jobs in this state.
@@ -105,7 +106,9 @@ pub struct JobsQuery {
 }
 
 /// A job's state. `complete` and `aborted` are final.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
     /// Not due yet: launched with a delay, or before a retry.
@@ -140,7 +143,9 @@ impl JobState {
 }
 
 /// Why a job was aborted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum AbortReason {
     /// A rate limit was exhausted (S16).
@@ -203,7 +208,9 @@ impl JobView {
 
 /// A position in the replicated log. Launches and starts are numbered separately, so a launch and a
 /// start in the same entry are not ordered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+)]
 pub struct LogPlace {
     /// Index of the log entry.
     pub index: u64,
@@ -212,7 +219,7 @@ pub struct LogPlace {
 }
 
 /// A job in a response.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
     /// The id.
     pub id: String,
@@ -295,7 +302,7 @@ impl JobView {
 }
 
 /// A line of a job's meta log (S11, S35).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MetaLine {
     /// When it was written.
     pub at: Timestamp,
@@ -304,7 +311,7 @@ pub struct MetaLine {
 }
 
 /// The executor's confirmation of an attempt: `POST /v1/jobs/{id}/started` (S13, S14).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `attempt`")]
 pub struct StartedRequest {
     /// The attempt.
@@ -319,7 +326,7 @@ pub struct StartedRequest {
 ///
 /// An executor on a server has no lease of its own, but may send this to learn whether it must
 /// stop.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object")]
 pub struct HeartbeatRequest {
     /// The attempt that the caller runs; absent while it waits for its start.
@@ -328,7 +335,7 @@ pub struct HeartbeatRequest {
 }
 
 /// Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the [`JobView`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `attempt` and `code`")]
 pub struct CompletedRequest {
     /// The attempt.
@@ -341,7 +348,7 @@ pub struct CompletedRequest {
 }
 
 /// The response to `started` and `heartbeat`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttemptAnswer {
     /// The job's state.
     pub state: JobState,

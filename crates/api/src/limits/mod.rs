@@ -6,11 +6,12 @@
 mod parse;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use self::parse::{AnyLimit, LimitType};
 
 /// One limit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "snake_case", try_from = "AnyLimit")]
 pub enum Limit {
     /// Concurrency and start rate of the job's pool.
@@ -36,7 +37,7 @@ impl Limit {
 }
 
 /// The `job` limit (S2): a pool's concurrency and start rate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct JobLimit {
     /// A disabled limit is ignored. Defaults to true.
     pub enabled: bool,
@@ -68,7 +69,7 @@ pub struct JobLimit {
 }
 
 /// The `queue` limit (S4).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct QueueLimit {
     /// A disabled limit is ignored. Defaults to true.
     pub enabled: bool,
@@ -77,7 +78,7 @@ pub struct QueueLimit {
 }
 
 /// The `rate` limit (S5): a bucket of its own, `rate:KEY`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct RateLimit {
     /// A disabled limit is ignored. Defaults to true.
     pub enabled: bool,
@@ -99,7 +100,7 @@ pub struct RateLimit {
 }
 
 /// The `time` limit (S50).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct TimeLimit {
     /// A disabled limit is ignored. Defaults to true.
     pub enabled: bool,
@@ -108,7 +109,7 @@ pub struct TimeLimit {
 }
 
 /// The `retry` limit (S49).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct RetryLimit {
     /// A disabled limit is ignored. Defaults to true.
     pub enabled: bool,
@@ -251,7 +252,7 @@ impl From<RetryLimit> for Limit {
 }
 
 /// A rate limit algorithm (S2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Style {
     /// Windows with fixed boundaries (S24, S25).
@@ -263,7 +264,7 @@ pub enum Style {
 }
 
 /// Where fixed windows begin (S24, S25).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Align {
     /// At the second, minute, hour or midnight in the leader's time zone.
@@ -273,7 +274,7 @@ pub enum Align {
 }
 
 /// What happens to a job when a rate limit is exhausted (S16).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     /// It waits in the queue.
@@ -283,7 +284,7 @@ pub enum Mode {
 }
 
 /// Where a job's limit came from (S7).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitSource {
     /// The launch request.
@@ -299,7 +300,7 @@ pub enum LimitSource {
 }
 
 /// A limit of a job, with its source (S7).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SourcedLimit {
     /// Where the limit was defined.
     pub source: LimitSource,

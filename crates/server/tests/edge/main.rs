@@ -17,6 +17,7 @@ mod jobs;
 mod memory;
 mod metrics;
 mod network;
+mod openapi;
 mod peer_tls;
 mod poll;
 mod retries;

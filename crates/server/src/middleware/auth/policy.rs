@@ -92,6 +92,7 @@ pub(crate) const RULES: &[(&str, &str, Access)] = &[
     ("GET", routes::LIVEZ, Public),
     ("GET", routes::READYZ, Public),
     ("GET", routes::METRICS, Public),
+    ("GET", routes::OPENAPI, Asset),
     ("GET", "/", Asset),
     ("GET", "/assets/{id}", Asset),
 ];

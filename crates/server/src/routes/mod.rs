@@ -53,6 +53,7 @@ pub(crate) fn router(app: &AppState) -> Router {
         .route(routes::LIVEZ, get(health::livez))
         .route(routes::READYZ, get(health::readyz))
         .route(routes::METRICS, get(metrics::metrics))
+        .route(routes::OPENAPI, get(crate::openapi::get))
         .merge(crate::dashboard::router())
         .layer(from_fn_with_state(app.clone(), guard));
     handlers.merge(public).with_state(app.clone())
