@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 
 use crate::commands::{
-    audit, backup, category, certs, cluster, completions, demo, dev, event, exec, inspect,
-    internal, job, key, man, overrides, pool, restore, serve, server, settings, stats, worker,
+    apply, audit, backup, category, certs, cluster, completions, demo, dev, event, exec, export,
+    inspect, internal, job, key, man, overrides, pool, restore, serve, server, settings, stats,
+    worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -50,6 +51,10 @@ enum Command {
     Exec(exec::ExecArgs),
     /// Manage events, the templates that jobs are launched from
     Event(event::EventArgs),
+    /// Create or update events, categories and settings from files
+    Apply(apply::ApplyArgs),
+    /// Print all events, categories and settings as a file for `apply`
+    Export(export::ExportArgs),
     /// Submit, list, watch and cancel jobs
     Job(job::JobArgs),
     /// Inspect pools and reset their rate windows
@@ -162,6 +167,8 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
     let printer = Printer::output(format);
     let _log = match command {
         Command::Event(_)
+        | Command::Apply(_)
+        | Command::Export(_)
         | Command::Job(_)
         | Command::Pool(_)
         | Command::Override(_)
@@ -180,6 +187,8 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Dev(args) => dev::run(args, printer),
         Command::Serve(args) => serve::run(args, printer),
         Command::Worker(args) => worker::run(&args),
+        Command::Apply(args) => apply::run(&args, printer),
+        Command::Export(args) => export::run(&args, printer),
         Command::Event(args) => event::run(&args, printer),
         Command::Job(args) => job::run(&args, printer),
         Command::Pool(args) => pool::run(&args, printer),

@@ -1,5 +1,6 @@
 //! One module per subcommand, plus the batching and pagination that they share.
 
+pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod backup;
 mod batch;
@@ -11,6 +12,7 @@ pub(crate) mod demo;
 pub(crate) mod dev;
 pub(crate) mod event;
 pub(crate) mod exec;
+pub(crate) mod export;
 pub(crate) mod inspect;
 pub(crate) mod internal;
 pub(crate) mod job;

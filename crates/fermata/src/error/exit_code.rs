@@ -34,7 +34,9 @@ impl CommandError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Output(source) if source.kind() == io::ErrorKind::BrokenPipe => 0,
-            Self::Setting { .. }
+            Self::Definition { is_rejection, .. } if *is_rejection => 4,
+            Self::Definition { .. }
+            | Self::Setting { .. }
             | Self::Missing { .. }
             | Self::Usage(_)
             | Self::Tls(_)

@@ -45,6 +45,14 @@ pub(crate) enum CommandError {
         place: String,
         problem: Box<Problem>,
     },
+    #[error("{}", one_line(place, problem))]
+    Definition {
+        /// The file and line.
+        place: String,
+        problem: Box<Problem>,
+        /// Whether the file is well-formed, but breaks a rule of the cluster.
+        is_rejection: bool,
+    },
     #[error("cannot write {}", path.display())]
     Unwritable { path: PathBuf, source: io::Error },
     #[error("cannot {action}")]
@@ -148,6 +156,17 @@ pub(crate) enum CommandError {
     Demo(Box<dyn Error + Send + Sync>),
     #[error(transparent)]
     Failed(Box<dyn Error + Send + Sync>),
+}
+
+fn one_line(place: &str, problem: &Problem) -> String {
+    const LINE_BYTES_MAX: usize = 4_096;
+    let (detail, code) = (&problem.detail, problem.code.as_str());
+    let line = match &problem.field {
+        Some(field) if !detail.contains(field) => format!("{place}: {field}: {detail}"),
+        _ => format!("{place}: {detail}"),
+    };
+    let line = fermata_api::excerpt::sanitize(&line, LINE_BYTES_MAX);
+    format!("{line} (code {code})")
 }
 
 impl CommandError {

@@ -26,8 +26,10 @@ impl CommandError {
         match printer.format {
             Format::Json => self.as_json(),
             Format::Text => match self.problem() {
-                Some(problem) => self.with_problem(problem, printer),
-                None => {
+                Some(problem) if !matches!(self, Self::Definition { .. }) => {
+                    self.with_problem(problem, printer)
+                }
+                _ => {
                     let error = printer.paint(Tone::Bad, "error");
                     let hint = self
                         .access_failure()
@@ -89,7 +91,7 @@ impl CommandError {
 
     pub(crate) fn problem(&self) -> Option<&Problem> {
         match self {
-            Self::InvalidInput { problem, .. } => Some(problem),
+            Self::InvalidInput { problem, .. } | Self::Definition { problem, .. } => Some(problem),
             Self::Client(error) => match &**error {
                 ClientError::Refused(problem) => Some(problem),
                 _ => None,

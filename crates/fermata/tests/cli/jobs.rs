@@ -266,9 +266,9 @@ fn the_line_of_a_fault_is_one_that_was_written() {
             "priority",
             Some("line 2"),
         ),
-        ("list.json", list, "priority", None),
+        ("list.json", list, "priority", Some("line 3")),
         ("cut.json", "[{\"id\": \"a\"},\n {]", "code", Some("line 2")),
-        ("limits.toml", toml, "limits[0].amount", None),
+        ("limits.toml", toml, "limits[0].amount", Some("line 5")),
         (
             "cut.toml",
             "id = \"a\"\ntitle = ",

@@ -5,6 +5,7 @@
 mod certificates;
 mod compatibility;
 mod credentials;
+mod definitions;
 mod exec;
 mod failover;
 mod habits;

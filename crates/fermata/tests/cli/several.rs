@@ -56,6 +56,7 @@ fn events_are_checked_before_the_first_and_then_each_is_sent() {
     let events = cluster.json(&["event", "list"]);
     assert_eq!(events["items"].as_array().map(Vec::len), Some(0));
 
+    apply("b.json", r#"{"id": "b", "title": "edited"}"#).ends(0, "");
     let text =
         r#"[{"id": "a"}, {"id": "b", "revision": 77}, {"id": "c", "category": "no"}, {"id": "d"}]"#;
     let said = apply("refused.json", text);
