@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use fermata_api::events::{Event, StartAction};
-use fermata_client::Client;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_client::{Client, ClientError};
 
+use super::apply::found;
 use super::batch::for_each;
-use super::pagination::{ListArgs, next_page_hint};
+use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
-use crate::config::definitions;
+use crate::config::definitions::{self, Definition, Entry};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::limits::{limit, limits};
@@ -47,24 +49,38 @@ Each event replaces the stored one entirely, so omitted fields get their default
 unchanged. All files are read and validated before the first event is sent.
 
 `targets` lists servers or groups (`fermata worker --group main`). Without it, any server may run
-the jobs. With `revision`, the event is replaced only if the stored revision matches.
+the jobs. With `revision`, a stored event is replaced only if its revision matches.
+`fermata apply` also takes categories and settings, and has a dry run.
 
 Examples:
   fermata event apply -f salesforce.json
   fermata event apply -f events.toml -f more.json
   generate-events | fermata event apply -f -")]
     Apply {
-        /// JSON or TOML file, or `-` for stdin; may be repeated
+        /// JSON, TOML or YAML file, a directory of them, or `-` for stdin; may be repeated
         #[arg(short, long = "file", value_name = "FILE", required = true)]
         file: Vec<PathBuf>,
     },
     /// List events
     List(ListArgs),
     /// Show one event
+    #[command(visible_alias = "get")]
     Show {
         /// Event id
         #[arg(value_parser = id)]
         id: String,
+    },
+    /// Allow events to be launched
+    Enable {
+        /// Event ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
+    /// Reject new launches of events; their queued and running jobs continue
+    Disable {
+        /// Event ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
     },
     /// Delete events; their queued jobs are aborted when they reach the head of the queue
     Delete {
@@ -84,6 +100,8 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
                 let event = client.event(id).await?;
                 printer.show(&event, |printer| details(&event, printer))
             }
+            EventAction::Enable { id } => set_enabled(&client, id, true, printer).await,
+            EventAction::Disable { id } => set_enabled(&client, id, false, printer).await,
             EventAction::Delete { id } => {
                 for_each(id, printer.format, async |id| {
                     let deleted = client.delete_event(id).await;
@@ -99,11 +117,16 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
 
 async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(), CommandError> {
     let mut events = Vec::new();
-    for file in files {
-        events.extend(definitions::events(file)?);
+    for Entry { definition, origin } in definitions::load(files, printer.format)? {
+        let name = definition.name();
+        let Definition::Event(event) = definition else {
+            let detail = format!("{name} is not an event; use `fermata apply`");
+            return Err(origin.invalid(Problem::new(ErrorCode::InvalidRequest, detail)));
+        };
+        events.push((name.id.unwrap_or_default(), event));
     }
     for_each(events, printer.format, async |(id, event)| {
-        let event = client.put_event(&id, &event).await;
+        let event = put(client, &id, event).await;
         let event = event.map_err(|error| CommandError::for_item("event", &id, error))?;
         printer.show_next(&event, |printer| {
             let revision = event.revision.unwrap_or_default();
@@ -114,14 +137,42 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
     .await
 }
 
+/// Creates a missing event even if it has a revision, which then comes from another cluster.
+async fn put(client: &Client, id: &str, mut event: Event) -> Result<Event, ClientError> {
+    if event.revision.is_some() && found(client.event(id).await)?.is_none() {
+        event.revision = Some(0);
+    }
+    client.put_event(id, &event).await
+}
+
+async fn set_enabled(
+    client: &Client,
+    ids: &[String],
+    enabled: bool,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let state = if enabled { "enabled" } else { "disabled" };
+    for_each(ids, printer.format, async |id| {
+        let failed = |error| CommandError::for_item("event", id, error);
+        let mut event = client.event(id).await.map_err(failed)?;
+        if event.enabled != enabled {
+            // The revision that was read protects a concurrent edit.
+            event.enabled = enabled;
+            event = client.put_event(id, &event).await.map_err(failed)?;
+        }
+        printer.show_next(&event, |_| format!("{id} {state}\n"))
+    })
+    .await
+}
+
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
         .fetch_unfiltered(async |query| client.events(&query).await)
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = ["EVENT", "ENABLED", "LIMITS", "TARGETS", "CATEGORY", "TITLE"];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, heading, &rows)
     })
 }
 

@@ -3,7 +3,7 @@
 //! A separate thread writes the log. If the reader stalls, lines are dropped, so that a node does
 //! not lose leadership and a worker does not lose its jobs.
 
-use std::io::stderr;
+use std::io::{Write, stderr};
 
 use fermata_server::REQUEST_SPANS_TARGET;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use tracing_subscriber::{EnvFilter, Layer};
 use super::otlp::Exporter;
 use super::printer::{Format, Printer, stderr_is_writable};
 use crate::error::CommandError;
-use crate::text::error_chain;
+use crate::text::{error_chain, printable};
 
 /// Raft and its storage log only problems. Rate limit spans (S44) are opt-in.
 const FILTER_DEFAULT: &str =
@@ -93,6 +93,17 @@ impl LogArgs {
 pub(crate) fn start_response_warnings(format: Format) -> Result<Log, CommandError> {
     let format = matches!(format, Format::Json).then_some(LogFormat::Json);
     start("fermata_client::response=warn".to_owned(), format, None)
+}
+
+/// Prints a warning to stderr, whatever the log filter is.
+pub(crate) fn warn(format: Format, message: &str) {
+    let line = match format {
+        Format::Json => serde_json::json!({ "warning": message }).to_string(),
+        Format::Text => format!("warning: {}", printable(message)),
+    };
+    if stderr_is_writable() {
+        let _ = writeln!(stderr(), "{line}");
+    }
 }
 
 /// Flushes the spans, then the log for up to a second, when dropped.

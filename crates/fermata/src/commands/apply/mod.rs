@@ -1,0 +1,132 @@
+//! `fermata apply`: creates and updates events, categories and settings from files.
+
+mod plan;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use diffy::DiffOptions;
+use fermata_client::{Client, ClientError};
+use serde::Serialize;
+
+pub(super) use self::plan::found;
+use self::plan::{Change, Outcome};
+use super::export::REDACTED;
+use crate::config::definitions::{self, Definition, Name, Syntax};
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::process::runtime::block_on;
+use crate::text::{json_name, printable};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A file has one event, a list of events, or any of the sections `events`, `categories`, `settings`
+and `memory`, as `fermata export` writes them.
+
+Everything is validated before the first change. Each definition replaces the stored one, so omitted
+fields get their defaults. Definitions that are not in the files are kept.
+
+Examples:
+  fermata apply -f cluster.yaml --dry-run
+  fermata apply -f definitions/")]
+pub(crate) struct ApplyArgs {
+    /// JSON, TOML or YAML file, a directory of them, or `-` for stdin; may be repeated
+    #[arg(short, long, value_name = "PATH", required = true, num_args = 1..)]
+    file: Vec<PathBuf>,
+    /// Print the differences and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    name: Name,
+    result: Outcome,
+    dry_run: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    diff: Option<String>,
+}
+
+impl Report {
+    fn text(&self) -> String {
+        let (name, result) = (&self.name, json_name(&self.result));
+        match &self.diff {
+            Some(diff) => format!("{name} would be {result}\n{}", printable(diff)),
+            None => format!("{name} {result}\n"),
+        }
+    }
+}
+
+pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError> {
+    let entries = definitions::load(&args.file, printer.format)?;
+    let client = args.remote.client()?;
+    block_on(async {
+        // A closed stdout must not leave the files half applied.
+        let mut printed = Ok(());
+        for change in plan::plan(&client, entries, printer.format).await? {
+            let mut report = Report {
+                name: change.new.name(),
+                result: change.outcome,
+                dry_run: args.dry_run,
+                diff: None,
+            };
+            match change.outcome {
+                Outcome::Unchanged => {}
+                _ if args.dry_run => report.diff = Some(diff(change)?),
+                // Later definitions may rely on this one, so a failure stops the rest.
+                _ => write(&client, change).await.map_err(|error| {
+                    CommandError::for_item("cannot apply", &report.name.to_string(), error)
+                })?,
+            }
+            printed = printed.and_then(|()| printer.show_next(&report, |_| report.text()));
+        }
+        printed
+    })
+}
+
+async fn write(client: &Client, mut change: Change) -> Result<(), ClientError> {
+    change.new.replace_revision(change.if_revision);
+    let id = change.new.name().id.unwrap_or_default();
+    match &change.new {
+        Definition::Settings(settings) => client.put_settings(settings).await.map(drop),
+        Definition::Memory(memory) => client
+            .set_memory_budget(memory.budget_bytes)
+            .await
+            .map(drop),
+        Definition::Category(category) => client.put_category(&id, category).await.map(drop),
+        Definition::Event(event) => client.put_event(&id, event).await.map(drop),
+    }
+}
+
+/// A unified diff in YAML. Header values are hidden, because dry runs end up in CI logs.
+fn diff(mut change: Change) -> Result<String, CommandError> {
+    let stored = change.old.as_mut().and_then(headers);
+    for (name, value) in headers(&mut change.new).into_iter().flatten() {
+        let is_same = stored.as_ref().and_then(|it| it.get(name)) == Some(&*value);
+        *value = if is_same { REDACTED } else { "<new value>" }.to_owned();
+    }
+    for (_, value) in stored.into_iter().flatten() {
+        REDACTED.clone_into(value);
+    }
+    let old = change
+        .old
+        .map(|old| Syntax::Yaml.render(&old))
+        .transpose()?;
+    let (old, new) = (old.unwrap_or_default(), Syntax::Yaml.render(&change.new)?);
+    let patch = DiffOptions::new()
+        .set_original_filename("cluster")
+        .set_modified_filename("file")
+        .create_patch(&old, &new);
+    Ok(patch.to_string())
+}
+
+fn headers(definition: &mut Definition) -> Option<&mut BTreeMap<String, String>> {
+    match definition {
+        Definition::Event(event) => Some(&mut event.on_start.as_mut()?.headers),
+        _ => None,
+    }
+}

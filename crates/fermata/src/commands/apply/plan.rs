@@ -1,0 +1,146 @@
+//! Compares definitions with the cluster, and checks the rules that depend on its state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fermata_api::events::Event;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::settings::MemoryBudget;
+use fermata_client::{Client, ClientError};
+use serde::Serialize;
+
+use crate::config::definitions::{Definition, Entry, Kind, Name, all_valid};
+use crate::error::CommandError;
+use crate::output::printer::Format;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Outcome {
+    Created,
+    Updated,
+    Unchanged,
+}
+
+/// Both definitions are without revisions.
+pub(super) struct Change {
+    pub(super) old: Option<Definition>,
+    pub(super) new: Definition,
+    pub(super) if_revision: Option<u64>,
+    pub(super) outcome: Outcome,
+}
+
+/// Returns the changes in the order in which they can be written.
+pub(super) async fn plan(
+    client: &Client,
+    mut entries: Vec<Entry>,
+    format: Format,
+) -> Result<Vec<Change>, CommandError> {
+    reject_duplicates(&entries)?;
+    entries.sort_by_cached_key(|entry| entry.definition.name().kind);
+    let mut params_bytes_max = client.settings().await?.params_bytes_max;
+    let mut categories = BTreeSet::new();
+    let mut changes = Vec::new();
+    for Entry { definition, origin } in entries {
+        match &definition {
+            Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
+            Definition::Category(category) => categories.extend(category.id.clone()),
+            Definition::Event(Event {
+                category: Some(id), ..
+            }) if !categories.contains(id) => {
+                categories.extend(found(client.category(id).await)?.and_then(|it| it.id));
+            }
+            Definition::Event(_) | Definition::Memory(_) => {}
+        }
+        let old = fetch(client, &definition.name()).await?;
+        let change = compare(old, definition).and_then(|change| match &change.new {
+            Definition::Event(event) if change.outcome != Outcome::Unchanged => {
+                check_event(event, &categories, params_bytes_max).map(|()| change)
+            }
+            _ => Ok(change),
+        });
+        changes.push(change.map_err(|problem| origin.rejected(problem)));
+    }
+    all_valid(changes, format)
+}
+
+fn reject_duplicates(entries: &[Entry]) -> Result<(), CommandError> {
+    let mut places = BTreeMap::new();
+    for Entry { definition, origin } in entries {
+        if let Some(first) = places.insert(definition.name(), &origin.place) {
+            let detail = format!("{} is already defined in {first}", definition.name());
+            return Err(origin.invalid(Problem::new(ErrorCode::InvalidRequest, detail)));
+        }
+    }
+    Ok(())
+}
+
+async fn fetch(client: &Client, name: &Name) -> Result<Option<Definition>, ClientError> {
+    let id = name.id.as_deref().unwrap_or_default();
+    Ok(match name.kind {
+        Kind::Settings => Some(Definition::Settings(client.settings().await?)),
+        Kind::Memory => {
+            let budget = client.memory().await?.budget_bytes;
+            budget.map(MemoryBudget::new).map(Definition::Memory)
+        }
+        Kind::Category => found(client.category(id).await)?.map(Definition::Category),
+        Kind::Event => found(client.event(id).await)?.map(Definition::Event),
+    })
+}
+
+pub(crate) fn found<T>(read: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match read {
+        Err(ClientError::Refused(problem)) if problem.code.status() == 404 => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, Problem> {
+    let expected = new.replace_revision(None);
+    let stored = old
+        .as_mut()
+        .and_then(|old| old.replace_revision(None))
+        .unwrap_or(0);
+    let outcome = match &old {
+        None => Outcome::Created,
+        Some(old) if old.is_equivalent(&new) => Outcome::Unchanged,
+        Some(_) => Outcome::Updated,
+    };
+    // A revision protects a stored edit. At revision 0 there is none to lose.
+    if let Some(expected) = expected
+        && outcome == Outcome::Updated
+        && ![0, expected].contains(&stored)
+    {
+        let detail = format!(
+            "{} is at revision {stored}, not {expected}; remove `revision` to overwrite it",
+            new.name()
+        );
+        return Err(Problem::new(ErrorCode::RevisionConflict, detail).with_field("revision"));
+    }
+    Ok(Change {
+        old,
+        new,
+        if_revision: expected.map(|_| stored),
+        outcome,
+    })
+}
+
+fn check_event(
+    event: &Event,
+    categories: &BTreeSet<String>,
+    params_bytes_max: u64,
+) -> Result<(), Problem> {
+    let invalid = |field: &str, detail: String| {
+        Problem::new(ErrorCode::InvalidRequest, detail).with_field(field)
+    };
+    if let Some(id) = &event.category
+        && !categories.contains(id)
+    {
+        let detail = format!("category {id:?} is neither in the cluster nor in the files");
+        return Err(invalid("category", detail));
+    }
+    let bytes = event.params.as_ref().map_or(0, |it| it.as_json().len());
+    if bytes as u64 > params_bytes_max {
+        let detail = format!("params have {bytes} bytes; params_bytes_max is {params_bytes_max}");
+        return Err(invalid("params", detail));
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! `fermata export`: prints the cluster's definitions as a file for `fermata apply`.
+
+use fermata_api::bounds::PAGE_ITEMS_MAX;
+use fermata_api::events::{Category, Event};
+use fermata_api::problem::ErrorCode;
+use fermata_api::query::{Page, PageQuery};
+use fermata_api::settings::{MemoryBudget, Settings};
+use fermata_client::{Client, ClientError};
+use fermata_server::normalize::BUDGET_BYTES_DEFAULT;
+use serde::Serialize;
+
+use crate::config::definitions::Syntax;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::logging::warn;
+use crate::output::printer::{Printer, print};
+use crate::process::runtime::block_on;
+
+/// What the server shows instead of a header value, except to admins.
+pub(super) const REDACTED: &str = "<redacted>";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The output has the settings, categories and events, without revisions. It includes the headers of
+start actions, which may be secrets. Use `fermata backup` to save jobs, overrides and keys too.
+
+Examples:
+  fermata export > cluster.json
+  fermata export --format yaml > cluster.yaml")]
+pub(crate) struct ExportArgs {
+    /// File format
+    #[arg(long, value_enum, value_name = "FORMAT", default_value = "json")]
+    format: Syntax,
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+#[derive(Serialize)]
+struct Export {
+    settings: Settings,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memory: Option<MemoryBudget>,
+    categories: Vec<Category>,
+    events: Vec<Event>,
+}
+
+pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        let mut export = Export {
+            // Events are read first, so that a category created meanwhile is not missing.
+            events: all_pages(async |page| client.events(&page).await).await?,
+            categories: all_pages(async |page| client.categories(&page).await).await?,
+            settings: client.settings().await?,
+            memory: custom_budget(&client).await?,
+        };
+        export.settings.revision = None;
+        for category in &mut export.categories {
+            category.revision = None;
+        }
+        for event in &mut export.events {
+            event.revision = None;
+        }
+        let mut actions = export.events.iter().filter_map(|it| it.on_start.as_ref());
+        if actions.any(|action| action.headers.values().any(|value| value == REDACTED)) {
+            let message = "start action headers are redacted; export with an admin key to get them";
+            warn(printer.format, message);
+        }
+        print(&args.format.render(&export)?)
+    })
+}
+
+/// Omits the default, so that the export also applies to a cluster on format 1, which has no budget.
+async fn custom_budget(client: &Client) -> Result<Option<MemoryBudget>, ClientError> {
+    const UNSUPPORTED: [ErrorCode; 2] = [ErrorCode::NotFound, ErrorCode::MembershipConflict];
+    let bytes = match client.memory().await {
+        Err(ClientError::Refused(problem)) if UNSUPPORTED.contains(&problem.code) => None,
+        memory => memory?.budget_bytes,
+    };
+    Ok(bytes
+        .filter(|bytes| *bytes != BUDGET_BYTES_DEFAULT)
+        .map(MemoryBudget::new))
+}
+
+async fn all_pages<T>(
+    fetch: impl AsyncFn(PageQuery) -> Result<Page<T>, ClientError>,
+) -> Result<Vec<T>, ClientError> {
+    let (mut items, mut after) = (Vec::new(), None);
+    loop {
+        let query = PageQuery {
+            limit: Some(PAGE_ITEMS_MAX),
+            after,
+            ..PageQuery::default()
+        };
+        let page = fetch(query).await?;
+        items.extend(page.items);
+        after = page.after;
+        if after.is_none() {
+            return Ok(items);
+        }
+    }
+}

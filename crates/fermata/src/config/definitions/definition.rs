@@ -1,0 +1,143 @@
+//! One definition of any kind, and its validation.
+
+use std::fmt;
+
+use fermata_api::decode::decode;
+use fermata_api::events::{Category, Event};
+use fermata_api::params::Params;
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::settings::{MemoryBudget, Settings};
+use fermata_server::normalize;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::tree::{Content, PARAMS, PARAMS_JSON, Tree, canonical};
+use super::{lint, without_line};
+use crate::config::arguments;
+use crate::text::json_name;
+
+/// Each kind depends only on earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    Settings,
+    Memory,
+    Category,
+    Event,
+}
+
+/// Identifies a definition within a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct Name {
+    pub(crate) kind: Kind,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&json_name(&self.kind))?;
+        self.id.as_ref().map_or(Ok(()), |id| write!(f, " {id}"))
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Definition {
+    Settings(Settings),
+    Memory(MemoryBudget),
+    Category(Category),
+    Event(Event),
+}
+
+impl Definition {
+    pub(super) fn decode(kind: Kind, tree: &mut Tree) -> Result<Self, Problem> {
+        tree.normalize_integers();
+        unquote_params(tree)?;
+        let definition = match kind {
+            Kind::Settings => return decode_tree(tree).map(Self::Settings),
+            Kind::Memory => return decode_tree(tree).map(Self::Memory),
+            Kind::Category => Self::Category(decode_tree(tree)?),
+            Kind::Event => Self::Event(decode_tree(tree)?),
+        };
+        let detail = match definition.name().id {
+            None => format!("every {} in a file must have an id", json_name(&kind)),
+            Some(id) => match arguments::id(&id) {
+                Ok(_) => return Ok(definition),
+                Err(allowed) => format!("invalid id: got {id:?}, {allowed}"),
+            },
+        };
+        Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field("id"))
+    }
+
+    /// Applies the server's own validation and defaults.
+    pub(super) fn normalize(self) -> Result<Self, Problem> {
+        match self {
+            Self::Settings(settings) => normalize::settings(settings).map(Self::Settings),
+            Self::Memory(budget) => Ok(Self::Memory(budget)),
+            Self::Category(category) => normalize::category(category).map(Self::Category),
+            Self::Event(event) => normalize::event(event).map(Self::Event),
+        }
+    }
+
+    pub(crate) fn name(&self) -> Name {
+        let (kind, id) = match self {
+            Self::Settings(_) => (Kind::Settings, None),
+            Self::Memory(_) => (Kind::Memory, None),
+            Self::Category(category) => (Kind::Category, category.id.clone()),
+            Self::Event(event) => (Kind::Event, event.id.clone()),
+        };
+        Name { kind, id }
+    }
+
+    /// Sets the revision and returns the previous one.
+    pub(crate) fn replace_revision(&mut self, new: Option<u64>) -> Option<u64> {
+        match self {
+            Self::Settings(Settings { revision, .. })
+            | Self::Category(Category { revision, .. })
+            | Self::Event(Event { revision, .. }) => std::mem::replace(revision, new),
+            Self::Memory(_) => None,
+        }
+    }
+
+    /// Compares values, ignoring how parameters are formatted.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        match (serde_json::to_string(self), serde_json::to_string(other)) {
+            (Ok(one), Ok(two)) => one == two || canonical(&one) == canonical(&two),
+            _ => false,
+        }
+    }
+}
+
+fn decode_tree<T: DeserializeOwned>(tree: &Tree) -> Result<T, Problem> {
+    decode(tree.to_json().as_bytes()).map_err(|problem| {
+        let fields = lint::unsupported::<T>(tree);
+        // For a single field, the decoder's message lists the alternatives.
+        let [first, _, ..] = &fields[..] else {
+            return without_line(problem);
+        };
+        let mut detail = format!("unsupported fields: {}", fields.join(", "));
+        if tree.get("plugin").or(tree.get("triggers")).is_some() {
+            detail += "; convert xyOps files with `fermata event import --from xyops`";
+        }
+        Problem::new(ErrorCode::UnknownField, detail).with_field(first.as_str())
+    })
+}
+
+fn unquote_params(tree: &mut Tree) -> Result<(), Problem> {
+    let Content::Map(fields) = &mut tree.content else {
+        return Ok(());
+    };
+    for (key, value) in fields.iter_mut().filter(|(key, _)| key == PARAMS_JSON) {
+        let Some(json) = value
+            .string()
+            .filter(|json| Params::from_json(json).is_ok())
+        else {
+            let problem = Problem::new(ErrorCode::InvalidJson, "expected JSON text in a string");
+            return Err(problem.with_field(PARAMS_JSON));
+        };
+        PARAMS.clone_into(key);
+        value.content = Content::Json(json);
+    }
+    Ok(())
+}

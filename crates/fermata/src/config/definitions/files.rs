@@ -1,0 +1,93 @@
+//! Finds input files and decodes their text.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use super::syntax::Syntax;
+use crate::error::CommandError;
+
+const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The path itself, or the definition files below a directory in name order.
+pub(super) fn expand(path: &Path) -> Result<Vec<PathBuf>, CommandError> {
+    if path == Path::new("-") || !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files = Vec::new();
+    walk(path, &mut files).map_err(|error| unreadable(path, error))?;
+    if files.is_empty() {
+        let error = io::Error::other("it has no .json, .toml, .yaml or .yml file");
+        return Err(unreadable(path, error));
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        // Editors, git and Kubernetes keep their own data under hidden names.
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            walk(&entry.path(), files)?;
+        } else if Syntax::of_path(&entry.path()).is_some() {
+            files.push(entry.path());
+        }
+    }
+    Ok(())
+}
+
+/// Reads a UTF-8 or UTF-16 file, or stdin for `-`.
+pub(crate) fn read_text(path: &Path) -> Result<String, CommandError> {
+    read(path)
+        .and_then(decode)
+        .map_err(|error| unreadable(path, error))
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path)?)
+    };
+    let mut bytes = Vec::new();
+    if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+        let what = format!("file is larger than {FILE_BYTES_MAX} bytes");
+        return Err(io::Error::other(what));
+    }
+    Ok(bytes)
+}
+
+fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    // Windows PowerShell redirects to UTF-16. Without a byte order mark, ASCII has a zero byte.
+    let text = match bytes[..] {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(&bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, _, ..] => utf16(&bytes, u16::from_be_bytes)?,
+        _ => String::from_utf8(bytes).map_err(|error| {
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            let line = valid.split(|byte| *byte == b'\n').count();
+            io::Error::other(format!("line {line} is not UTF-8; save the file as UTF-8"))
+        })?,
+    };
+    // Windows' `copy` appends Ctrl-Z.
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches('\u{1a}')
+        .to_owned())
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
+    let (pairs, rest) = bytes.as_chunks();
+    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    text.ok()
+        .filter(|text| rest.is_empty() && !text.contains('\0'))
+        .ok_or_else(|| io::Error::other("unknown encoding; save the file as UTF-8"))
+}
+
+fn unreadable(path: &Path, source: io::Error) -> CommandError {
+    let path = path.to_owned();
+    CommandError::Unreadable { path, source }
+}

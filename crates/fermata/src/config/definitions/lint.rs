@@ -1,0 +1,89 @@
+//! Finds what the API decoder does not report: unsupported fields after the first, and risky nulls.
+
+use fermata_api::decode::decode;
+use fermata_api::events::{Node, StartAction};
+use fermata_api::excerpt::excerpt;
+use fermata_api::limits::Limit;
+use fermata_api::problem::ErrorCode;
+use serde::de::DeserializeOwned;
+
+use super::tree::{Tree, object};
+
+/// The paths of all fields and limit types that a `T` does not support.
+pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String> {
+    let mut found = unknown_fields::<T>("", definition);
+    if let Some(action) = definition.get("on_start") {
+        found.extend(unknown_fields::<StartAction>("on_start.", action));
+    }
+    for (path, node) in items("", definition, "nodes") {
+        found.extend(unknown_fields::<Node>(&path, node));
+    }
+    for (path, limit) in limits(definition) {
+        match limit_type(limit) {
+            Some(name) if Limit::fields_of(&name).is_none() => {
+                found.push(format!("{path}type \"{}\"", excerpt(&name)));
+            }
+            _ => found.extend(unknown_fields::<Limit>(&path, limit)),
+        }
+    }
+    found
+}
+
+/// The paths of nulls that lift a limit. They often come from an unset template variable.
+pub(super) fn unlimited_nulls(definition: &Tree) -> Vec<String> {
+    let mut found = Vec::new();
+    for (path, limit) in limits(definition) {
+        for field in ["amount", "rate"] {
+            if limit.get(field).is_some_and(Tree::is_null)
+                && limit_type(limit).as_deref() == Some("job")
+            {
+                found.push(format!("{path}{field}"));
+            }
+        }
+    }
+    found
+}
+
+/// Asks the decoder about each field alone, so that no second list of fields is needed.
+fn unknown_fields<T: DeserializeOwned>(path: &str, tree: &Tree) -> Vec<String> {
+    let kind = tree.get("type").map(Tree::to_json);
+    let is_unknown = |key: &str, value: &Tree| {
+        let kind = kind.clone().map(|json| ("type", json));
+        let json = object([(key, value.to_json())].into_iter().chain(kind));
+        decode::<T>(json.as_bytes()).is_err_and(|problem| {
+            let start = format!("unknown field `{}`", excerpt(key));
+            problem.code == ErrorCode::UnknownField && problem.detail.starts_with(&start)
+        })
+    };
+    let unknown = tree
+        .fields()
+        .iter()
+        .filter(|(key, value)| is_unknown(key, value));
+    unknown
+        .map(|(key, _)| format!("{path}{}", excerpt(key)))
+        .collect()
+}
+
+fn limit_type(limit: &Tree) -> Option<String> {
+    limit.get("type")?.string()
+}
+
+fn limits(definition: &Tree) -> Vec<(String, &Tree)> {
+    let mut found = items("", definition, "limits");
+    for (path, node) in items("", definition, "nodes") {
+        found.extend(items(&path, node, "limits"));
+    }
+    if let Some(universal) = definition.get("universal_limits") {
+        for list in ["default", "workflow"] {
+            found.extend(items("universal_limits.", universal, list));
+        }
+    }
+    found
+}
+
+/// The items of a list field, each with the prefix for the paths of its fields.
+fn items<'a>(path: &str, tree: &'a Tree, field: &str) -> Vec<(String, &'a Tree)> {
+    let items = tree.get(field).map(Tree::items).unwrap_or_default();
+    let prefixes = (0..items.len()).map(|index| format!("{path}{field}[{index}]."));
+    prefixes.zip(items).collect()
+}

@@ -1,0 +1,201 @@
+//! Reads events, categories and settings from files. `docs/definitions.md` describes the format.
+//!
+//! Every syntax is parsed into one tree and passed to the API decoder as JSON. The decoder names
+//! the invalid field, and the tree knows that field's line.
+
+mod definition;
+mod files;
+mod lint;
+mod render;
+mod syntax;
+mod tree;
+
+use std::path::{Path, PathBuf};
+
+use fermata_api::excerpt::excerpt;
+use fermata_api::problem::{ErrorCode, Problem};
+
+pub(crate) use self::definition::{Definition, Kind, Name};
+pub(crate) use self::files::read_text;
+pub(crate) use self::syntax::Syntax;
+use self::tree::{Content, Tree};
+use crate::error::CommandError;
+use crate::output::logging::warn;
+use crate::output::printer::Format;
+use crate::text::json_name;
+
+const SECTIONS: [&str; 5] = ["events", "categories", "settings", "memory", "items"];
+
+/// A valid definition and where it was read.
+pub(crate) struct Entry {
+    pub(crate) definition: Definition,
+    pub(crate) origin: Origin,
+}
+
+pub(crate) struct Origin {
+    /// The file, and the position in its list.
+    pub(crate) place: String,
+    tree: Tree,
+}
+
+impl Origin {
+    /// An error in the file itself.
+    pub(crate) fn invalid(&self, problem: Problem) -> CommandError {
+        self.error(problem, false)
+    }
+
+    /// An error with which the cluster would reject the definition.
+    pub(crate) fn rejected(&self, problem: Problem) -> CommandError {
+        self.error(problem, true)
+    }
+
+    fn error(&self, problem: Problem, is_rejection: bool) -> CommandError {
+        CommandError::Definition {
+            place: self.place_of(problem.field.as_deref().unwrap_or_default()),
+            problem: Box::new(problem),
+            is_rejection,
+        }
+    }
+
+    fn place_of(&self, field: &str) -> String {
+        format!("{}, line {}", self.place, self.tree.line_of(field))
+    }
+}
+
+/// Reads files, directories or `-` for stdin, and reports every invalid definition in them.
+pub(crate) fn load(paths: &[PathBuf], format: Format) -> Result<Vec<Entry>, CommandError> {
+    let mut results = Vec::new();
+    for path in paths {
+        for file in files::expand(path)? {
+            match read(&file, format) {
+                Ok(parts) => results.extend(parts.into_iter().map(|part| validate(part, format))),
+                Err(error) => results.push(Err(error)),
+            }
+        }
+    }
+    all_valid(results, format)
+}
+
+/// Returns the values if there is no error. Otherwise returns the last error and prints the others.
+pub(crate) fn all_valid<T>(
+    results: Vec<Result<T, CommandError>>,
+    format: Format,
+) -> Result<Vec<T>, CommandError> {
+    let (mut values, mut errors) = (Vec::new(), Vec::new());
+    for result in results {
+        match result {
+            Ok(value) => values.push(value),
+            Err(error) => errors.push(error),
+        }
+    }
+    // A malformed file decides the exit code.
+    errors.sort_by_key(|error| std::cmp::Reverse(error.exit_code()));
+    let last = errors.pop();
+    for error in errors {
+        error.print(format);
+    }
+    last.map_or(Ok(values), Err)
+}
+
+fn read(path: &Path, format: Format) -> Result<Vec<(Kind, Origin)>, CommandError> {
+    let (text, file) = (read_text(path)?, path.display().to_string());
+    let error = |code, detail| CommandError::Definition {
+        place: file.clone(),
+        problem: Box::new(Problem::new(code, detail)),
+        is_rejection: false,
+    };
+    let syntax = Syntax::of_path(path).unwrap_or_else(|| Syntax::of_text(&text));
+    let code = match syntax {
+        Syntax::Json => ErrorCode::InvalidJson,
+        Syntax::Toml | Syntax::Yaml => ErrorCode::InvalidRequest,
+    };
+    let mut documents = syntax.parse(&text).map_err(|detail| error(code, detail))?;
+    documents.retain(|document| !document.is_null());
+    if documents.is_empty() {
+        return Err(error(code, "the file is empty".to_owned()));
+    }
+    let mut parts = Vec::new();
+    for document in documents {
+        if document.get("after").is_some_and(|after| !after.is_null()) {
+            warn(format, &format!("{file} is only one page of a longer list"));
+        }
+        let found = split(&file, document);
+        parts.extend(found.map_err(|detail| error(ErrorCode::InvalidRequest, detail))?);
+    }
+    Ok(parts)
+}
+
+/// Finds the definitions in a document.
+fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
+    let one = |kind, tree| {
+        let place = file.to_owned();
+        vec![(kind, Origin { place, tree })]
+    };
+    let list = |kind: Kind, items: Vec<Tree>| -> Vec<_> {
+        let numbered = |(index, tree): (usize, Tree)| {
+            let place = format!("{file}, {} {}", json_name(&kind), index + 1);
+            (kind, Origin { place, tree })
+        };
+        items.into_iter().enumerate().map(numbered).collect()
+    };
+    let has = |name| document.get(name).is_some() && document.get("id").is_none();
+    let (has_sections, is_settings) = (SECTIONS.into_iter().any(has), has("universal_limits"));
+    let sections = match document.content {
+        Content::List(items) => return Ok(list(Kind::Event, items)),
+        Content::Map(sections) if has_sections => sections,
+        _ if is_settings => return Ok(one(Kind::Settings, document)),
+        _ => return Ok(one(Kind::Event, document)),
+    };
+    // In the output of the list commands, only events have a type.
+    let is_category = |item: &Tree| item.get("revision").is_some() && item.get("type").is_none();
+    let mut parts = Vec::new();
+    for (name, Tree { line, content }) in sections {
+        parts.extend(match (name.as_str(), content) {
+            ("items", Content::List(items)) if items.iter().all(is_category) => {
+                list(Kind::Category, items)
+            }
+            ("events" | "items", Content::List(items)) => list(Kind::Event, items),
+            ("categories", Content::List(items)) => list(Kind::Category, items),
+            ("settings", content) => one(Kind::Settings, Tree { line, content }),
+            ("memory", content) => one(Kind::Memory, Tree { line, content }),
+            ("after", _) => continue,
+            _ => {
+                return Err(format!(
+                    "invalid section `{}` at line {line}, expected the lists `events` and \
+                     `categories`, or the objects `settings` and `memory`",
+                    excerpt(&name)
+                ));
+            }
+        });
+    }
+    Ok(parts)
+}
+
+fn validate((kind, mut origin): (Kind, Origin), format: Format) -> Result<Entry, CommandError> {
+    let decoded = Definition::decode(kind, &mut origin.tree);
+    let decoded = decoded.map_err(|problem| origin.invalid(problem))?;
+    let definition = decoded.normalize().map_err(|it| origin.rejected(it))?;
+    for field in lint::unlimited_nulls(&origin.tree) {
+        let place = origin.place_of(&field);
+        warn(
+            format,
+            &format!("{place}: {field} is null, which means unlimited"),
+        );
+    }
+    Ok(Entry { definition, origin })
+}
+
+pub(crate) fn invalid_json(place: &str, error: &impl ToString) -> CommandError {
+    CommandError::InvalidInput {
+        place: place.to_owned(),
+        problem: Box::new(Problem::new(ErrorCode::InvalidJson, error.to_string())),
+    }
+}
+
+/// Strips the line and column from an error in generated JSON, where they would mislead.
+pub(crate) fn without_line(mut problem: Problem) -> Problem {
+    if let Some(at) = problem.detail.rfind(" at line ") {
+        problem.detail.truncate(at);
+    }
+    problem
+}
