@@ -101,6 +101,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x90
+      - series: fermata_raft_voters{job="fermata",instance="a"}
+        values: 2x20 1x60
+      - series: fermata_raft_term{job="fermata",instance="a"}
+        values: 1x80
+      - series: fermata_raft_term{job="fermata",instance="b"}
+        values: 1x80
+    alert_rule_test:
+      - {alertname: FermataVoterMissing, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataVoterMissing
+        eval_time: 52m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: A running node has not become a voter.
+              runbook: docs/runbook.md#replace-a-node
+
+  - interval: 1m
+    input_series:
       - series: fermata_wal_fsync_duration_seconds_bucket{job="fermata",instance="a",le="0.1"}
         values: 0+100x20 2090+90x60
       - series: fermata_wal_fsync_duration_seconds_bucket{job="fermata",instance="a",le="0.25"}
@@ -198,6 +218,22 @@ tests:
       - series: fermata_build_info{job="fermata",instance="a",version="1"}
         values: 1x80
       - series: fermata_build_info{job="fermata",instance="b",version="2"}
+        values: 1x80
+    alert_rule_test:
+      - {alertname: FermataMixedVersions, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataMixedVersions
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: The nodes run different versions.
+              runbook: docs/runbook.md#upgrade
+
+  - interval: 1m
+    input_series:
+      - series: fermata_build_info{job="fermata",instance="a",version="1"}
+        values: 1x80
+      - series: fermata_raft_term{job="fermata",instance="b"}
         values: 1x80
     alert_rule_test:
       - {alertname: FermataMixedVersions, eval_time: 20m, exp_alerts: []}

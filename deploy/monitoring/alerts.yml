@@ -52,6 +52,17 @@ groups:
           summary: "Node {{ $labels.peer }} is over 1,000 log entries behind."
           runbook: docs/runbook.md#a-node-lags
 
+      - alert: FermataVoterMissing
+        expr: |
+          max by (job) (fermata_raft_voters and fermata_raft_is_leader == 1)
+          < count by (job) (fermata_raft_term)
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A running node has not become a voter."
+          runbook: docs/runbook.md#replace-a-node
+
       - alert: FermataSlowDisk
         expr: histogram_quantile(0.99, rate(fermata_wal_fsync_duration_seconds_bucket[5m])) > 0.1
         for: 10m
@@ -100,7 +111,11 @@ groups:
           runbook: docs/runbook.md#a-certificate-is-expiring
 
       - alert: FermataMixedVersions
-        expr: count by (job) (count by (job, version) (fermata_build_info)) > 1
+        # Nodes of the first release have no build_info, and count as one more version.
+        expr: |
+          count by (job) (count by (job, version) (
+            fermata_build_info or on (job, instance) fermata_raft_term
+          )) > 1
         for: 1h
         labels:
           severity: warning
