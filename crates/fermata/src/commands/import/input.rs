@@ -1,0 +1,155 @@
+//! Finds the events and categories in the files that xyOps writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use fermata_api::excerpt::excerpt;
+use fermata_api::problem::{ErrorCode, Problem};
+use serde_json::{Deserializer, Map, Value};
+
+use crate::config::arguments;
+use crate::config::definitions::{invalid_json, read_text};
+use crate::error::CommandError;
+use crate::output::logging::warn;
+use crate::output::printer::Format;
+
+pub(super) type Object = Map<String, Value>;
+
+/// Plain JSON does not say what it is. Categories have a `sort_order` and none of these fields.
+const EVENT_FIELDS: [&str; 5] = ["category", "plugin", "targets", "triggers", "workflow"];
+
+pub(super) struct Item {
+    /// The file, kind and id, for messages.
+    pub(super) place: String,
+    pub(super) fields: Object,
+}
+
+/// The definitions by id.
+#[derive(Default)]
+pub(super) struct Input {
+    pub(super) events: BTreeMap<String, Item>,
+    pub(super) categories: BTreeMap<String, Item>,
+    skipped_kinds: BTreeSet<String>,
+}
+
+impl Input {
+    pub(super) fn read(paths: &[PathBuf], format: Format) -> Result<Self, CommandError> {
+        let mut input = Self::default();
+        for path in paths {
+            let file = path.display().to_string();
+            if path.extension().is_some_and(|extension| extension == "gz") {
+                return Err(CommandError::Usage(format!(
+                    "{file} is compressed: pipe it through `gunzip -c` and use `-f -`"
+                )));
+            }
+            // Backups have comment lines. Blanking them keeps the line numbers of errors.
+            let text = read_text(path)?;
+            let lines = text
+                .lines()
+                .map(|line| if line.starts_with('#') { "" } else { line });
+            let text = lines.collect::<Vec<_>>().join("\n");
+            for document in Deserializer::from_str(&text).into_iter::<Value>() {
+                let document = document.map_err(|error| invalid_json(&file, &error))?;
+                for (kind, value) in contents(&document) {
+                    input.add(&file, kind, value)?;
+                }
+            }
+        }
+        if !input.skipped_kinds.is_empty() {
+            let kinds = Vec::from_iter(std::mem::take(&mut input.skipped_kinds)).join(", ");
+            warn(
+                format,
+                &format!("skipped everything but events and categories: {kinds}"),
+            );
+        }
+        if input.events.is_empty() && input.categories.is_empty() {
+            return Err(CommandError::Usage(
+                "the input has no xyOps events or categories".to_owned(),
+            ));
+        }
+        Ok(input)
+    }
+
+    fn add(&mut self, file: &str, kind: &str, value: &Value) -> Result<(), CommandError> {
+        let (kind, items) = match kind {
+            "event" | "events" => ("event", &mut self.events),
+            "category" | "categories" => ("category", &mut self.categories),
+            other => {
+                self.skipped_kinds.insert(excerpt(other));
+                return Ok(());
+            }
+        };
+        let (Some(fields), Some(id)) = (value.as_object(), value["id"].as_str()) else {
+            return Err(invalid(
+                file,
+                problem(
+                    "id",
+                    format!("expected every {kind} to be an object with an id"),
+                ),
+            ));
+        };
+        let place = format!("{file}, {kind} {}", excerpt(id));
+        arguments::id(id).map_err(|allowed| invalid(&place, problem("id", allowed)))?;
+        if let Some(other) = items.get(id).filter(|other| other.fields != *fields) {
+            return Err(invalid(
+                &place,
+                problem("id", format!("differs from {}", other.place)),
+            ));
+        }
+        let fields = fields.clone();
+        items.insert(id.to_owned(), Item { place, fields });
+        Ok(())
+    }
+}
+
+/// The objects in a document, each with its kind.
+fn contents(document: &Value) -> Vec<(&str, &Value)> {
+    let is_event = |value: &Value| EVENT_FIELDS.iter().any(|name| value.get(name).is_some());
+    let kind_of = |value: &Value| match value.get("sort_order") {
+        Some(_) if !is_event(value) => "category",
+        _ => "event",
+    };
+    if document["type"] == "xypdf" {
+        let items = document["items"].as_array().into_iter().flatten();
+        return items
+            .map(|item| (item["type"].as_str().unwrap_or("untyped"), &item["data"]))
+            .collect();
+    }
+    if let Some(items) = document.as_array().or(document["rows"].as_array()) {
+        return items.iter().map(|item| (kind_of(item), item)).collect();
+    }
+    if let Some(kind) = ["event", "category"]
+        .into_iter()
+        .find(|kind| document[*kind].is_object())
+    {
+        return vec![(kind, &document[kind])];
+    }
+    // A backup stores lists in pages, under keys such as `global/events/0`.
+    if let Some(key) = document["key"].as_str() {
+        let path = key.trim_start_matches("global/");
+        let kind = path.split_once('/').map_or(path, |(kind, _)| kind);
+        return match document["value"]["items"].as_array() {
+            Some(items) if key.starts_with("global/") => {
+                items.iter().map(|item| (kind, item)).collect()
+            }
+            _ if document["value"]["type"] == "list" => Vec::new(),
+            _ => vec![("stored data", document)],
+        };
+    }
+    match (document.get("cmd"), document.get("record")) {
+        (Some(_), _) => Vec::new(),
+        (_, Some(_)) => vec![("database records", document)],
+        _ => vec![(kind_of(document), document)],
+    }
+}
+
+pub(super) fn problem(field: &str, detail: String) -> Problem {
+    Problem::new(ErrorCode::InvalidRequest, detail).with_field(field)
+}
+
+pub(super) fn invalid(place: &str, problem: Problem) -> CommandError {
+    CommandError::InvalidInput {
+        place: place.to_owned(),
+        problem: Box::new(problem),
+    }
+}

@@ -1,0 +1,139 @@
+//! `fermata event import --from xyops`.
+
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::harness::{Cluster, Said, fermata, say};
+
+fn import(input: &impl ToString) -> Said {
+    let file = NamedTempFile::new().expect("a file");
+    std::fs::write(&file, input.to_string()).expect("a write");
+    say(fermata()
+        .args(["event", "import", "--from", "xyops", "-f"])
+        .arg(file.path()))
+}
+
+fn nightly() -> Value {
+    json!({"id": "nightly", "title": "Nightly export", "enabled": true, "plugin": "shell",
+        "triggers": [], "actions": [], "notes": "", "limits": [
+        {"type": "job", "enabled": true, "amount": 3, "rate": 20, "window": 60},
+        {"type": "time", "enabled": true, "duration": 45, "abort": true},
+        {"type": "mem", "enabled": false, "amount": 1_000_000}]})
+}
+
+#[test]
+fn event_applies_and_everything_dropped_is_named() {
+    let said = import(&nightly()).ends(0, "dropped limits[2] (mem)");
+    for field in ["actions", "notes", "plugin", "triggers"] {
+        assert!(said.err.contains(field), "{said:?}");
+    }
+    let cluster = Cluster::start();
+    let file = cluster.file("events.json", &said.out);
+    cluster.run(&["apply", "-f", &file]).ends(0, "nightly");
+    let limits = &cluster.json(&["event", "show", "nightly"])["limits"];
+    assert_eq!(
+        ["amount", "rate", "window"].map(|it| limits[0][it].clone()),
+        [3, 20, 60]
+    );
+    assert_eq!(limits[1]["duration"], 45);
+    assert_eq!(limits[2], Value::Null);
+}
+
+#[test]
+fn every_file_type_gives_the_same_result() {
+    let expected = import(&nightly()).json();
+    for input in [
+        json!([nightly()]),
+        json!({"code": 0, "event": nightly()}),
+        json!({"code": 0, "rows": [nightly()]}),
+    ] {
+        assert_eq!(import(&input).json(), expected);
+    }
+    let portable = json!({"type": "xypdf", "items": [
+        {"type": "web_hook", "data": {"id": "w"}}, {"type": "event", "data": nightly()}]});
+    assert_eq!(import(&portable).ends(0, "web_hook").json(), expected);
+    let records = [
+        json!({"cmd": "listDelete", "args": ["global/events", false]}),
+        json!({"key": "global/events", "value": {"type": "list"}}),
+        json!({"key": "global/events/0", "value": {"items": [nightly()]}}),
+        json!({"key": "global/tags/0", "value": {"items": [{"id": "t"}]}}),
+        json!({"index": "jobs", "id": "j", "record": {}}),
+    ];
+    let backup = records
+        .map(|record| format!("# Comment\n\n{record}\n"))
+        .concat();
+    assert_eq!(import(&backup).ends(0, "tags").json(), expected);
+}
+
+#[test]
+fn only_limits_that_xyops_enforces_are_kept() {
+    let said = import(&json!({"id": "e", "limits": [
+        {"type": "time", "enabled": true, "duration": 5},
+        {"type": "time", "enabled": true, "duration": 0, "abort": true},
+        {"type": "time", "enabled": true, "duration": 90, "abort": true},
+        {"type": "time", "enabled": true, "duration": 60, "abort": true, "email": "ops"},
+        {"type": "job", "enabled": false, "amount": 9},
+        {"type": "job", "enabled": true, "amount": 4, "weight": 0, "rate": 0, "window": 0},
+        {"type": "job", "enabled": true, "amount": 2}]}));
+    let result = said
+        .ends(0, "limits[0] (time)")
+        .ends(0, "limits[3].email")
+        .json();
+    let limits = &result["events"][0]["limits"];
+    assert_eq!(limits[0]["duration"], 60);
+    assert_eq!(limits[1]["amount"], 4);
+    assert_eq!(limits[2], Value::Null);
+}
+
+#[test]
+fn workflow_steps_get_their_connected_limits() {
+    let said = import(&json!({"id": "w", "type": "workflow", "workflow": {
+        "nodes": [
+            {"id": "t", "type": "trigger"},
+            {"id": "a", "type": "event", "data": {"event": "other"}},
+            {"id": "b", "type": "job", "data": {"label": "Load", "targets": ["db"]}},
+            {"id": "l", "type": "limit", "data": {"type": "job", "enabled": true, "amount": 7}}],
+        "connections": [{"source": "a", "dest": "b"}, {"source": "b", "dest": "l"}]}}));
+    for warning in [
+        "trigger node t",
+        "nodes.b.targets",
+        "connections",
+        "other is not",
+    ] {
+        assert!(said.err.contains(warning), "{said:?}");
+    }
+    let nodes = &said.json()["events"][0]["nodes"];
+    assert_eq!(nodes[0], json!({"id": "a", "event": "other", "limits": []}));
+    assert_eq!(nodes[1]["title"], "Load");
+    assert_eq!(nodes[1]["limits"][0]["amount"], 7);
+}
+
+#[test]
+fn category_is_kept_only_if_it_is_in_the_input() {
+    let event = json!({"id": "e", "category": "c", "algo": "least_cpu", "revision": 4});
+    let alone = import(&event)
+        .ends(0, "dropped category c")
+        .ends(0, "least_cpu")
+        .json();
+    assert_eq!(alone["events"][0]["category"], Value::Null);
+    assert_eq!(alone["events"][0]["revision"], Value::Null);
+    let both = import(&json!([event, {"id": "c", "enabled": false, "sort_order": 0}])).json();
+    assert_eq!(both["categories"][0]["id"], "c");
+    assert_eq!(both["events"][0]["category"], "c");
+    assert_eq!(both["events"][0]["enabled"], false);
+}
+
+#[test]
+fn invalid_input_prints_no_definitions() {
+    let negative = json!({"id": "e", "limits": [{"type": "job", "enabled": true, "amount": -1}]});
+    for (input, error) in [
+        (json!([]), "no xyOps events"),
+        (json!({"title": "t"}), "with an id"),
+        (json!({"id": "e", "limits": 3}), "list of objects"),
+        (json!([nightly(), {"id": "nightly"}]), "differs from"),
+        (json!([nightly(), negative]), "amount"),
+    ] {
+        assert_eq!(import(&input).ends(2, error).out, "");
+    }
+    import(&"# Comment\n{]").ends(2, "line 2");
+}
