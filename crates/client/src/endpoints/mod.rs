@@ -3,6 +3,7 @@
 mod cluster;
 mod definitions;
 mod explain;
+mod incidents;
 mod jobs;
 mod keys;
 mod long_poll;

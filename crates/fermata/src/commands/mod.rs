@@ -13,6 +13,8 @@ pub(crate) mod dev;
 pub(crate) mod event;
 pub(crate) mod exec;
 pub(crate) mod export;
+mod impact;
+mod import;
 pub(crate) mod inspect;
 pub(crate) mod internal;
 pub(crate) mod job;

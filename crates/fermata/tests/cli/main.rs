@@ -11,6 +11,8 @@ mod failover;
 mod habits;
 mod harness;
 mod help;
+mod import;
+mod incidents;
 mod jobs;
 mod leftovers;
 mod nodes;

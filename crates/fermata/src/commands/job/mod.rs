@@ -1,5 +1,6 @@
 //! `fermata job`: submits, lists, watches and cancels jobs.
 
+mod cancel;
 mod logs;
 mod submit;
 mod view;
@@ -10,7 +11,6 @@ use clap::{Subcommand, ValueEnum};
 use fermata_api::jobs::{JobState, JobsQuery};
 use fermata_client::Client;
 
-use super::batch::for_each;
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
 use crate::config::remote::RemoteArgs;
@@ -65,11 +65,7 @@ enum JobAction {
     /// Follow a job until it finishes; exit with 1 if it fails
     Watch(watch::WatchArgs),
     /// Cancel jobs; running jobs are stopped by their workers
-    Cancel {
-        /// Job ids
-        #[arg(required = true, value_parser = id)]
-        id: Vec<String>,
-    },
+    Cancel(cancel::CancelArgs),
 }
 
 /// A job must match all given filters.
@@ -136,14 +132,7 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
                 printer.show(&why, |printer| why::details(&why, printer))
             }
             JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
-            JobAction::Cancel { id } => {
-                for_each(id, printer.format, async |id| {
-                    let job = client.cancel(id).await;
-                    let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
-                    printer.show_next(&job, |printer| view::line(&job, printer))
-                })
-                .await
-            }
+            JobAction::Cancel(cancel) => cancel::run(&client, cancel, printer).await,
         }
     })
 }
