@@ -31,6 +31,7 @@ pub mod decode;
 pub mod events;
 pub mod excerpt;
 pub mod headers;
+pub mod incidents;
 mod integer;
 pub mod jobs;
 pub mod leader;

@@ -24,6 +24,10 @@ pub const JOB: &str = "/v1/jobs/{id}";
 pub const JOB_WHY: &str = "/v1/jobs/{id}/why";
 /// `POST`: cancels an unfinished job.
 pub const JOB_CANCEL: &str = "/v1/jobs/{id}/cancel";
+/// `POST`: cancels the jobs that match a filter.
+pub const CANCEL: &str = "/v1/cancel";
+/// `GET`: what an override or reset would affect.
+pub const POOL_IMPACT: &str = "/v1/pools/{id}/impact";
 /// `POST`: the executor's confirmation.
 pub const JOB_STARTED: &str = "/v1/jobs/{id}/started";
 /// `POST`: renews the caller's lease.

@@ -40,6 +40,8 @@ pub(super) struct AnyLimit {
     per_seconds: Option<MaybeInteger>,
     duration: Option<MaybeInteger>,
     backoff: Option<MaybeInteger>,
+    /// Input only. xyOps stops a job at its time limit only if this is true.
+    abort: Option<bool>,
 }
 
 impl LimitType {
@@ -192,7 +194,10 @@ impl TryFrom<AnyLimit> for Limit {
         if let Some(field) = any.given().find(|name| !of.fields().contains(name)) {
             return Err(LimitError::Unknown { field, of });
         }
-        let enabled = any.enabled.unwrap_or(true);
+        if any.abort.is_some() && !matches!(of, LimitType::Time) {
+            return Err(LimitError::Unknown { field: "abort", of });
+        }
+        let enabled = any.enabled.unwrap_or(true) && any.abort.unwrap_or(true);
         Ok(match of {
             LimitType::Job => Self::Job(JobLimit {
                 enabled,

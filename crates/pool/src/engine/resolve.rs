@@ -224,7 +224,7 @@ impl Pool {
         })
     }
 
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &self,
         launch: &[Limit],
         event: Option<&Event>,

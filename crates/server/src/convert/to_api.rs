@@ -69,6 +69,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobV
     if detail == Detail::Full {
         shown.params = view.params.and_then(params);
         shown.meta = job.meta.iter().map(meta_line).collect();
+        super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
         if matches!(job.state, State::Queued) {
             shown.position = pool.position(&job.id);

@@ -13,10 +13,11 @@ use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::Serialize;
 
+use super::request_checks::Resource;
 use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{self, ExpectedRevision, Id, Json, Query};
+use crate::protocol::extract::{ExpectedRevision, Id, Json, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
@@ -32,8 +33,9 @@ pub(crate) async fn put_event(
     headers: HeaderMap,
     Json(body): Json<Event>,
 ) -> Result<Response, ApiError> {
-    let expected = extract::expected(&headers, body.revision)?;
+    let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
+    app.check_params(body.params.as_ref())?;
     let event = Box::new(from_api::event(body, &id)?);
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
@@ -60,7 +62,7 @@ pub(crate) async fn delete_event(
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let expected = extract::expected(&headers, None)?;
+    let expected = app.expected(Resource::Event(&event), &headers, None)?;
     let if_revision = expected.revision;
     let command = Command::DeleteEvent { event, if_revision };
     app.edit(actor, deadline, expected, command).await?;
@@ -91,7 +93,7 @@ pub(crate) async fn put_category(
     headers: HeaderMap,
     Json(body): Json<Category>,
 ) -> Result<Response, ApiError> {
-    let expected = extract::expected(&headers, body.revision)?;
+    let expected = app.expected(Resource::Category(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     let category = Box::new(from_api::category(body, &id)?);
     let command = Command::PutCategory {
@@ -118,7 +120,7 @@ pub(crate) async fn delete_category(
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let expected = extract::expected(&headers, None)?;
+    let expected = app.expected(Resource::Category(&category), &headers, None)?;
     let if_revision = expected.revision;
     let command = Command::DeleteCategory {
         category,
@@ -150,7 +152,7 @@ pub(crate) async fn put_settings(
     headers: HeaderMap,
     Json(body): Json<Settings>,
 ) -> Result<Response, ApiError> {
-    let expected = extract::expected(&headers, body.revision)?;
+    let expected = app.expected(Resource::Settings, &headers, body.revision)?;
     let if_revision = expected.revision;
     let settings = Box::new(from_api::settings(body)?);
     let command = Command::PutSettings {

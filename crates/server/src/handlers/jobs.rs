@@ -24,7 +24,8 @@ use crate::convert::{from_api, rates, rejections};
 use crate::handlers::ownership::Launcher;
 use crate::handlers::pagination;
 use crate::handlers::rate_headers::{self, Rate};
-use crate::idempotency::{fingerprint, job_id};
+use crate::idempotency::fingerprint;
+use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Id, Query};
 use crate::protocol::principal::Principal;
@@ -52,7 +53,7 @@ pub(crate) async fn launch(
             .into());
     }
     let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
-    let key = key.as_deref();
+    let seed = key.is_none().then(|| IdSeed::read(request.headers()));
     let launcher = Launcher {
         key: app.owning_key(&principal),
         trace: trace_context::of_launch(&app, &request),
@@ -62,7 +63,10 @@ pub(crate) async fn launch(
     let body = extract::body(request, &app).await?;
     match Launches::decode(&body)? {
         Launches::One(request) => {
-            let id = job_id::choose(request.id.as_deref(), key, 0);
+            app.check_params(request.params.as_ref())?;
+            let key = key.map(|key| app.canonical_key(key, 1));
+            let own = request.id.clone().or_else(|| Some(seed?.id(0)));
+            let id = job_id::choose(own.as_deref(), key.as_deref(), 0);
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(&body).unwrap_or_default();
             let launch = from_api::launch(*request, &id, fingerprint::of_launch(json))?;
@@ -74,7 +78,8 @@ pub(crate) async fn launch(
             }
         }
         Launches::Batch(items) => {
-            let checked = app.check_batch(items, key)?;
+            let key = key.map(|key| app.canonical_key(key, items.len()));
+            let checked = app.check_batch(items, key.as_deref(), seed)?;
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
                 Ok(app.dry_run_all(checked)?)
@@ -257,6 +262,7 @@ impl AppState {
         &self,
         items: Vec<BatchItem<'_>>,
         key: Option<&str>,
+        seed: Option<IdSeed>,
     ) -> Result<Vec<Result<Launch, Problem>>, Problem> {
         let batch = key.map(|_| fingerprint::of_batch(items.iter().map(|item| item.json)));
         let mut keyed = 0;
@@ -266,7 +272,8 @@ impl AppState {
                 .request
                 .as_ref()
                 .ok()
-                .and_then(|request| request.id.clone());
+                .and_then(|request| request.id.clone())
+                .or_else(|| Some(seed?.id(place)));
             let id = job_id::choose(own.as_deref(), key, keyed);
             let of_key = batch.filter(|_| own.is_none());
             keyed += usize::from(of_key.is_some());
@@ -275,7 +282,9 @@ impl AppState {
                     Some(batch) => fingerprint::of_item(item.json, batch),
                     None => fingerprint::of_launch(item.json),
                 };
-                from_api::launch(request, &id, hash).map_err(|problem| in_batch(problem, place))
+                self.check_params(request.params.as_ref())
+                    .and_then(|()| from_api::launch(request, &id, hash))
+                    .map_err(|problem| in_batch(problem, place))
             });
             if let (Ok(launch), true) = (&launch, of_key.is_some())
                 && self.replica.read(|pool| pool.is_id_conflict(launch))

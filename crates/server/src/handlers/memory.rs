@@ -11,8 +11,9 @@ use http::StatusCode;
 
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Json, Query};
+use crate::protocol::extract::Query;
 use crate::protocol::response::{ApiError, json};
+use crate::protocol::round_trip::PutBody;
 use crate::state::AppState;
 
 pub(crate) async fn get(
@@ -27,7 +28,7 @@ pub(crate) async fn put(
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<MemoryBudget>,
+    PutBody(body): PutBody<MemoryBudget>,
 ) -> Result<Response, ApiError> {
     let command = Command::SetMemoryBudget {
         bytes: body.budget_bytes,

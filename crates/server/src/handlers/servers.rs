@@ -14,12 +14,14 @@ use http::{HeaderMap, StatusCode};
 use super::attempts::EmptyBody;
 use super::definitions::with_etag;
 use super::ownership::ServerAction;
+use super::request_checks::Resource;
 use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{self, Id, Json, OptionalJson, Query};
+use crate::protocol::extract::{Id, Json, OptionalJson, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
+use crate::protocol::round_trip::PutBody;
 use crate::state::AppState;
 
 #[expect(clippy::too_many_arguments, reason = "each is an extractor")]
@@ -31,9 +33,9 @@ pub(crate) async fn put(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
-    Json(body): Json<ServerBody>,
+    PutBody(body): PutBody<ServerBody>,
 ) -> Result<Response, ApiError> {
-    let expected = extract::expected(&headers, body.revision)?;
+    let expected = app.expected(Resource::Server(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     let server = from_api::server(body, &id)?;
     let action = match server.enabled {
@@ -69,7 +71,7 @@ pub(crate) async fn delete(
 ) -> Result<Response, ApiError> {
     app.authorize_server(&principal, deadline, &server, ServerAction::Delete)
         .await?;
-    let expected = extract::expected(&headers, None)?;
+    let expected = app.expected(Resource::Server(&server), &headers, None)?;
     let command = Command::DeleteServer {
         server: server.clone(),
         if_revision: expected.revision,

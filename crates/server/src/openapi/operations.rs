@@ -4,6 +4,7 @@ use fermata_api::audit::{AuditEntry, AuditQuery};
 use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, KeyView, LoginRequest, SessionView};
 use fermata_api::cluster::{ClusterStatus, FormatView, MemberBody, TransferRequest};
 use fermata_api::events::{Category, Event};
+use fermata_api::incidents::{CancelProgress, CancelRequest, ImpactView};
 use fermata_api::jobs::{
     AttemptAnswer, BatchAnswer, CompletedRequest, HeartbeatRequest, JobQuery, JobView, JobsQuery,
     LaunchBatch, LaunchQuery, LaunchRequest, StartedRequest,
@@ -237,6 +238,24 @@ fn servers() -> Vec<Op> {
 
 fn pools() -> Vec<Op> {
     vec![
+        Op::new(
+            "GET",
+            routes::POOL_IMPACT,
+            "get_impact",
+            "Preview an override or reset",
+        )
+        .ok(&[of::<ImpactView>]),
+        Op::new(
+            "POST",
+            routes::CANCEL,
+            "cancel_jobs",
+            "Cancel matching jobs",
+        )
+        .body(
+            &[of::<CancelRequest>],
+            r#"{"pool": "cap:salesforce", "state": "queued"}"#,
+        )
+        .ok(&[of::<CancelProgress>]),
         Op::new("GET", routes::POOLS, "list_pools", "List pools")
             .query(inline::<PageQuery>)
             .ok(&[page::<PoolView>]),

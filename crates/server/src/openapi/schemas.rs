@@ -112,6 +112,8 @@ impl Schemas {
         for &(name, field, minimum, maximum) in RANGES {
             set_range(&mut all[name]["properties"][field], minimum, maximum);
         }
+        all["TimeLimit"]["properties"]["abort"] =
+            json!({"type": "boolean", "description": "Requests only. False disables the limit."});
         all["Priority"]["minimum"] = json!(fermata_pool::PRIORITY_MIN);
         all["Priority"]["maximum"] = json!(fermata_pool::PRIORITY_MAX);
         let problem = &mut all["Problem"];
@@ -123,6 +125,11 @@ impl Schemas {
             problem["properties"][field] = json!({"type": kind});
         }
         problem["properties"]["reason"] = denial;
+        problem["properties"]["job_id"] = json!({
+            "type": "string",
+            "description": "After `unknown_outcome`, the generated id with which to retry.",
+        });
+        problem["properties"]["job_ids"] = json!({"type": "array", "items": {"type": "string"}});
         problem["required"] = json!(["type", "title", "status", "code", "detail"]);
         all
     }

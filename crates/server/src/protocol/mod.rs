@@ -6,3 +6,4 @@ pub(crate) mod deferred;
 pub(crate) mod extract;
 pub(crate) mod principal;
 pub(crate) mod response;
+pub(crate) mod round_trip;

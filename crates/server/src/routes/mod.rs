@@ -15,11 +15,12 @@ use tokio::time::Instant;
 use tower::Service;
 
 use crate::handlers::{
-    attempts, audit, backup, cluster, definitions, jobs, keys, leader, memory, poll, pools,
-    servers, upgrade, why,
+    attempts, audit, backup, bulk_cancel, cluster, definitions, impact, jobs, keys, leader, memory,
+    poll, pools, servers, upgrade, why,
 };
 use crate::middleware::auth::{guard, session};
 use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
+use crate::middleware::launch_ids;
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
 use crate::middleware::load_shedding::admit;
 use crate::middleware::long_poll::long_poll;
@@ -133,7 +134,10 @@ fn definitions(app: &AppState) -> Router<AppState> {
 }
 
 fn jobs_and_servers(app: &AppState) -> Router<AppState> {
-    let jobs = with_long_poll(app, post(jobs::launch)).merge(on_leader(app, get(jobs::list)));
+    let jobs = on_leader(app, post(jobs::launch))
+        .route_layer(from_fn_with_state(app.clone(), launch_ids::assign))
+        .route_layer(from_fn_with_state(app.clone(), long_poll))
+        .merge(on_leader(app, get(jobs::list)));
     let server = put(servers::put).get(servers::get).delete(servers::delete);
     let poll = routed(
         app,
@@ -143,6 +147,7 @@ fn jobs_and_servers(app: &AppState) -> Router<AppState> {
     );
     Router::new()
         .route(routes::JOBS, jobs)
+        .route(routes::CANCEL, on_leader(app, post(bulk_cancel::step)))
         .route(routes::JOB, with_long_poll(app, get(jobs::get)))
         .route(routes::JOB_WHY, on_leader(app, get(why::get)))
         .route(routes::JOB_CANCEL, on_leader(app, post(attempts::cancel)))
@@ -171,6 +176,7 @@ fn rates(app: &AppState) -> Router<AppState> {
     let stats = get(pools::stats).delete(pools::reset_stats);
     Router::new()
         .route(routes::POOL, on_leader(app, get(pools::get)))
+        .route(routes::POOL_IMPACT, on_leader(app, get(impact::get)))
         .route(routes::POOLS, on_leader(app, get(pools::list)))
         .route(routes::WINDOW, on_leader(app, window))
         .route(routes::WINDOWS, on_leader(app, windows))

@@ -13,6 +13,7 @@ mod drains;
 mod excerpts;
 mod forwarding;
 mod harness;
+mod http_details;
 mod jobs;
 mod memory;
 mod metrics;

@@ -36,6 +36,16 @@ impl Members {
         jobs.first().map(JobNumber)
     }
 
+    /// The number of jobs of each pool and spec, starting at `from`.
+    pub(crate) fn groups(
+        &self,
+        from: (ScopeNumber, TermsNumber),
+    ) -> impl Iterator<Item = ((ScopeNumber, TermsNumber), usize)> {
+        self.jobs
+            .range(from..)
+            .map(|(key, jobs)| (*key, jobs.len()))
+    }
+
     /// The most recently interned spec used in the pool.
     pub(crate) fn newest_spec(&self, pool: ScopeNumber) -> Option<TermsNumber> {
         let all = (pool, TERMS_MIN)..=(pool, TERMS_MAX);

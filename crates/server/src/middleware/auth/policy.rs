@@ -63,6 +63,8 @@ pub(crate) const RULES: &[(&str, &str, Access)] = &[
     ("PUT", routes::AUTH, AdminKey),
     ("GET", routes::POOLS, Viewer),
     ("GET", routes::POOL, Viewer),
+    ("GET", routes::POOL_IMPACT, Viewer),
+    ("POST", routes::CANCEL, Admin),
     ("GET", routes::WINDOWS, Viewer),
     ("DELETE", routes::WINDOWS, Admin),
     ("GET", routes::WINDOW, Viewer),

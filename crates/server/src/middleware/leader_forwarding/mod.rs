@@ -46,7 +46,8 @@ use crate::state::capacity::RequestSlot;
 const LEADER_RETRY_MS: u64 = 25;
 /// The headers that reach handlers. The leader filters too, so a header missing from this list
 /// fails on every node and not only after forwarding.
-const ALLOWED_HEADERS: [HeaderName; 5] = [
+const ALLOWED_HEADERS: [HeaderName; 6] = [
+    crate::idempotency::job_id::ID_SEED,
     CONTENT_TYPE,
     HeaderName::from_static(fermata_api::trace::TRACEPARENT),
     HeaderName::from_static(headers::IDEMPOTENCY_KEY),
