@@ -350,8 +350,16 @@ fn of_node(view: &ClusterView, id: u64) -> Option<&fermata_api::cluster::NodeVie
 
 fn current_binary() -> Result<Command, DemoError> {
     let path = std::env::current_exe();
-    path.map(Command::new)
-        .map_err(|source| system("locate the fermata binary", source))
+    let path = path.map_err(|source| system("locate the fermata binary", source))?;
+    let mut command = Command::new(path);
+    // Keys, certificates and addresses in the environment are meant for another cluster.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("FERMATA_") && !text.starts_with("FERMATA_LOG") {
+            command.env_remove(&name);
+        }
+    }
+    Ok(command)
 }
 
 fn resident_kib(pid: u32) -> Option<u64> {
