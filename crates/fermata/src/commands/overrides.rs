@@ -3,10 +3,13 @@
 use clap::{ArgGroup, Subcommand};
 use fermata_api::pools::{Override, OverrideView};
 use fermata_client::Client;
+use serde::Serialize;
 
 use super::batch::for_each;
-use super::pagination::{ListArgs, next_page_hint};
+use super::impact::{Impact, unless_refused};
+use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::pool;
+use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
@@ -63,7 +66,7 @@ struct SetArgs {
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
     /// Window length
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, alias = "window", value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     window_s: Option<u64>,
     /// Maximum concurrent jobs in a pool; 0 blocks the pool
     #[arg(long, value_name = "NUMBER")]
@@ -79,21 +82,7 @@ pub(crate) fn run(args: &OverrideArgs, printer: Printer) -> Result<(), CommandEr
     let client = args.remote.client()?;
     block_on(async {
         match &args.action {
-            OverrideAction::Set(set) => {
-                let body = Override {
-                    count: set.count,
-                    window_s: set.window_s,
-                    amount: set.amount,
-                    expires_at: set.expiry.timestamp()?,
-                    note: set.note.clone(),
-                };
-                let view = client.put_override(&set.id, &body).await?;
-                printer.show(&view, |printer| {
-                    let done = printer.paint(Tone::Good, "overridden");
-                    let OverrideView { id, r#override } = &view;
-                    format!("{id} {done}: {}\n", printable(&r#override.to_string()))
-                })
-            }
+            OverrideAction::Set(args) => set(&client, args, printer).await,
             OverrideAction::Clear { id } => {
                 for_each(id, printer.format, async |id| {
                     // Look it up first, or a mistyped id would be reported as cleared.
@@ -110,14 +99,63 @@ pub(crate) fn run(args: &OverrideArgs, printer: Printer) -> Result<(), CommandEr
     })
 }
 
+#[derive(Serialize)]
+struct SetResult {
+    #[serde(flatten)]
+    view: OverrideView,
+    replaced: Option<Override>,
+    #[serde(flatten)]
+    impact: Impact,
+}
+
+async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
+    let id = &args.id;
+    let body = Override {
+        count: args.count,
+        window_s: args.window_s,
+        amount: args.amount,
+        expires_at: args.expiry.timestamp()?,
+        note: args.note.clone(),
+    };
+    let mut impact = Impact::read(client, id).await?;
+    let lacks_rate = impact
+        .view
+        .as_ref()
+        .is_some_and(|it| it.in_use && !it.has_rate);
+    if lacks_rate && (args.count.is_some() || args.window_s.is_some()) {
+        let advice = "--count and --window-s have no effect; use --amount";
+        impact
+            .warnings
+            .push(format!("{id} has no rate, so {advice}"));
+    }
+    let replaced = unless_refused(client.override_of(id).await)?.map(|it| it.r#override);
+    let view = client.put_override(id, &body).await?;
+    impact.warn(printer);
+    let result = SetResult {
+        view,
+        replaced,
+        impact,
+    };
+    printer.show(&result, |printer| {
+        let done = printer.paint(Tone::Good, "overridden");
+        let new = result.view.r#override.to_string();
+        let affected = result.impact.affected();
+        let mut text = format!("{id} {done}: {}{affected}\n", printable(&new));
+        if let Some(old) = &result.replaced {
+            text += &format!("replaced: {}\n", printable(&old.to_string()));
+        }
+        text
+    })
+}
+
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
         .fetch_unfiltered(async |query| client.overrides(&query).await)
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = ["ID", "COUNT", "WINDOW", "AMOUNT", "EXPIRES AT", "NOTE"];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, heading, &rows)
     })
 }
 

@@ -5,7 +5,8 @@ use fermata_api::pools::{Gate, LimitsInForce, PoolView, RateInForce, WindowView}
 use fermata_client::Client;
 
 use super::batch::for_each;
-use super::pagination::{ListArgs, next_page_hint};
+use super::impact::{Impact, count};
+use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::pool;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -39,6 +40,7 @@ enum PoolAction {
     /// List the open rate windows of pools and rate buckets, with their counts
     Windows(ListArgs),
     /// Show one pool
+    #[command(visible_alias = "get")]
     Show {
         /// Pool id
         #[arg(value_parser = pool)]
@@ -67,16 +69,19 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
                 printer.show(&pool, |printer| details(&pool, printer))
             }
             PoolAction::Reset { all: true, .. } => {
+                let queued = client.stats().await?.jobs.queued;
                 client.reset_windows().await?;
-                let response = serde_json::json!({ "reset": "all" });
-                printer.show_next(&response, |_| "all windows reset\n".to_owned())
+                let response = serde_json::json!({ "reset": "all", "queued": queued });
+                printer.show_next(&response, |_| {
+                    format!(
+                        "all windows reset; affects up to {}\n",
+                        count(queued, "queued job")
+                    )
+                })
             }
             PoolAction::Reset { id, .. } => {
                 for_each(id, printer.format, async |id| {
-                    let reset = client.reset_window(id).await;
-                    reset.map_err(|error| CommandError::for_item("window", id, error))?;
-                    let response = serde_json::json!({ "reset": id });
-                    printer.show_next(&response, |_| format!("{id} reset\n"))
+                    reset(&client, id, printer).await
                 })
                 .await
             }
@@ -84,11 +89,26 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
     })
 }
 
+async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    let for_item = |error| CommandError::for_item("window", id, error);
+    let impact = Impact::read(client, id).await.map_err(for_item)?;
+    client.reset_window(id).await.map_err(for_item)?;
+    impact.warn(printer);
+    let effect = match impact.view.as_ref().map(|it| it.used) {
+        Some(Some(used)) => format!(": discarded {}{}", count(used, "start"), impact.affected()),
+        Some(None) => ": it had no open window, so nothing changed".to_owned(),
+        None => String::new(),
+    };
+    let mut response = serde_json::json!(impact);
+    response["reset"] = id.into();
+    printer.show_next(&response, |_| format!("{id} reset{effect}\n"))
+}
+
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
         .fetch_unfiltered(async |query| client.pools(&query).await)
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = [
             "POOL",
@@ -99,7 +119,7 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
             "WINDOW ENDS",
             "WAITS FOR",
         ];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, heading, &rows)
     })
 }
 
@@ -111,12 +131,12 @@ async fn show_windows(
     let page = list
         .fetch_unfiltered(async |query| client.windows(&query).await)
         .await?;
-    printer.show(&page, |printer| {
+    show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(window_row).collect();
         let heading = [
             "ID", "COUNT", "WINDOW", "STYLE", "ENDS AT", "NEXT AT", "OVERRIDE",
         ];
-        table(printer, heading, &rows) + &next_page_hint(&page)
+        table(printer, heading, &rows)
     })
 }
 

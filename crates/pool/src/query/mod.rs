@@ -9,9 +9,11 @@ mod jobs;
 mod metrics;
 pub(crate) mod pools;
 mod scopes;
+mod usage;
 
 pub use crate::model::stats::Stats;
 pub use definitions::Stored;
 pub use jobs::{JobCounts, JobFilter, JobView, JobsPage, LeaseView, StateKind};
 pub use pools::{PoolView, WindowView};
 pub use scopes::ScopeView;
+pub use usage::UsageCursor;

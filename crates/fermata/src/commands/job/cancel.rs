@@ -1,0 +1,96 @@
+//! `fermata job cancel`: cancels jobs by id or by filter.
+
+use std::time::{Duration, Instant};
+
+use clap::ArgGroup;
+use fermata_api::incidents::CancelRequest;
+use fermata_client::Client;
+
+use super::{StateFilter, view};
+use crate::commands::batch::for_each;
+use crate::commands::impact::{Impact, count};
+use crate::config::arguments::{id, pool};
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group = ArgGroup::new("which").required(true).multiple(true).args(["id", "pool", "event"]),
+    override_usage = "fermata job cancel [OPTIONS] <ID>...
+       fermata job cancel [OPTIONS] <--pool <POOL>|--event <EVENT>>",
+    after_help = "\
+--pool and --event cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
+launched meanwhile are kept. If the command is interrupted, run it again.
+
+Examples:
+  fermata job cancel import-7 import-8
+  fermata job cancel --pool cap:salesforce --state queued"
+)]
+pub(super) struct CancelArgs {
+    /// Job ids
+    #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state"])]
+    id: Vec<String>,
+    /// Cancel the jobs in this pool
+    #[arg(long, value_parser = pool)]
+    pool: Option<String>,
+    /// Cancel the jobs of this event
+    #[arg(long, value_parser = id)]
+    event: Option<String>,
+    /// Only jobs that are delayed, queued, starting or active [default: delayed and queued]
+    #[arg(long, value_enum, hide_possible_values = true)]
+    state: Option<StateFilter>,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    args: &CancelArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    if args.id.is_empty() {
+        return cancel_matching(client, args, printer).await;
+    }
+    for_each(&args.id, printer.format, async |id| {
+        let job = client.cancel(id).await;
+        let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
+        printer.show_next(&job, |printer| view::line(&job, printer))
+    })
+    .await
+}
+
+async fn cancel_matching(
+    client: &Client,
+    args: &CancelArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let mut request = CancelRequest::default();
+    request.pool.clone_from(&args.pool);
+    request.event.clone_from(&args.event);
+    request.state = args.state.map(Into::into);
+    let report = |jobs| printer.aside(&format!("{} cancelled so far\n", count(jobs, "job")));
+    let (mut cancelled, mut next_report) = (0, Instant::now());
+    loop {
+        let step = client.cancel_matching(&request).await;
+        if step.is_err() && cancelled > 0 {
+            report(cancelled);
+        }
+        let step = step?;
+        cancelled += step.cancelled;
+        request.before = step.before;
+        if step.before.is_none() {
+            break;
+        }
+        if Instant::now() >= next_report {
+            report(cancelled);
+            next_report = Instant::now() + PROGRESS_INTERVAL;
+        }
+    }
+    if let (0, Some(pool)) = (cancelled, &args.pool) {
+        Impact::read(client, pool).await?.warn(printer);
+    }
+    let response = serde_json::json!({ "cancelled": cancelled });
+    printer.show(&response, |_| {
+        format!("{} cancelled\n", count(cancelled, "job"))
+    })
+}

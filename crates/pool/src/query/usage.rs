@@ -1,0 +1,56 @@
+//! Finds the events and jobs that use a pool or bucket.
+
+use crate::model::definitions::Event;
+use crate::model::job::{ScopeNumber, TermsNumber};
+use crate::model::job_spec::Rules;
+use crate::state::Pool;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// A position for [`Pool::count_bucket_jobs`].
+#[derive(Clone, Copy, Debug)]
+pub struct UsageCursor((ScopeNumber, TermsNumber));
+
+impl Pool {
+    /// The pools and buckets that an event's limits name, and whether each has a rate. The event's
+    /// own pool is first. Inherited limits and those of its workflow nodes count too.
+    #[must_use]
+    pub fn scopes_of_event(&self, event: &Event) -> Vec<(String, bool)> {
+        let own = Rules::of(&self.resolve(&[], Some(event), &[]));
+        let mut scopes = Vec::new();
+        if own.cap_key.is_none() {
+            scopes.push((format!("event:{}", event.id), own.rate.is_some()));
+        }
+        let nodes = event.nodes.iter();
+        let nodes = nodes.map(|node| Rules::of(&self.resolve(&[], None, &node.limits)));
+        for rules in core::iter::once(own).chain(nodes) {
+            let has_rate = rules.rate.is_some();
+            scopes.extend(rules.cap_key.map(|key| (format!("cap:{key}"), has_rate)));
+            scopes.extend(rules.buckets.into_iter().map(|it| (it.name.into(), true)));
+        }
+        scopes
+    }
+
+    /// Counts a bucket's unfinished jobs in up to `groups_max` groups of jobs with the same pool
+    /// and spec. Returns a cursor if there are more groups.
+    #[must_use]
+    pub fn count_bucket_jobs(
+        &self,
+        bucket: &str,
+        from: Option<UsageCursor>,
+        groups_max: usize,
+    ) -> (u64, Option<UsageCursor>) {
+        let from = from.map_or((ScopeNumber(0), TermsNumber(0)), |it| it.0);
+        let mut groups = self.index.members.groups(from);
+        let mut count = 0;
+        for ((_, terms), jobs) in groups.by_ref().take(groups_max) {
+            if let Some(spec) = self.index.interner.get(terms)
+                && spec.rules.buckets.iter().any(|it| &*it.name == bucket)
+            {
+                count += jobs as u64;
+            }
+        }
+        (count, groups.next().map(|(key, _)| UsageCursor(key)))
+    }
+}
