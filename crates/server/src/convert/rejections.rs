@@ -1,8 +1,12 @@
 //! Converts the pool's abort reasons and rejections to error codes and problems.
 
-use fermata_api::jobs::AbortReason;
+use fermata_api::jobs::{AbortReason, JobView, MetaLine};
 use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::job::State;
+use fermata_pool::limits::Mode;
 use fermata_pool::outcome::{Reason, Refusal};
+use fermata_pool::query;
+use fermata_pool::terms::Rules;
 
 use super::from_api::invalid;
 
@@ -48,7 +52,12 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
 pub(crate) fn refusal(refusal: Refusal) -> Problem {
     let code = code(&refusal);
     let (field, detail) = match refusal {
-        Refusal::Invalid(fault) => return invalid(fault),
+        Refusal::Invalid(mut fault) => {
+            if fault.field == "params" {
+                fault.allowed.push_str(" (the setting params_bytes_max)");
+            }
+            return invalid(fault);
+        }
         Refusal::IdConflict => {
             let detail = "the id was already used for a different request; use a new id";
             (Some("id"), detail.to_owned())
@@ -101,4 +110,35 @@ pub(crate) fn refusal(refusal: Refusal) -> Problem {
 pub(crate) fn unknown_job(id: &str) -> Problem {
     let detail = format!("job \"{id}\" not found; its retention period may have ended");
     Problem::new(ErrorCode::UnknownJob, detail)
+}
+
+/// Adds a line with a skipped job's rates to its meta log. The state does not record which rate was
+/// exhausted, so the line lists each that can skip the job.
+pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut JobView) {
+    if !matches!(&view.job.state, State::Ended(end) if end.result == Err(Reason::RateLimited)) {
+        return;
+    }
+    let rules = Rules::of(&view.terms.limits);
+    let own_skips = rules
+        .mode
+        .map_or(rules.queue.is_none(), |it| it == Mode::Skip);
+    let own = shown.pool.as_deref().zip(rules.rate).filter(|_| own_skips);
+    let buckets = rules.buckets.iter().filter(|it| it.mode == Mode::Skip);
+    let rates: Vec<_> = own
+        .into_iter()
+        .chain(buckets.map(|it| (&*it.name, it.settings)))
+        .map(|(name, it)| format!("{name} ({} per {} s)", it.rate, it.window_s))
+        .collect();
+    let text = if rates.is_empty() {
+        "skipped: a rate blocks the jobs ahead, and this job cannot queue".to_owned()
+    } else {
+        format!(
+            "skipped by a rate; the job is limited by {}",
+            rates.join(" and ")
+        )
+    };
+    if let Some(ended) = shown.meta.pop() {
+        let at = ended.at;
+        shown.meta.extend([MetaLine { at, text }, ended]);
+    }
 }

@@ -8,16 +8,16 @@ use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::routes;
 use fermata_pool::Pool;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::Command;
 use fermata_pool::id::is_bucket_name;
 use http::StatusCode;
 
 use crate::convert::{from_api, rates};
-use crate::idempotency::job_id;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Json, Query, Scope};
+use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::{ApiError, json, no_content};
+use crate::protocol::round_trip::PutBody;
 use crate::state::AppState;
 
 pub(crate) async fn get(
@@ -48,14 +48,11 @@ fn unknown_pool(app: &AppState, id: &str) -> Problem {
     Problem::new(ErrorCode::UnknownPool, detail)
 }
 
-/// Uses a dry run, because the capacity key may be inherited from a category or the settings.
 fn pool_of_event(app: &AppState, event: &str) -> Option<String> {
-    let launch = Launch {
-        id: job_id::choose(None, None, 0).into(),
-        event: Some(event.into()),
-        ..Launch::default()
-    };
-    app.dry_run(&launch).ok()?.pool
+    app.replica.read(|pool| {
+        let scopes = pool.scopes_of_event(pool.event(event)?.definition);
+        scopes.into_iter().next().map(|(name, _)| name)
+    })
 }
 
 pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
@@ -132,7 +129,7 @@ pub(crate) async fn put_override(
     actor: Actor,
     Scope(scope): Scope,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<Override>,
+    PutBody(body): PutBody<Override>,
 ) -> Result<Response, ApiError> {
     let sizes = from_api::sizes(body, &scope)?;
     let answer = rates::named_override(&scope, &sizes);

@@ -27,7 +27,8 @@ pub(crate) struct Rate {
     settings: RateSettings,
     /// Starts that are left.
     remaining: u32,
-    /// Time until the full quota is available, taking override expiry into account.
+    /// Time until the full quota is available. If no starts are left, the time until the next one,
+    /// as in `Retry-After`. Both take override expiry into account.
     resets_in_s: Option<u64>,
 }
 
@@ -43,13 +44,16 @@ pub(crate) fn tightest<'a>(
     jobs.flat_map(|view| named_rates(pool, &view))
         .filter(|named| seen.insert(named.clone()))
         .map(|(name, settings)| {
-            let resets_at = pool.rate_resets_at(&name, at, calendar);
             let (settings, remaining) = match pool.window(&name, at) {
                 Some(window) => (window.settings, left(&window)),
                 None => {
                     let settings = settings.under(pool.override_of(&name));
                     (settings, at_once(&settings))
                 }
+            };
+            let resets_at = match remaining {
+                0 => pool.rate_opens_at(&name, at, calendar),
+                _ => pool.rate_resets_at(&name, at, calendar),
             };
             Rate {
                 name,

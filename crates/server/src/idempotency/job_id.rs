@@ -4,10 +4,61 @@
 //! always finds its job (S40). It is a hash, because keys may contain characters that ids may not,
 //! and so that it does not reveal the key.
 
+use http::{HeaderMap, HeaderName, HeaderValue};
 use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
 /// 128 bits rule out accidental collisions.
 const HASH_BYTES: usize = 16;
+
+/// Carries an [`IdSeed`] between nodes. A client's own value is never used.
+pub(crate) const ID_SEED: HeaderName = HeaderName::from_static("fermata-id-seed");
+
+/// Determines the generated ids of one request.
+#[derive(Clone, Copy)]
+pub(crate) struct IdSeed(Uuid);
+
+impl IdSeed {
+    pub(crate) fn generate() -> Self {
+        Self(Uuid::now_v7())
+    }
+
+    /// Generates a seed if an older node forwarded the request without one.
+    pub(crate) fn read(headers: &HeaderMap) -> Self {
+        let given = headers
+            .get(ID_SEED)
+            .and_then(|it| Uuid::try_parse_ascii(it.as_bytes()).ok());
+        given.map_or_else(Self::generate, Self)
+    }
+
+    pub(crate) fn write(self, headers: &mut HeaderMap) {
+        if let Ok(value) = HeaderValue::try_from(self.0.to_string()) {
+            headers.insert(ID_SEED, value);
+        }
+    }
+
+    /// The id of the job at this position in the request. The position replaces the last ten random
+    /// bits, so ids stay in launch order.
+    pub(crate) fn id(self, position: usize) -> String {
+        const POSITIONS: u128 = 1 << 10;
+        const _: () = assert!(fermata_api::bounds::BATCH_JOBS_MAX as u128 <= POSITIONS);
+        Uuid::from_u128((self.0.as_u128() & !(POSITIONS - 1)) | position as u128).to_string()
+    }
+}
+
+/// Decodes a non-empty quoted string (RFC 8941). Returns `None` for any other key.
+pub(crate) fn unquote(key: &str) -> Option<String> {
+    let mut characters = key.strip_prefix('"')?.strip_suffix('"')?.chars();
+    let mut bare = String::new();
+    while let Some(character) = characters.next() {
+        bare.push(match character {
+            '\\' => characters.next().filter(|it| matches!(it, '"' | '\\'))?,
+            '"' => return None,
+            other => other,
+        });
+    }
+    (!bare.is_empty()).then_some(bare)
+}
 
 /// Returns the explicit id, else one derived from the key, else a new one.
 ///
@@ -17,7 +68,7 @@ pub(crate) fn choose(own: Option<&str>, key: Option<&str>, ordinal: usize) -> St
     match (own, key) {
         (Some(own), _) => own.to_owned(),
         (None, Some(key)) => from_key(key, ordinal),
-        (None, None) => uuid::Uuid::now_v7().to_string(),
+        (None, None) => Uuid::now_v7().to_string(),
     }
 }
 

@@ -15,6 +15,7 @@ use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use crate::convert::from_api;
+use crate::idempotency::job_id;
 use crate::protocol::response::ApiError;
 
 /// The id in the path, percent-decoded and checked (S11).
@@ -154,6 +155,9 @@ fn is_utf8(query: &str) -> Result<(), Problem> {
     Ok(())
 }
 
+/// No definition reaches this revision. It stands for `If-Match: *` on a missing one.
+const NO_REVISION: u64 = u64::MAX;
+
 /// The revision that an edit requires, and the field that specified it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ExpectedRevision {
@@ -171,6 +175,7 @@ impl ExpectedRevision {
         {
             let expected = match expected {
                 0 => "none".to_owned(),
+                NO_REVISION => "an existing definition".to_owned(),
                 revision => format!("revision {revision}"),
             };
             problem.detail = format!("{}; the request expects {expected}", problem.detail);
@@ -180,10 +185,12 @@ impl ExpectedRevision {
     }
 }
 
-/// Reads the expected revision from `If-Match`, `If-None-Match` or the body.
+/// Reads the expected revision from `If-Match`, `If-None-Match` or the body. Where `If-Match`
+/// allows several, the `current` one is chosen.
 pub(crate) fn expected(
     headers: &HeaderMap,
     body: Option<u64>,
+    current: Option<u64>,
 ) -> Result<ExpectedRevision, Problem> {
     let says = |revision, field| ExpectedRevision { revision, field };
     if let Some(given) = headers.get(headers::IF_NONE_MATCH) {
@@ -196,18 +203,27 @@ pub(crate) fn expected(
         let problem = Problem::new(ErrorCode::InvalidRequest, detail);
         return Err(problem.with_field(headers::IF_NONE_MATCH));
     }
-    let Some(given) = headers.get(headers::IF_MATCH) else {
+    let lines = headers.get_all(headers::IF_MATCH).iter();
+    let lines: Vec<_> = lines.map(header_text).collect();
+    if lines.is_empty() {
         return Ok(says(body, "revision"));
-    };
-    let given = header_text(given);
-    let digits = given
-        .trim()
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
-    let Some(revision) = digits.and_then(|digits| digits.parse().ok()) else {
-        let given = excerpt(&given);
-        let detail =
-            format!("invalid If-Match: got {given}, expected a quoted revision such as \"3\"");
+    }
+    let given = lines.join(", ");
+    if given.trim() == "*" {
+        let revision = current.map_or(NO_REVISION, |current| body.unwrap_or(current));
+        return Ok(says(Some(revision), headers::IF_MATCH));
+    }
+    // Weak and foreign tags never match.
+    let mut revisions = given.split(',').filter_map(|tag| {
+        let digits = tag.trim().strip_prefix('"')?.strip_suffix('"')?;
+        digits.parse::<u64>().ok()
+    });
+    let matching = revisions.clone().find(|it| Some(*it) == body.or(current));
+    let Some(revision) = matching.or_else(|| revisions.next()) else {
+        let detail = format!(
+            "invalid If-Match: got {}, expected a quoted revision such as \"3\", a list or *",
+            excerpt(&given)
+        );
         return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(headers::IF_MATCH));
     };
     match body {
@@ -231,7 +247,9 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Probl
         )
         .with_field(headers::IDEMPOTENCY_KEY)
     })?;
-    from_api::key(headers::IDEMPOTENCY_KEY, text).map(Some)
+    let bare = job_id::unquote(text);
+    from_api::key(headers::IDEMPOTENCY_KEY, bare.as_deref().unwrap_or(text))?;
+    Ok(Some(text))
 }
 
 /// The node id in the path.

@@ -1,0 +1,73 @@
+//! The parts of request parsing that depend on the current state.
+
+use fermata_api::bounds::PARAMS_BYTES_MAX;
+use fermata_api::params::Params;
+use fermata_api::problem::Problem;
+use fermata_pool::format::FORMAT_FIRST;
+use fermata_pool::limits::InvalidField;
+use fermata_pool::outcome::Refusal;
+use http::HeaderMap;
+
+use crate::convert::rejections;
+use crate::idempotency::job_id;
+use crate::protocol::extract::{self, ExpectedRevision};
+use crate::state::AppState;
+
+/// A resource with a revision.
+#[derive(Clone, Copy)]
+pub(crate) enum Resource<'a> {
+    Event(&'a str),
+    Category(&'a str),
+    Server(&'a str),
+    Settings,
+}
+
+impl AppState {
+    /// Reduces a request's preconditions to one revision, which the command then checks atomically.
+    pub(crate) fn expected(
+        &self,
+        resource: Resource<'_>,
+        headers: &HeaderMap,
+        body: Option<u64>,
+    ) -> Result<ExpectedRevision, Problem> {
+        let current = self.replica.read(|pool| match resource {
+            Resource::Event(id) => pool.event(id).map(|it| it.revision),
+            Resource::Category(id) => pool.category(id).map(|it| it.revision),
+            Resource::Server(id) => pool.server(id).map(|it| it.revision),
+            Resource::Settings => Some(pool.stored_settings().revision),
+        });
+        extract::expected(headers, body, current)
+    }
+
+    /// Rejects params that no setting allows, naming the limit in force. The pool checks the rest.
+    pub(crate) fn check_params(&self, params: Option<&Params>) -> Result<(), Problem> {
+        let bytes = params.map_or(0, |it| it.as_json().len());
+        if bytes <= PARAMS_BYTES_MAX {
+            return Ok(());
+        }
+        let limit = self.replica.read(|pool| pool.settings().params_bytes_max);
+        let fault = InvalidField::new(
+            "params",
+            format!("{bytes} bytes"),
+            format!("at most {limit} bytes"),
+        );
+        Err(rejections::refusal(Refusal::Invalid(fault)))
+    }
+
+    /// Removes the quotes of the idempotency key of a request with this many jobs.
+    ///
+    /// The first release hashed the quotes too. So that a retry still finds its jobs, they stay
+    /// while such a node may lead, and while a job launched that way is retained.
+    pub(crate) fn canonical_key(&self, key: String, jobs: usize) -> String {
+        let Some(bare) = job_id::unquote(&key) else {
+            return key;
+        };
+        let ids: Vec<_> = (0..jobs)
+            .map(|it| job_id::choose(None, Some(&key), it))
+            .collect();
+        let keeps_quotes = self.replica.read(|pool| {
+            pool.format() == FORMAT_FIRST || ids.iter().any(|id| pool.job(id).is_some())
+        });
+        if keeps_quotes { key } else { bare }
+    }
+}

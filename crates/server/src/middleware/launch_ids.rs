@@ -1,0 +1,96 @@
+//! Tells a client the generated ids of a launch whose outcome is unknown, so that it can retry.
+//!
+//! The leader may die without responding, so the node with the client's connection picks the ids.
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use fermata_api::headers::IDEMPOTENCY_KEY;
+use fermata_api::jobs::Launches;
+use fermata_pool::Pool;
+use fermata_pool::format::FORMAT_FIRST;
+use http::StatusCode;
+use http::header::CONTENT_LENGTH;
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+
+use crate::idempotency::job_id::IdSeed;
+use crate::middleware::leader_forwarding::Forwarded;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+pub(crate) async fn assign(
+    State(app): State<AppState>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let is_forwarded = request.extensions().get::<Forwarded>().is_some();
+    if is_forwarded || request.headers().contains_key(IDEMPOTENCY_KEY) {
+        return Ok(next.run(request).await);
+    }
+    let (mut parts, body) = request.into_parts();
+    // Both bodies are already in memory.
+    let launches = body
+        .collect()
+        .await
+        .map_err(|_| ApiError::unknown())?
+        .to_bytes();
+    let seed = IdSeed::generate();
+    seed.write(&mut parts.headers);
+    // A leader from the first release ignores the seed.
+    let seed = (app.replica.read(Pool::format) > FORMAT_FIRST).then_some(seed);
+    let response = next
+        .run(Request::from_parts(parts, launches.clone().into()))
+        .await;
+    if response.status() != StatusCode::SERVICE_UNAVAILABLE {
+        return Ok(response);
+    }
+    let (mut parts, body) = response.into_parts();
+    let problem = body
+        .collect()
+        .await
+        .map_err(|_| ApiError::unknown())?
+        .to_bytes();
+    let body = with_ids(&problem, &launches, seed).map_or_else(|| problem.into(), Body::from);
+    parts.headers.remove(CONTENT_LENGTH);
+    Ok(Response::from_parts(parts, body))
+}
+
+/// Returns `None` for other problems, and if the client chose every id.
+fn with_ids(problem: &[u8], launches: &[u8], seed: Option<IdSeed>) -> Option<String> {
+    let mut problem: Value = serde_json::from_slice(problem).ok()?;
+    if problem["code"] != "unknown_outcome" {
+        return None;
+    }
+    let (is_batch, given) = match Launches::decode(launches).ok()? {
+        Launches::One(request) => (false, vec![request.id]),
+        Launches::Batch(items) => (
+            true,
+            items.into_iter().map(|it| it.request.ok()?.id).collect(),
+        ),
+    };
+    if given.iter().all(Option::is_some) {
+        return None;
+    }
+    let ids = given.into_iter().enumerate();
+    let ids: Option<Vec<_>> = ids
+        .map(|(place, id)| id.or_else(|| Some(seed?.id(place))))
+        .collect();
+    let advice = match ids {
+        None => "it had no id or Idempotency-Key, so a retry may launch it twice".to_owned(),
+        Some(ids) if is_batch => {
+            problem["job_ids"] = json!(ids);
+            "to retry safely, give each job its id from job_ids".to_owned()
+        }
+        Some(ids) => {
+            let id = ids.first()?;
+            problem["job_id"] = json!(id);
+            format!("to retry safely, add \"id\": \"{id}\"")
+        }
+    };
+    problem["detail"] = json!(format!(
+        "the launch may have been applied or may still be; {advice}"
+    ));
+    Some(problem.to_string())
+}
