@@ -14,6 +14,9 @@ pub(crate) enum Group {
     Cases,
     Tools,
     Root,
+    Scripts,
+    Dashboard,
+    Integrations,
     Seeds,
     Chaos,
     Upgrade,
@@ -72,6 +75,9 @@ impl Group {
         Self::Cases,
         Self::Tools,
         Self::Root,
+        Self::Scripts,
+        Self::Dashboard,
+        Self::Integrations,
         Self::Seeds,
         Self::Chaos,
         Self::Upgrade,
@@ -92,7 +98,10 @@ impl Group {
             Self::Cases => ("cases", "JSON scenarios of the pool"),
             Self::Tools => ("tools", "tests that need strace, faketime or script"),
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
-            Self::Seeds => ("seeds", "200 more simulation seeds"),
+            Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
+            Self::Dashboard => ("dashboard", "lints and browser tests (npm, chromium)"),
+            Self::Integrations => ("integrations", "deployment, monitoring and OpenAPI checks"),
+            Self::Seeds => ("seeds", "300 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
             Self::Upgrade => ("upgrade", "upgrade from the released version (git history)"),
             Self::Faults => ("faults", "planted faults (git, strace)"),
@@ -105,20 +114,28 @@ impl Group {
 
     pub(crate) fn print(self) {
         let (name, description) = self.describe();
-        println!("  {name:<12}{description}");
+        println!("  {name:<14}{description}");
     }
 
     fn is_default(self) -> bool {
         !matches!(
             self,
-            Self::Tools | Self::Root | Self::Seeds | Self::Chaos | Self::Upgrade | Self::Faults
+            Self::Tools
+                | Self::Root
+                | Self::Scripts
+                | Self::Dashboard
+                | Self::Integrations
+                | Self::Seeds
+                | Self::Chaos
+                | Self::Upgrade
+                | Self::Faults
         )
     }
 
     pub(super) fn needs_build(self) -> bool {
         !matches!(
             self,
-            Self::Format | Self::Tidy | Self::Lints | Self::Docs | Self::Seeds
+            Self::Format | Self::Tidy | Self::Lints | Self::Docs | Self::Scripts | Self::Seeds
         )
     }
 
@@ -191,7 +208,7 @@ mod tests {
             .flat_map(|options| Group::select(&options).unwrap())
             .collect();
         let listed = REQUIREMENTS.iter().map(|(group, _)| *group);
-        for group in listed.chain([Group::Tests, Group::EndToEnd]) {
+        for group in listed.chain([Group::Tests, Group::EndToEnd, Group::Dashboard]) {
             assert!(covered.contains(&group), ".ci/run omits {group:?}");
         }
     }

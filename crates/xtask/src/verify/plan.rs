@@ -121,6 +121,11 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             return tests.map(|test| test_job(test, build)).collect();
         }
         Group::Chaos => return chaos_jobs(root, build),
+        Group::Scripts => (Command::new(root.join("scripts/lint")), Kind::Check),
+        Group::Dashboard => return script_jobs(root, build, &["dashboard"]),
+        Group::Integrations => {
+            return script_jobs(root, build, &["deploy", "monitoring", "openapi"]);
+        }
         Group::Lints => (cargo(root, LINTS), Kind::Check),
         Group::Docs => {
             let mut command = cargo(root, DOCS);
@@ -199,6 +204,24 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
         load,
         timeout,
     })
+}
+
+/// Runs `scripts/check-NAME` on the built binary, for each name.
+fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> io::Result<Vec<Job>> {
+    let fermata = build.binary("fermata")?;
+    let jobs = names.iter().map(|name| {
+        let name = format!("scripts/check-{name}");
+        let mut command = environment::for_build_and_test(root.join(&name));
+        command.env("FERMATA_BIN", fermata).current_dir(root);
+        Job {
+            name,
+            command,
+            kind: Kind::Check,
+            load: Load::Busy,
+            timeout: BACKGROUND_TEST_TIMEOUT,
+        }
+    });
+    Ok(jobs.collect())
 }
 
 fn seed_jobs(root: &Path) -> Vec<Job> {
