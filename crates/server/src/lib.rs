@@ -28,6 +28,7 @@ mod handlers;
 mod idempotency;
 mod listener;
 mod middleware;
+mod openapi;
 mod protocol;
 mod routes;
 mod start_actions;
@@ -57,6 +58,7 @@ use crate::state::AppState;
 pub use config::{
     AllowedHosts, Auth, AuthConfigError, AuthMode, Config, InvalidHost, Options, PublicUrl, TlsMode,
 };
+pub use convert::normalize;
 pub use fermata_replica::RATE_SPANS_TARGET;
 pub use listener::ServeError;
 pub use middleware::observe::REQUEST_SPANS_TARGET;

@@ -16,6 +16,7 @@ mod error;
 mod identity;
 mod peer_verifier;
 mod pem;
+mod provider;
 mod trust;
 
 #[cfg(test)]

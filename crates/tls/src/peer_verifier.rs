@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+
+use crate::provider::provider;
 
 /// Requires a certificate that is valid for both client and server authentication. The standard
 /// check alone would give the rights of a node to every client that the same CA has certified.
@@ -22,13 +24,10 @@ pub(crate) struct PeerVerifier {
 impl PeerVerifier {
     pub(crate) fn new(roots: Arc<RootCertStore>) -> Result<Self, VerifierBuilderError> {
         Ok(Self {
-            as_client: WebPkiClientVerifier::builder_with_provider(
-                Arc::clone(&roots),
-                Arc::new(ring::default_provider()),
-            )
-            .build()?,
+            as_client: WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
+                .build()?,
             roots,
-            algorithms: ring::default_provider().signature_verification_algorithms,
+            algorithms: provider().signature_verification_algorithms,
         })
     }
 }

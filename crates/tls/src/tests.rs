@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose as Usage, date_time_ymd};
 use rustls::ClientConfig;
-use rustls::crypto::ring;
 use tempfile::{TempDir, tempdir};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
 
+use crate::provider::provider;
 use crate::{Authority, Identity, Issued, TlsError, certificate_hosts, handshake_failure, pem};
 
 fn issue(ca: &Authority, days: u32) -> Issued {
@@ -43,7 +43,7 @@ fn load(dir: &Path) -> Result<Identity, TlsError> {
 
 /// Why `node` rejects a peer that trusts `ca` and presents `issued`, if it does.
 async fn rejection(node: &Identity, ca: &Authority, issued: Option<&Issued>) -> Option<String> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(pem::roots(ca.certificate_pem().as_bytes()).unwrap());

@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
 use crate::error::TlsError;
 use crate::pem;
+use crate::provider::provider;
 
 /// Connects to `http://` and `https://` URLs.
 pub type Connector = hyper_rustls::HttpsConnector<HttpConnector>;
@@ -72,7 +73,7 @@ impl Trust {
     /// Adds HTTPS support to `http`. Its connect timeout does not cover the handshake.
     #[must_use]
     pub fn connector(&self, mut http: HttpConnector) -> Connector {
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let verifier = Verifier {
             trust: self.clone(),
             algorithms: provider.signature_verification_algorithms,

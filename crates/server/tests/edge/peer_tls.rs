@@ -1,5 +1,7 @@
 //! Which connections the peer transport passes on to the replica.
 
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
 use std::fs;
 
 use fermata_replica::environment::{Accept, Transport};

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::{Resumption, verify_server_name};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::ClientCertVerifier;
@@ -15,6 +14,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::error::{TlsError, explain};
 use crate::peer_verifier::PeerVerifier;
 use crate::pem;
+use crate::provider::provider;
 
 #[derive(Debug)]
 pub(super) struct Files {
@@ -72,7 +72,7 @@ impl Files {
             .ca
             .as_deref()
             .map(|ca| self.peers(ca, &contents.ca, &key));
-        let mut clients = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut clients = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| invalid(&explain(&error)))?
             .with_no_client_auth()
@@ -104,7 +104,7 @@ impl Files {
     ) -> Result<CertifiedKey, TlsError> {
         let invalid = |reason: &str| TlsError::file(&self.key, reason);
         let key = pem::private_key(key).map_err(invalid)?;
-        CertifiedKey::from_der(chain, key, &ring::default_provider()).map_err(|error| match error {
+        CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
                 let path = self.certificate.display();
                 invalid(&format!(
@@ -134,7 +134,7 @@ impl Files {
         verifier
             .verify_client_cert(&key.cert[0], &key.cert[1..], UnixTime::now())
             .map_err(rejected)?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let resolver = || Arc::new(SingleCertAndKey::from(key.clone()));
         let mut incoming = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::BoolishValueParser;
 use serde::{Deserialize, Serialize};
 
+use crate::config::duration::milliseconds;
 use crate::error::CommandError;
 use crate::output::logging::{LogArgs, LogFormat};
 
@@ -61,14 +62,14 @@ pub(crate) struct PartialSettings {
     pub(crate) profile: Option<Profile>,
     /// Heartbeat interval, 10 to 1000; must exceed the round trip between nodes [default: from
     /// --profile]
-    #[arg(long, env = "FERMATA_HEARTBEAT_MS", value_name = "MS")]
+    #[arg(long, env = "FERMATA_HEARTBEAT_MS", value_name = "MS", value_parser = milliseconds)]
     pub(crate) heartbeat_ms: Option<u64>,
     /// Election timeout, four heartbeats to 10000; a failover takes about twice as long [default:
     /// from --profile]
-    #[arg(long, env = "FERMATA_ELECTION_TIMEOUT_MS", value_name = "MS")]
+    #[arg(long, env = "FERMATA_ELECTION_TIMEOUT_MS", value_name = "MS", value_parser = milliseconds)]
     pub(crate) election_timeout_ms: Option<u64>,
     /// Timeout for connecting to a peer, two heartbeats to 30000 [default: from --profile]
-    #[arg(long, env = "FERMATA_CONNECT_TIMEOUT_MS", value_name = "MS")]
+    #[arg(long, env = "FERMATA_CONNECT_TIMEOUT_MS", value_name = "MS", value_parser = milliseconds)]
     pub(crate) connect_timeout_ms: Option<u64>,
     /// Keep the cluster on its current data format until `fermata cluster upgrade` is run, so that
     /// nodes can be rolled back
