@@ -25,8 +25,8 @@ class Manifests:
         ignore = shutil.ignore_patterns("secrets", "*.key")
         shutil.copytree(DEPLOY / "kubernetes", self.path, ignore=ignore)
 
-    def conductors(self) -> Objects:
-        run("env", f"FERMATA_BIN={self._binary}", self.path / "create-secrets")
+    def conductors(self, *secret_options: str) -> Objects:
+        run("env", f"FERMATA_BIN={self._binary}", self.path / "create-secrets", *secret_options)
         return _render(self.path)
 
     def workers(self, key: str) -> Objects:
@@ -79,7 +79,7 @@ def start(sandbox: Sandbox, manifests: Manifests) -> Deployment:
 
     def renew() -> None:
         # Building the pods rewrites their volumes.
-        _pods(sandbox, manifests.conductors(), "fermata")
+        _pods(sandbox, manifests.conductors("--renew"), "fermata")
 
     deployment = Deployment(sandbox, conductors, [], manifests.path / "secrets", renew)
     eventually(deployment.check_health)

@@ -133,8 +133,8 @@ def _check_access(deployment: Deployment) -> None:
 
 def _use_up_rate(deployment: Deployment) -> None:
     queue = {"type": "queue", "amount": 100}
-    for event, limits in (("free", [queue]), ("daily", [ONE_A_DAY, queue])):
-        definition = json.dumps({"id": event, "title": event, "limits": limits})
+    for event, limit in (("free", {"type": "job", "amount": 10}), ("daily", ONE_A_DAY)):
+        definition = json.dumps({"id": event, "title": event, "limits": [limit, queue]})
         (deployment.sandbox.volume("host-tmp") / "event.json").write_text(definition)
         deployment.cli("event", "apply", "-f", "/tmp/event.json")
     deployment.cli("job", "submit", "daily", "--wait=end", "--timeout=90")
