@@ -1,6 +1,7 @@
 //! `fermata restore` and `fermata recover`: start a new cluster from a backup or a surviving node.
 
 use std::fmt::Write as _;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use fermata_api::time::Timestamp;
@@ -69,6 +70,7 @@ struct FencingArgs {
 }
 
 pub(crate) fn restore(args: &RestoreArgs, printer: Printer) -> Result<(), CommandError> {
+    ensure_owner(&args.data)?;
     let restoring = Box::pin(backup::restore(
         &args.file,
         &args.data,
@@ -87,6 +89,7 @@ pub(crate) fn recover(args: &RecoverArgs, printer: Printer) -> Result<(), Comman
                      lost, and jobs may run twice",
         });
     }
+    ensure_owner(&args.data)?;
     let refused = |error| {
         let why = match error {
             ReplicaError::NothingThere { .. } => "it contains no node data",
@@ -103,6 +106,18 @@ pub(crate) fn recover(args: &RecoverArgs, printer: Printer) -> Result<(), Comman
     let rebuilt = block_on(async { recovering.await.map_err(refused) })?;
     let caveat = "The last requests that reached this node took effect, even if they timed out.";
     report(&rebuilt, &args.data, Some(caveat), printer)
+}
+
+/// Keeps root from creating files that the node's user could not open.
+fn ensure_owner(data: &Path) -> Result<(), CommandError> {
+    match data.metadata().map(|it| it.uid()) {
+        Ok(owner @ 1..) if rustix::process::geteuid().is_root() => {
+            let data = data.display();
+            let message = format!("{data} belongs to user {owner}: run this as that user");
+            Err(CommandError::Usage(message))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn report(

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A new leader's attempts to sample a quorum of clocks.
 const CLOCK_ROUNDS_MAX: u32 = 4;
 /// A report this recent is reused without polling.
-const FRESH_US_MAX: i64 = 500_000;
+pub(super) const FRESH_US_MAX: i64 = 500_000;
 
 /// The status that this node reports to peers.
 pub(crate) fn local_status(core: &Core) -> Standing {

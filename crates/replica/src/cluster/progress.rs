@@ -1,5 +1,6 @@
 //! Replication progress as seen from any node: the members' lag, and catching up for a read.
 
+use super::peer_status::{FRESH_US_MAX, poll_all};
 use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::Answer;
@@ -8,6 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tokio::time::{sleep, timeout};
 
 /// The first format whose binaries understand `Request::Lag`.
@@ -23,8 +25,29 @@ pub(crate) fn handle_lag(core: &Core) -> Answer {
     )
 }
 
+/// Polls the peers. One that no longer responds has no report, so a health check cannot pass on a
+/// cached one.
+pub(crate) async fn survey(core: &Arc<Core>) -> Status {
+    let since_us = core.time.monotonic_us() - FRESH_US_MAX;
+    let is_outdated = |node: NodeId| {
+        core.report(node).is_some() && !core.has_report(node, core.time.monotonic_us() - since_us)
+    };
+    poll_all(core).await;
+    // One late response does not make a node unreachable.
+    if core.members().nodes().any(|(node, _)| is_outdated(*node)) {
+        poll_all(core).await;
+    }
+    let mut status = status_with_lag(core).await;
+    for member in &mut status.members {
+        if is_outdated(member.member.node) {
+            member.report = None;
+        }
+    }
+    status
+}
+
 /// This node's status, with the lag filled in on a follower too. Expects recent status reports.
-pub(crate) async fn status_with_lag(core: &Core) -> Status {
+async fn status_with_lag(core: &Core) -> Status {
     let leader = core.other_leader();
     let Some((report, leader)) = leader.and_then(|it| Some((core.report(it.node)?, it))) else {
         return Status::of(core);

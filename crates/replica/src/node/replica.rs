@@ -303,10 +303,10 @@ impl Replica {
     /// Polls all peers, then returns the status once each has responded or timed out.
     pub async fn survey(&self) -> Status {
         let core = Arc::clone(&self.inner.core);
-        let asking = self.inner.runtime.spawn(async move {
-            peer_status::poll_all(&core).await;
-            progress::status_with_lag(&core).await
-        });
+        let asking = self
+            .inner
+            .runtime
+            .spawn(async move { progress::survey(&core).await });
         asking.await.unwrap_or_else(|_| self.status())
     }
 

@@ -118,3 +118,16 @@ async fn a_stamp_carries_the_boundaries_of_its_own_instant() {
     let stamp = leader.read(|pool| pool.stamp());
     assert_eq!(stamp.boundaries, leader.boundaries_after(stamp.at));
 }
+
+#[tokio::test]
+async fn a_survey_ignores_the_cached_report_of_a_dead_node() {
+    let mut cluster = Cluster::of(3).await;
+    let observer = cluster.running[&1].clone();
+    survey(&observer, all_report).await;
+    cluster.kill(3).await;
+    survey(&observer, |status| status.members[2].report.is_none()).await;
+    assert!(
+        observer.status().members[2].report.is_some(),
+        "the cache expired first"
+    );
+}

@@ -77,7 +77,7 @@ fn an_opening_waits_until_the_closing_before_it_is_through() {
     let closing = File::open(path.join("state/db")).unwrap();
     closing.lock().unwrap();
     let (opened, opening) = mpsc::sync_channel(1);
-    let opener = std::thread::spawn(move || opened.send(Store::open(&path, OWNER)));
+    let opener = std::thread::spawn(move || opened.send(Store::open(&path, OWNER)).map_err(drop));
     let early = opening.recv_timeout(Duration::from_millis(100));
     assert!(
         matches!(early, Err(mpsc::RecvTimeoutError::Timeout)),

@@ -147,6 +147,11 @@ fn ordinal(command: &Command) -> usize {
         Command::RaiseFormat { .. } => 28,
         Command::ServerTold { .. } => 29,
         Command::SetMemoryBudget { .. } => 30,
+        Command::LaunchWith { .. } => 31,
+        Command::CreateKey(_) => 32,
+        Command::RevokeKey { .. } => 33,
+        Command::RequireKeys(_) => 34,
+        Command::ClaimServer { .. } => 35,
     }
 }
 

@@ -12,6 +12,7 @@ mod damage;
 mod data_dir;
 mod durable;
 mod format_2;
+mod format_2_keys;
 mod formats;
 mod full_disk;
 mod inspection;

@@ -4,6 +4,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_api::auth::AuthStatus;
 use fermata_api::query::CallQuery;
 use fermata_replica::ReplicaError;
 use fermata_replica::backup::{Backup, BackupError};
@@ -13,12 +14,14 @@ use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_T
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::Query;
+use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 pub(crate) async fn get(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
+    principal: Principal,
     actor: Actor,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
@@ -34,6 +37,10 @@ pub(crate) async fn get(
             BackupError::Busy => ApiError::overloaded(&error.to_string()),
             _ => ApiError::no_leader(&error.to_string()),
         })?;
+    // A new node may have learned only while catching up that the cluster requires keys.
+    if principal.key.is_none() && app.auth_status() == AuthStatus::Required {
+        return Err(ApiError::missing_key());
+    }
     let (index, bytes) = (backup.header().last.index, backup.header().file_bytes());
     let actor = actor.into_name();
     tracing::info!(%actor, index, bytes, "sending a backup");

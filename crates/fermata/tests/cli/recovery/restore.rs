@@ -17,12 +17,12 @@ fn populate(nodes: &Nodes) -> String {
         {"type": "job", "amount": 1, "rate": 5, "window": 86400, "style": "sliding"},
         {"type": "queue", "amount": 10000},
     ]);
-    let events = ["rated", "queued", "load"].map(|id| json!({"id": id, "limits": limits}));
+    let events = ["queued", "load"].map(|id| json!({"id": id, "limits": limits}));
     let file = nodes.path("events.json");
     fs::write(&file, json!(events).to_string()).expect("a file");
     nodes.run(0, &["event", "apply", "-f", &file]).ends(0, "");
     for command in [
-        "exec --event rated -- true",
+        "exec --key rated --rate 5/1h --style sliding -- true",
         "override set event:queued --amount 0",
         "job submit queued --id b --count 5",
         "job submit queued --id c --count 5 --priority 9",
@@ -44,8 +44,10 @@ fn state(nodes: &Nodes) -> [Value; 5] {
         "key list",
     ]
     .map(|command| {
-        let page = nodes.json(0, &command.split(' ').collect::<Vec<_>>());
-        assert!(page["items"][0].is_object(), "{command}: {page}");
+        let mut page = nodes.json(0, &command.split(' ').collect::<Vec<_>>());
+        let first = page["items"][0].as_object_mut().expect(command);
+        // These fields of the window depend on the time of the request.
+        first.retain(|name, _| name != "expires_in_ms" && name != "next_at");
         page
     })
 }
@@ -188,6 +190,11 @@ fn an_interrupted_command_blocks_the_node_and_can_be_repeated() {
             .take()
     };
     run(&restore).ends(0, "");
+    let mode = fs::metadata(&data)
+        .expect("a directory")
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o777, 0o700);
     let expected = digest();
     for (command, staging) in [
         (&restore[..], "restore.partial"),

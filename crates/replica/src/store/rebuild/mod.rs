@@ -16,6 +16,7 @@ use crate::format::raft::NodeId;
 use crate::model::error::ReplicaError;
 use crate::platform::environment::Environment;
 use crate::platform::runtime::random;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::{fs, io};
 
@@ -103,6 +104,8 @@ pub async fn recover(directory: &Path, after_index: Option<u64>) -> Result<Rebui
         remove(&copy)?;
         let rebuilt = plan(&source, identity.node, after_index)?;
         seed::write(&new, source, rebuilt.owner, rebuilt.index).await?;
+        // The old store is about to be deleted, and may be the last copy.
+        seed::verify(&new, rebuilt.owner, rebuilt.state.digest)?;
         rename(&new, &staging)?;
         Ok::<_, ReplicaError>(rebuilt)
     };
@@ -201,7 +204,12 @@ fn create(directory: &Path) -> Result<(), ReplicaError> {
     if directory.exists() {
         return Ok(());
     }
-    fs::create_dir_all(directory).map_err(ReplicaError::io("creating", directory))?;
+    // As private as the backup.
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(ReplicaError::io("creating", directory))?;
     data_dir::sync(&directory.join(".."))
 }
 

@@ -6,6 +6,7 @@ use crate::format::raft::{StoredMembership, Vote};
 use crate::model::error::ReplicaError;
 use crate::store::data_dir::{Owner, Store};
 use crate::store::database;
+use fermata_pool::Pool;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use std::io;
 use std::path::Path;
@@ -37,6 +38,19 @@ pub(super) async fn write(
     persist(store, last)
         .await
         .map_err(ReplicaError::io("writing", directory))?;
+    database::await_closed(&directory.join(database::FOLDER))
+}
+
+/// Checks that the store opens with the expected state.
+pub(super) fn verify(directory: &Path, owner: Owner, digest: u64) -> Result<(), ReplicaError> {
+    let found = Store::open(directory, owner)?
+        .machine
+        .shared()
+        .read(Pool::digest);
+    if found != digest {
+        let cause = io::Error::other("the state differs from what was written");
+        return Err(ReplicaError::io("verifying", directory)(cause));
+    }
     database::await_closed(&directory.join(database::FOLDER))
 }
 
