@@ -43,7 +43,7 @@ impl Secrets {
 /// An event whose start action fails, which is when the most gets logged.
 fn event(cluster: &Cluster, on_failure: &str, header_value: &str) -> Value {
     json!({
-        "limits": [{"type": "queue", "amount": 9}],
+        "limits": [{"type": "job", "amount": 1}, {"type": "queue", "amount": 9}],
         "on_start": {
             "url": format!("http://{}/hook", cluster.node(1).client),
             "headers": {"x-token": header_value},

@@ -109,7 +109,7 @@ async fn update(client: &Client, changes: &[Assignment]) -> Result<Settings, Com
                 if error.code() == Some(ErrorCode::RevisionConflict)
                     && conflicts < CONFLICTS_MAX =>
             {
-                conflicts += 1
+                conflicts += 1;
             }
             stored => return Ok(stored?),
         }

@@ -93,7 +93,7 @@ pub(crate) fn json_fields(printer: Printer, response: &impl serde::Serialize) ->
     for (name, value) in json.as_object().into_iter().flatten() {
         match value.as_object() {
             Some(inner) => {
-                lines.extend(inner.iter().map(|(key, it)| (format!("{name}.{key}"), it)))
+                lines.extend(inner.iter().map(|(key, it)| (format!("{name}.{key}"), it)));
             }
             None => lines.push((name.clone(), value)),
         }

@@ -8,6 +8,9 @@ use crate::harness::{Cluster, Node, Running, Said, fermata, is_gone, line_of, sa
 
 const ADMIN: &str = "s3cr3t-bootstrap-key-for-the-cli-tests";
 const EXEC: &str = "exec --key k --max 1 --lease-s 9 --if-unreachable run --";
+/// Queues the job until a worker is online.
+const SUBMIT: &str =
+    r#"job submit --limits [{"type":"job","amount":1},{"type":"queue","amount":1}]"#;
 
 fn start() -> Cluster {
     let folder = TempDir::new().expect("a directory");
@@ -90,8 +93,7 @@ fn revocation_stops_a_worker_and_its_job() {
     let mut worker = command(&cluster, &key, "worker --server w -- sh -c");
     worker.arg("echo $$ > pid; exec sleep 600");
     let mut worker = Running::start(&mut worker, cluster.path("worker.log"));
-    let submit = r#"job submit --target w --limits [{"type":"queue","amount":1}]"#;
-    run(&cluster, ADMIN, submit).ends(0, "");
+    run(&cluster, ADMIN, SUBMIT).ends(0, "");
     let pid = line_of(&cluster.path("pid"));
     run(&cluster, ADMIN, "key revoke w").ends(0, "");
     worker.ends(4);
@@ -138,8 +140,7 @@ fn commands_and_helpers_inherit_no_credentials() {
         ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "token=s3cr3t"),
         ("ORDINARY", "inherited"),
     ];
-    let submit = r#"job submit --target w --limits [{"type":"queue","amount":1}]"#;
-    run(&cluster, ADMIN, submit).ends(0, "");
+    run(&cluster, ADMIN, SUBMIT).ends(0, "");
     for (name, line) in [("exec", EXEC), ("worker", "worker --server w --")] {
         let script = format!("echo $$ $PPID > {name}.pids; sleep 600; true");
         let mut command = command(&cluster, ADMIN, line);
@@ -168,7 +169,7 @@ fn the_jobs_of_dev_inherit_no_credentials() {
     let ready: serde_json::Value = wait_for("the ready file", || {
         serde_json::from_slice(&std::fs::read(folder.path().join("ready")).ok()?).ok()
     });
-    let line = r#"job submit --wait end --output json --limits [{"type":"queue","amount":1}]"#;
+    let line = format!("{SUBMIT} --wait end --timeout 30 --output json");
     let mut submit = fermata();
     submit.env("FERMATA_URL", ready["client_url"].as_str().unwrap());
     let job = say(submit.args(line.split(' '))).ends(0, "FERMATA_JOB=");

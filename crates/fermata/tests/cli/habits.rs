@@ -40,10 +40,10 @@ fn the_url_may_come_first_and_lack_a_scheme() {
 #[test]
 fn every_duration_flag_takes_units() {
     let cluster = Cluster::start();
-    let exec = "exec --key k --rate 10/s --wait 1h30m --lease-s 1m30s --grace 5s -- true";
-    on(&cluster, exec).ends(0, "");
-    let job = &cluster.json(&["job", "list"])["items"][0];
-    assert_eq!(job["lease_s"], 90);
+    let exec = "exec --key k --rate 10/s --wait 1h30m --lease-s 1m30s --grace 5s --";
+    let list = [env!("CARGO_BIN_EXE_fermata"), "job", "list", "-o", "json"];
+    let jobs = cluster.json(&[&words(exec)[..], &list].concat());
+    assert_eq!(jobs["items"][0]["lease_s"], 90);
     on(&cluster, "job submit --id later --delay 1h30m").ends(0, "delayed");
     on(&cluster, "job watch later --timeout 1s").ends(7, "after 1 s");
     on(&cluster, "server drain w --wait --timeout 1m").ends(3, "unknown_server");
