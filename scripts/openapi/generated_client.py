@@ -3,7 +3,13 @@
 import os
 
 from generated import AuthenticatedClient, models
-from generated.api.jobs import complete_job, confirm_job, get_job, launch_job
+from generated.api.jobs import (
+    complete_job,
+    confirm_job,
+    explain_job,
+    get_job,
+    launch_job,
+)
 
 client = AuthenticatedClient(os.environ["FERMATA_URL"], os.environ["FERMATA_API_KEY"])
 limits = [
@@ -19,6 +25,7 @@ def launch(job: str) -> models.JobView | models.Problem:
 
 assert launch("first").state == models.JobState.STARTING
 assert launch("second").state == models.JobState.QUEUED
+assert not explain_job.sync("second", client=client).gates[0].open_
 assert launch("third").code == models.ErrorCode.QUEUE_FULL
 for job in ("first", "second"):
     attempt = get_job.sync(job, client=client, wait=models.Wait.START).attempt

@@ -190,7 +190,7 @@ fn query_parameter(name: &str, field: &Value) -> Value {
     }
     match name {
         "limit" if schema.get("maximum").is_none() => {
-            set_range(&mut schema, 1, PAGE_ITEMS_MAX.into())
+            set_range(&mut schema, 1, PAGE_ITEMS_MAX.into());
         }
         "timeout_s" => set_range(&mut schema, 0, WAIT_S_MAX),
         _ => {}

@@ -99,7 +99,13 @@ impl Schemas {
 
     pub(super) fn finish(mut self) -> Value {
         let denial = of::<Denial>(&mut self);
+        let gates = self.0.remove("GateKind").unwrap_or_default();
         let mut all = Value::Object(self.0);
+        // Client generators cannot merge an object with a union, so merge it with each variant.
+        let common = all["GateView"]["allOf"][1].take();
+        let gates = gates["oneOf"].as_array().into_iter().flatten();
+        let gates = Vec::from_iter(gates.map(|gate| json!({"allOf": [gate, common]})));
+        all["GateView"] = json!({"oneOf": gates});
         for (name, tag, required) in LIMITS {
             all[name]["properties"]["type"] = json!({"type": "string", "enum": [tag]});
             all[name]["required"] = json!(required);

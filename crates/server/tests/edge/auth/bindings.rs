@@ -26,7 +26,9 @@ async fn with_events() -> Node {
 
 /// Sends a launch alone and in a batch, dry and for real. `denied` is the field at fault, if any.
 async fn check(node: &Node, key: &str, mut launch: Value, denied: Option<&str>) {
-    launch["executor"] = json!("caller");
+    if launch.get("targets").is_none() {
+        launch["executor"] = json!("caller");
+    }
     for request in ["POST /v1/jobs?dry_run=true", "POST /v1/jobs"] {
         for (body, prefix) in [
             (launch.clone(), ""),

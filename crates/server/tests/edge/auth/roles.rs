@@ -1,5 +1,6 @@
 //! Walks the documented access table, which a unit test keeps equal to the router.
 
+use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -7,7 +8,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::harness::PATIENCE;
 
-/// Each request, and who may send it. Writes and streams get an unknown parameter, so that a
+/// Each request, and who may send it. Writes and downloads get an unknown parameter, so that a
 /// permitted one fails with 400 and has no effect.
 fn requests() -> Vec<(String, &'static str)> {
     let page = include_str!("../../../../../docs/authentication.md");
@@ -21,7 +22,7 @@ fn requests() -> Vec<(String, &'static str)> {
         for (method, needed) in ["GET", "POST", "PUT", "DELETE"].into_iter().zip(cells) {
             let forms = match method {
                 _ if needed.is_empty() => vec![],
-                "GET" if path != "/v1/stream" => {
+                "GET" if !matches!(&*path, "/v1/stream" | "/v1/backup") => {
                     vec![("GET", ""), ("HEAD", ""), ("GET", "?consistency=stale")]
                 }
                 _ => vec![(method, "?unknown=1")],
@@ -50,22 +51,24 @@ async fn every_route_admits_exactly_its_roles_on_leader_and_follower() {
     }
     let requests = requests();
     assert!(requests.len() > 100);
-    for (request, needed) in requests {
+    for (request, needed) in &requests {
+        let mut checks = Vec::new();
         let checks_key = request.contains("GET /v1/session") || request == "HEAD /v1/session";
         for (role, key) in &senders {
-            let expected = match (*role, needed) {
+            let expected = match (*role, *needed) {
                 ("wrong", _) if checks_key => Some(401),
                 (_, "anyone") => None,
                 ("none" | "wrong", _) => Some(401),
                 ("admin", _) | (_, "viewer") => None,
                 _ => (!needed.contains(role)).then_some(403),
             };
-            for node in &nodes {
-                let answer = node.send_as(key, &request, json!({})).await;
+            checks.extend(nodes.iter().map(|node| async move {
+                let answer = node.send_as(key, request, json!({})).await;
                 let denied = Some(answer.status).filter(|it| matches!(it, 401 | 403 | 405 | 500));
                 assert_eq!(denied, expected, "{role}: {request}: {answer:?}");
-            }
+            }));
         }
+        join_all(checks).await;
     }
 }
 
