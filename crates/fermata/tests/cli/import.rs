@@ -124,11 +124,17 @@ fn category_is_kept_only_if_it_is_in_the_input() {
 }
 
 #[test]
+fn missing_id_is_derived_from_the_title() {
+    let said = import(&json!({"id": "", "title": "Sync (EU) 2"})).ends(0, "derived the id");
+    assert_eq!(said.json()["events"][0]["id"], "sync-eu-2");
+}
+
+#[test]
 fn invalid_input_prints_no_definitions() {
     let negative = json!({"id": "e", "limits": [{"type": "job", "enabled": true, "amount": -1}]});
     for (input, error) in [
         (json!([]), "no xyOps events"),
-        (json!({"title": "t"}), "with an id"),
+        (json!({"title": ""}), "with an id"),
         (json!({"id": "e", "limits": 3}), "list of objects"),
         (json!([nightly(), {"id": "nightly"}]), "differs from"),
         (json!([nightly(), negative]), "amount"),

@@ -51,7 +51,7 @@ impl Input {
             for document in Deserializer::from_str(&text).into_iter::<Value>() {
                 let document = document.map_err(|error| invalid_json(&file, &error))?;
                 for (kind, value) in contents(&document) {
-                    input.add(&file, kind, value)?;
+                    input.add(&file, kind, value, format)?;
                 }
             }
         }
@@ -70,7 +70,13 @@ impl Input {
         Ok(input)
     }
 
-    fn add(&mut self, file: &str, kind: &str, value: &Value) -> Result<(), CommandError> {
+    fn add(
+        &mut self,
+        file: &str,
+        kind: &str,
+        value: &Value,
+        format: Format,
+    ) -> Result<(), CommandError> {
         let (kind, items) = match kind {
             "event" | "events" => ("event", &mut self.events),
             "category" | "categories" => ("category", &mut self.categories),
@@ -79,27 +85,42 @@ impl Input {
                 return Ok(());
             }
         };
-        let (Some(fields), Some(id)) = (value.as_object(), value["id"].as_str()) else {
+        let (Some(fields), Some(id)) = (value.as_object(), id_of(value)) else {
             return Err(invalid(
                 file,
                 problem(
                     "id",
-                    format!("expected every {kind} to be an object with an id"),
+                    format!("expected every {kind} to be an object with an id or title"),
                 ),
             ));
         };
-        let place = format!("{file}, {kind} {}", excerpt(id));
-        arguments::id(id).map_err(|allowed| invalid(&place, problem("id", allowed)))?;
-        if let Some(other) = items.get(id).filter(|other| other.fields != *fields) {
+        let place = format!("{file}, {kind} {}", excerpt(&id));
+        let mut fields = fields.clone();
+        if value["id"] != id {
+            warn(format, &format!("{place}: derived the id from the title"));
+            fields.insert("id".into(), id.as_str().into());
+        }
+        arguments::id(&id).map_err(|allowed| invalid(&place, problem("id", allowed)))?;
+        if let Some(other) = items.get(&id).filter(|other| other.fields != fields) {
             return Err(invalid(
                 &place,
                 problem("id", format!("differs from {}", other.place)),
             ));
         }
-        let fields = fields.clone();
-        items.insert(id.to_owned(), Item { place, fields });
+        items.insert(id, Item { place, fields });
         Ok(())
     }
+}
+
+/// Templates and requests that create an event leave the id to xyOps.
+fn id_of(value: &Value) -> Option<String> {
+    if let Some(id) = value["id"].as_str().filter(|id| !id.is_empty()) {
+        return Some(id.to_owned());
+    }
+    let title = value["title"].as_str()?.to_ascii_lowercase();
+    let words = title.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    (!words.is_empty()).then(|| words.join("-"))
 }
 
 /// The objects in a document, each with its kind.
