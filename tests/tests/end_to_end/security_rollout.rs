@@ -91,7 +91,7 @@ async fn rolling_restart(cluster: &mut Cluster, load: &mut Load, flags: &str, sc
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_turns_on_keys_and_tls_without_a_failed_request() {
     let mut cluster = Cluster::start().await;
-    let limits = json!([{"type": "queue", "amount": 10}]);
+    let limits = json!([{"type": "job", "amount": 4}, {"type": "queue", "amount": 10}]);
     cluster
         .define_event("sync", json!({"limits": limits}))
         .await;
