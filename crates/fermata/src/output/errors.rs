@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 
-use fermata_api::problem::{Problem, RetryWith};
+use fermata_api::problem::{ErrorCode, Problem, RetryWith};
 use fermata_client::worker::WorkerError;
 use fermata_client::{ClientError, PermitError};
 use serde_json::json;
@@ -126,6 +126,8 @@ impl CommandError {
     fn with_problem(&self, problem: &Problem, printer: Printer) -> String {
         let title = match self {
             Self::InvalidInput { .. } => self.to_string(),
+            // Its title speaks of a path, but it also covers resources without a code, such as keys.
+            _ if problem.code == ErrorCode::NotFound => "Not found".to_owned(),
             _ => problem.code.title().to_owned(),
         };
         let mut text = format!(

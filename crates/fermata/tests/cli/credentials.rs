@@ -57,7 +57,9 @@ fn keys_are_created_listed_and_revoked() {
         assert!(!said.err.contains(&key));
     }
     run(&cluster, ADMIN, "key revoke app").ends(0, "app revoked");
-    run(&cluster, ADMIN, "key revoke app").ends(3, "app");
+    run(&cluster, ADMIN, "key revoke app")
+        .ends(3, "error: Not found")
+        .ends(3, "app");
     run(&cluster, &key, "job list").ends(4, "authentication failed");
 }
 
