@@ -129,7 +129,7 @@ async fn check_commands(cluster: &Cluster, secrets: &Secrets, app_key: &str) {
             1,
             "",
         ),
-        (app_key, "job show a --output json", 0, "start action"),
+        (app_key, "job show a --output json", 0, r#""code": 125"#),
         (app_key, "event show abort --output json", 0, "x-token"),
         (app_key, "event list --output json", 0, "x-token"),
         (app_key, "exec --key k --max 1 -- env", 0, "FERMATA_PERMIT="),
