@@ -126,7 +126,7 @@ try {
   }
   await page.emulateMedia({ colorScheme: "dark" });
   await button(page, "Use the light theme").waitFor();
-  await page.screenshot({ path: README_IMAGE });
+  await page.locator("#app").screenshot({ path: README_IMAGE, caret: "initial" });
   for (const [name, path, text, action] of directory ? PAGES : []) {
     await visit(page, path);
     if (action) await button(page, action).first().press("Enter");

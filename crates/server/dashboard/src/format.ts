@@ -36,7 +36,7 @@ export const list = (...parts: unknown[]) => parts.filter(Boolean).join(", ");
 export function describeOverride({ amount, count, window_s }: Override) {
   return list(
     amount != null && (amount ? `${number(amount)} at once` : "paused"),
-    count != null && plural(count, "start"),
+    count != null && `rate ${number(count)}`,
     window_s && `${duration(window_s)} window`,
   );
 }

@@ -68,6 +68,16 @@ pageTest(
   },
 );
 
+pageTest(
+  "an expired cookie leads back to the login",
+  { failures: /status of 401/ },
+  async (page, open) => {
+    await open("events");
+    await page.context().clearCookies();
+    await button(page, "Log in").waitFor();
+  },
+);
+
 pageTest("a submitter is offered only its own events", {}, async (page, open) => {
   await cluster.event("mine", {});
   await cluster.event("theirs", {});

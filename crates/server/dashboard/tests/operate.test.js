@@ -120,7 +120,8 @@ pageTest(
     await field(page, "Rate").fill("99999999");
     await button(page, "Save").click();
     await see(page.locator(".field", { has: field(page, "Rate") }), "0 to 1000000");
-    await field(page, "Rate").fill("7");
+    await field(page, "Rate").fill("100");
+    for (const key of ["Home", "Delete", "7"]) await page.keyboard.press(key);
     await button(page, "Save").click();
     await see(page, /^Saved$/);
     const text = await cluster.text("GET", "events/edit");
@@ -129,7 +130,7 @@ pageTest(
     assert.deepEqual(after, {
       ...before,
       revision: after.revision,
-      limits: [{ ...before.limits[0], rate: 7 }],
+      limits: [{ ...before.limits[0], rate: 700 }],
     });
 
     await cluster.event("edit", hourly(8));
@@ -229,6 +230,10 @@ pageTest(
     await button(page, "Save").click();
     await see(page, /^Saved$/);
     assert.equal((await cluster.api("GET", "settings")).retention_s, 7200);
+    await button(page, "Change budget").click();
+    await field(page, "Budget (bytes)").fill(String(2 ** 29));
+    await confirm(page, "Set budget");
+    await see(page, "/ 512");
     await visit(page, "system/audit");
     await see(row(page, "Reset windows"), "bootstrap@");
   },
@@ -247,6 +252,29 @@ pageTest(
     await button(row(page, `Node ${follower.id}`), "Make leader").click();
     await confirm(page, "Make leader");
     await see(row(page, `Node ${follower.id}`), /^Leader$/);
+  },
+);
+
+pageTest("an open override dialog does not undo a concurrent pause", {}, async (page, open) => {
+  await open("pools/cap:contested");
+  await button(page, "Override").click();
+  await field(page, "Rate").fill("5");
+  await cluster.api("PUT", "overrides/cap:contested", { amount: 0 });
+  await see(page, "The override changed");
+  await button(page, "Set override").click();
+  await see(page, "The override changed");
+  assert.deepEqual((await cluster.api("GET", "overrides/cap:contested")).override, { amount: 0 });
+});
+
+pageTest(
+  "a rejected stream is reported with its reason",
+  { failures: /status of 400/ },
+  async (page, open) => {
+    await open("pools");
+    await visit(page, `pools/${"x".repeat(300)}`);
+    await see(page, /rejected live updates: .*pool/);
+    await visit(page, "pools");
+    await gone(page.getByText("Data is stale"));
   },
 );
 

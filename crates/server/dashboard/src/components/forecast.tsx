@@ -6,10 +6,10 @@ function Jobs({ label, ids }: { label: string; ids?: string[] }) {
   return ids?.length ? (
     <small class="actions">
       {label}
-      {ids.slice(0, 5).map((id) => (
+      {ids.slice(0, 2).map((id) => (
         <Link key={id} to="jobs" id={id} />
       ))}
-      {ids.length > 5 && "and others"}
+      {ids.length > 2 && "and others"}
     </small>
   ) : null;
 }

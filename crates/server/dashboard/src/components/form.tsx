@@ -24,7 +24,7 @@ export function Form(props: FormProps) {
   const [failure, setFailure] = useState<ApiError>();
   const [busy, setBusy] = useState(false);
   const [atField, setAtField] = useState(false);
-  const error = failure ?? props.error;
+  const error = busy ? undefined : (failure ?? props.error);
   useLayoutEffect(() => {
     const field = form.current?.querySelector<HTMLElement>("[aria-invalid=true]");
     setAtField(Boolean(field));
@@ -84,6 +84,8 @@ interface FieldProps extends FieldSpec {
 
 export function Field({ name, label, kind, options, hint, value, onChange, ...rest }: FieldProps) {
   const id = useId();
+  // Keeps the zeros of "00" while "100" is edited into "200".
+  const [typed, setTyped] = useState("");
   const error = useContext(FormError);
   const invalid = error?.field?.replace(/\[\d+\]$/, "") === name;
   const note = invalid ? error?.message.replace(`invalid ${name}:`, "Invalid value:") : hint;
@@ -91,11 +93,12 @@ export function Field({ name, label, kind, options, hint, value, onChange, ...re
   const text = {
     ...common,
     ...rest,
-    value: String(value ?? ""),
+    value: typed && Number(typed) === value ? typed : String(value ?? ""),
     spellcheck: false,
     onInput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
       // Anything else is sent as typed, and the server says what is allowed.
       const isInteger = kind === "integer" && /^-?\d{1,15}$/.test(value);
+      setTyped(value);
       onChange(isInteger ? Number(value) : value || undefined);
     },
   };

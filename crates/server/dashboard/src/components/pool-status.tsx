@@ -1,5 +1,5 @@
 import type { Pool } from "../api/types";
-import { describeOverride } from "../format";
+import { describeOverride, words } from "../format";
 import { Badge, Countdown } from "./values";
 
 const WAITS: Record<string, string> = {
@@ -37,11 +37,10 @@ export function PoolStatus({ pool }: { pool: Pool }) {
       {waits_for?.id && <small>by {waits_for.id}</small>}
       {override && (
         <small>
-          {describeOverride(override)}
+          {words(describeOverride(override))}
           {override.expires_at && (
             <>
-              {" "}
-              for <Countdown at={override.expires_at} />
+              , ends in <Countdown at={override.expires_at} />
             </>
           )}
           {override.note && ` · ${override.note}`}

@@ -1,11 +1,11 @@
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { request, toApiError } from "../api/http";
 import { duration, words } from "../format";
 import { useNow } from "../state/clock";
 import { route } from "../state/route";
 import { refreshSession, session } from "../state/session";
-import { heartbeat, resetHeartbeat } from "../state/stream";
+import { heartbeat, rejection, resetHeartbeat, visible } from "../state/stream";
 import { theme, toggleTheme } from "../state/theme";
 import { closeDialog, notify, Overlays } from "./dialog";
 import { Badge } from "./values";
@@ -17,6 +17,12 @@ function useStaleness() {
   const { at, status } = heartbeat.use();
   const silentMs = performance.now() - at;
   const ageMs = silentMs + (status?.age_ms ?? 0);
+  const rejected = rejection.use();
+  // A tab that returns from the background needs a moment to reconnect.
+  const isVisible = visible.use();
+  const shownAt = useMemo(() => performance.now(), [isVisible]);
+  if (!isVisible || performance.now() - shownAt < 1000) return undefined;
+  if (rejected) return { ageMs, reason: `The node rejected live updates: ${rejected.detail}.` };
   if (silentMs > STALE_AFTER_MS)
     return { ageMs, reason: "The node is not responding. Reconnecting…" };
   if (!status?.stale) return undefined;

@@ -1,9 +1,12 @@
 import { useState } from "preact/hooks";
-import { request, resource } from "../api/http";
+import { ApiError, request, resource } from "../api/http";
 import type { Override } from "../api/types";
 import { Confirm, FormDialog } from "../components/dialog";
 import { Fields, integer, type Options, windowOptions } from "../components/form";
 import { inSeconds } from "../state/clock";
+import { useStream } from "../state/stream";
+
+const CONFLICT = new ApiError("The override changed after you opened this. Close and reopen it.");
 
 /** A numeric expiry is in seconds from the time of saving. */
 type Draft = Omit<Override, "expires_at"> & { expires_at?: string | number };
@@ -19,7 +22,12 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
     [86400, "In 1 day"],
   ];
   if (current?.expires_at) expiries.push([current.expires_at, "Keep the current time"]);
-  function save() {
+  // Overrides have no revision, so watch for a concurrent change, such as a pause.
+  const live = useStream(["pool"], { pool: id, limit: 1 }).pool;
+  const changed =
+    live && JSON.stringify(live.row?.override ?? null) !== JSON.stringify(current ?? null);
+  async function save() {
+    if (changed) throw CONFLICT;
     const expiry = draft.expires_at;
     return request("PUT", path, {
       ...draft,
@@ -42,6 +50,7 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
       submit="Set override"
       done="Override set"
       onSubmit={save}
+      error={changed ? CONFLICT : undefined}
       buttons={current && clear}
     >
       <p class="muted">Applies immediately, also to queued jobs. Running jobs continue.</p>

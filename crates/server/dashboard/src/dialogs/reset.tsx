@@ -13,8 +13,8 @@ function Consequence({ starts }: { starts?: number }) {
           : `${plural(starts, "queued job")} may start at once.`}
       </p>
       <p>
-        A reset restores the full allowance now, although the service behind the limit still counts
-        the earlier starts.
+        More may follow as running jobs end. A reset restores the full allowance now, although the
+        service behind the limit still counts the earlier starts.
       </p>
     </>
   );

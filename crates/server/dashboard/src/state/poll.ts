@@ -1,5 +1,6 @@
 import { useEffect, useState } from "preact/hooks";
 import { type ApiError, get, toApiError } from "../api/http";
+import { refreshSession } from "./session";
 import { createStore } from "./store";
 import { visible } from "./stream";
 
@@ -24,6 +25,8 @@ export function usePoll<T>(path: string, load: (path: string) => Promise<T> = ge
         (error) => ({ error: toApiError(error) }),
       );
       if (!active) return;
+      // The cookie can expire while the stream stays open.
+      if (result.error?.status === 401 && path !== "session") refreshSession().catch(() => {});
       setState((old) => ({ ...(old.path === path ? old : { path }), ...result }));
       // Expensive reads are repeated less often.
       const pause = result.error ? 0 : 5 * (performance.now() - began);

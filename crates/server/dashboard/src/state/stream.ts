@@ -13,10 +13,21 @@ export const heartbeat = createStore<{ at: number; status?: StreamStatus }>({ at
 
 export const resetHeartbeat = () => heartbeat.set({ at: performance.now() });
 
+/** Why the node rejects a stream, if it does. */
+export const rejection = createStore<{ url: string; detail: string } | undefined>(undefined);
+
+/** EventSource hides error responses, so this repeats the request to read one. */
+async function diagnose(url: string, signal: AbortSignal) {
+  const response = await fetch(url, { signal });
+  if (response.status === 401) return refreshSession();
+  if (response.ok) return response.body?.cancel();
+  const { detail } = (await response.json()) as { detail: string };
+  rejection.set({ url, detail });
+}
+
 // Browsers allow six connections per host, so background tabs release theirs.
 export const visible = createStore(!document.hidden);
 document.addEventListener("visibilitychange", () => {
-  resetHeartbeat();
   visible.set(!document.hidden);
 });
 
@@ -30,6 +41,8 @@ export function useStream<K extends keyof Topics>(topics: K[], query: Query = {}
     let source: EventSource | undefined;
     let timer = 0;
     let failures = 0;
+    const closed = new AbortController();
+    const clearRejection = () => rejection.get()?.url === url && rejection.set(undefined);
     const reconnectIn = (ms: number) => {
       clearTimeout(timer);
       timer = setTimeout(connect, ms);
@@ -41,6 +54,7 @@ export function useStream<K extends keyof Topics>(topics: K[], query: Query = {}
       source.addEventListener("status", (event: MessageEvent<string>) => {
         const status = JSON.parse(event.data) as StreamStatus;
         failures = 0;
+        clearRejection();
         syncClock(status.now);
         heartbeat.set({ at: performance.now(), status });
         reconnectIn(SILENCE_MS_MAX);
@@ -51,15 +65,17 @@ export function useStream<K extends keyof Topics>(topics: K[], query: Query = {}
         });
       }
       source.onerror = () => {
+        const rejected = source?.readyState === EventSource.CLOSED;
         source?.close();
         reconnectIn(Math.min(1000 * ++failures, RETRY_MS_MAX));
-        // EventSource hides the status code, so ask whether the session has ended.
-        // If the node is down, the stale banner reports it.
-        refreshSession().catch(() => {});
+        if (rejected) diagnose(url, closed.signal).catch(clearRejection);
+        else clearRejection();
       };
     }
     connect();
     return () => {
+      closed.abort();
+      clearRejection();
       clearTimeout(timer);
       source?.close();
     };

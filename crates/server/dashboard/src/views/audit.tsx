@@ -4,9 +4,9 @@ import { type Column, PagedTable } from "../components/table";
 import { Badge, Time } from "../components/values";
 import { words } from "../format";
 
-function action({ operation, action, target }: AuditEntry) {
+function action({ operation, action }: AuditEntry) {
   // Key changes are recorded as `put_settings`, which older clients understand.
-  const name = operation ?? (target?.startsWith("key:") ? "change_key" : action);
+  const name = operation ?? action;
   return <Badge>{words(name.replace(/^put_/, "save_"))}</Badge>;
 }
 

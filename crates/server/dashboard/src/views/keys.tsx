@@ -14,7 +14,7 @@ import { Card, Empty } from "../components/layout";
 import { byId, type Column, PagedTable } from "../components/table";
 import { Badge, Time } from "../components/values";
 import { list, words } from "../format";
-import { inSeconds } from "../state/clock";
+import { serverNow } from "../state/clock";
 import { session } from "../state/session";
 
 const COLUMNS: Column<ApiKey>[] = [
@@ -100,19 +100,28 @@ interface Draft {
 
 const split = (text?: string) => text?.split(",").map((item) => item.trim());
 
+function newSecret() {
+  const bytes = [...crypto.getRandomValues(new Uint8Array(32))];
+  return `fermata_${bytes.map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+}
+
 function NewKeyDialog() {
+  // A fixed secret and expiry make it safe to submit again after a lost response.
+  const [secret] = useState(newSecret);
+  const [openedAt] = useState(serverNow);
   const [draft, setDraft] = useState<Draft>({ role: "viewer" });
   const submitter = draft.role === "submitter";
   const worker = draft.role === "worker";
   async function create() {
     const { events, capacity_keys, limits, server, expires_at, ...rest } = draft;
-    const { data } = await request<{ secret: string }>("POST", "keys", {
+    await request("POST", "keys", {
+      secret,
       ...rest,
       ...(submitter && { events: split(events), capacity_keys: split(capacity_keys), limits }),
       ...(worker && { server }),
-      expires_at: expires_at && inSeconds(expires_at * 86400),
+      expires_at: expires_at && new Date(openedAt + expires_at * 86_400_000),
     });
-    dialog.set(<SecretDialog secret={data.secret} />);
+    dialog.set(<SecretDialog secret={secret} />);
   }
   const many = { placeholder: "Any", hint: "Separated by commas" };
   return (

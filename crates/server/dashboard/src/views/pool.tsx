@@ -62,10 +62,11 @@ function Charts({ history, row }: Topics["pool"]) {
     { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
     { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
   ];
+  const rate = row?.window ?? row?.limits.rate;
   // One sample per second says nothing about a one-second window.
-  if ((row?.window ?? row?.limits.rate)?.window_s !== 1) {
+  if (rate?.window_s !== 1) {
     series.unshift({
-      label: "Starts in window",
+      label: rate?.style === "token_bucket" ? "Tokens used" : "Starts in window",
       values: history.used,
       tone: "info",
       shape: "area",

@@ -1,8 +1,14 @@
+import { useState } from "preact/hooks";
+import { request } from "../api/http";
 import type { Limit } from "../api/types";
+import { DialogButton, FormDialog } from "../components/dialog";
 import { DocumentForm } from "../components/document-form";
 import { Fields, integer } from "../components/form";
 import { Card } from "../components/layout";
 import { LimitEditor } from "../components/limit-editor";
+import { Usage } from "../components/values";
+import { usePoll } from "../state/poll";
+import { useIsAdmin } from "../state/session";
 
 interface Settings {
   universal_limits: { default: Limit[]; workflow: Limit[] };
@@ -55,6 +61,61 @@ function editor(settings: Settings, onChange: (settings: Settings) => void) {
   );
 }
 
+function BudgetDialog({ bytes }: { bytes: number }) {
+  const [draft, setDraft] = useState({ budget_bytes: bytes });
+  return (
+    <FormDialog
+      title="Memory budget"
+      submit="Set budget"
+      done="Budget set"
+      onSubmit={() => request("PUT", "settings/memory", draft)}
+    >
+      <p>
+        Above the budget, the oldest finished jobs are removed. Launches are rejected once
+        unfinished jobs fill it.
+      </p>
+      <Fields
+        value={draft}
+        onChange={setDraft}
+        specs={{ budget_bytes: integer("Budget (bytes)") }}
+      />
+    </FormDialog>
+  );
+}
+
+function Memory() {
+  const admin = useIsAdmin();
+  const { data } = usePoll<{ budget_bytes?: number; used_bytes: number }>("settings/memory");
+  // Clusters on state format 1 have no budget.
+  if (!data?.budget_bytes) return null;
+  const mebibytes = (bytes: number) => Math.ceil(bytes / 2 ** 20);
+  return (
+    <Card
+      title="Job memory (MiB)"
+      aside={
+        admin && (
+          <DialogButton label="Change budget">
+            <BudgetDialog bytes={data.budget_bytes} />
+          </DialogButton>
+        )
+      }
+    >
+      <div class="body">
+        <Usage
+          label="Job memory"
+          value={mebibytes(data.used_bytes)}
+          max={mebibytes(data.budget_bytes)}
+        />
+      </div>
+    </Card>
+  );
+}
+
 export function SettingsView() {
-  return <DocumentForm path="settings">{editor}</DocumentForm>;
+  return (
+    <>
+      <DocumentForm path="settings">{editor}</DocumentForm>
+      <Memory />
+    </>
+  );
 }

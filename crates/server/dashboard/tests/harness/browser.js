@@ -9,7 +9,7 @@ export function launchBrowser() {
     .flatMap((directory) => ["chromium", "chromium-browser"].map((name) => join(directory, name)))
     .find(existsSync);
   assert(executablePath, "chromium not found on PATH");
-  return chromium.launch({ executablePath });
+  return chromium.launch({ executablePath, args: ["--disable-gpu"] });
 }
 
 /** Opens a page with its own cookies, and collects its console errors. */

@@ -63,7 +63,8 @@ export class Cluster {
           `--ready-file=${data}.json`,
           "--listen=127.0.0.1:0",
           "--peer-listen=127.0.0.1:0",
-          "--profile=standard",
+          // Slow timers avoid unplanned elections on a busy machine.
+          "--profile=wan",
           origin,
           ...flags,
         ],
