@@ -9,6 +9,7 @@ use fermata_client::{Client, ClientError};
 
 use super::apply::found;
 use super::batch::for_each;
+use super::import::{self, ImportArgs};
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
 use crate::config::definitions::{self, Definition, Entry};
@@ -61,6 +62,8 @@ Examples:
         #[arg(short, long = "file", value_name = "FILE", required = true)]
         file: Vec<PathBuf>,
     },
+    /// Convert events from another system into a file for `fermata apply`
+    Import(ImportArgs),
     /// List events
     List(ListArgs),
     /// Show one event
@@ -95,6 +98,7 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
     block_on(async {
         match &args.action {
             EventAction::Apply { file } => apply(&client, file, printer).await,
+            EventAction::Import(args) => import::run(args, printer),
             EventAction::List(list) => show_list(&client, list, printer).await,
             EventAction::Show { id } => {
                 let event = client.event(id).await?;

@@ -16,7 +16,7 @@ use crate::output::logging::warn;
 use crate::output::printer::{Printer, print};
 use crate::process::runtime::block_on;
 
-/// What the server shows instead of a header value, except to admins.
+/// What the server shows instead of a query or header value, except to admins.
 pub(super) const REDACTED: &str = "<redacted>";
 
 #[derive(Debug, clap::Args)]
@@ -61,9 +61,10 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
         for event in &mut export.events {
             event.revision = None;
         }
-        let mut actions = export.events.iter().filter_map(|it| it.on_start.as_ref());
-        if actions.any(|action| action.headers.values().any(|value| value == REDACTED)) {
-            let message = "start action headers are redacted; export with an admin key to get them";
+        let actions = export.events.iter().filter_map(|it| it.on_start.as_ref());
+        let mut secrets = actions.flat_map(|action| action.headers.values().chain([&action.url]));
+        if secrets.any(|value| value.ends_with(REDACTED)) {
+            let message = "start action secrets are redacted; export with an admin key to get them";
             warn(printer.format, message);
         }
         print(&args.format.render(&export)?)

@@ -6,6 +6,7 @@
 use fermata_api::events::{Category, Event};
 use fermata_api::problem::Problem;
 use fermata_api::settings::Settings;
+pub use fermata_pool::format::HTTPS_START_ACTIONS;
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 use fermata_pool::query::Stored;
 

@@ -2,10 +2,10 @@
 
 mod plan;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use diffy::DiffOptions;
+use fermata_api::events::StartAction;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
@@ -24,8 +24,8 @@ use crate::text::{json_name, printable};
 A file has one event, a list of events, or any of the sections `events`, `categories`, `settings`
 and `memory`, as `fermata export` writes them.
 
-Everything is validated before the first change. Each definition replaces the stored one, so omitted
-fields get their defaults. Definitions that are not in the files are kept.
+Everything but the nodes' --start-action-hosts is checked before the first change. Each definition
+replaces the stored one, so omitted fields get their defaults. Other definitions are kept.
 
 Examples:
   fermata apply -f cluster.yaml --dry-run
@@ -102,15 +102,12 @@ async fn write(client: &Client, mut change: Change) -> Result<(), ClientError> {
     }
 }
 
-/// A unified diff in YAML. Header values are hidden, because dry runs end up in CI logs.
+/// A unified diff in YAML. Secrets are hidden, because dry runs end up in CI logs.
 fn diff(mut change: Change) -> Result<String, CommandError> {
-    let stored = change.old.as_mut().and_then(headers);
-    for (name, value) in headers(&mut change.new).into_iter().flatten() {
-        let is_same = stored.as_ref().and_then(|it| it.get(name)) == Some(&*value);
-        *value = if is_same { REDACTED } else { "<new value>" }.to_owned();
-    }
-    for (_, value) in stored.into_iter().flatten() {
-        REDACTED.clone_into(value);
+    let stored = change.old.as_mut().and_then(action);
+    let known = stored.as_deref().cloned();
+    for action in stored.into_iter().chain(action(&mut change.new)) {
+        hide_secrets(action, known.as_ref());
     }
     let old = change
         .old
@@ -124,9 +121,22 @@ fn diff(mut change: Change) -> Result<String, CommandError> {
     Ok(patch.to_string())
 }
 
-fn headers(definition: &mut Definition) -> Option<&mut BTreeMap<String, String>> {
+fn action(definition: &mut Definition) -> Option<&mut StartAction> {
     match definition {
-        Definition::Event(event) => Some(&mut event.on_start.as_mut()?.headers),
+        Definition::Event(event) => event.on_start.as_mut(),
         _ => None,
+    }
+}
+
+/// Replaces the query and header values, showing only whether they differ from the stored ones.
+fn hide_secrets(action: &mut StartAction, stored: Option<&StartAction>) {
+    let mask = |is_same| if is_same { REDACTED } else { "<new value>" };
+    for (name, value) in &mut action.headers {
+        let old = stored.and_then(|stored| stored.headers.get(name));
+        *value = mask(old == Some(&*value)).to_owned();
+    }
+    if let Some((base, query)) = action.url.split_once('?') {
+        let old = stored.and_then(|stored| Some(stored.url.split_once('?')?.1));
+        action.url = format!("{base}?{}", mask(old == Some(query)));
     }
 }

@@ -6,6 +6,7 @@ use fermata_api::events::Event;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
+use fermata_server::normalize::HTTPS_START_ACTIONS;
 use serde::Serialize;
 
 use crate::config::definitions::{Definition, Entry, Kind, Name, all_valid};
@@ -37,6 +38,8 @@ pub(super) async fn plan(
     reject_duplicates(&entries)?;
     entries.sort_by_cached_key(|entry| entry.definition.name().kind);
     let mut params_bytes_max = client.settings().await?.params_bytes_max;
+    // A released node has no such route.
+    let state_format = found(client.cluster_format().await)?.map_or(1, |view| view.format);
     let mut categories = BTreeSet::new();
     let mut changes = Vec::new();
     for Entry { definition, origin } in entries {
@@ -53,7 +56,7 @@ pub(super) async fn plan(
         let old = fetch(client, &definition.name()).await?;
         let change = compare(old, definition).and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
-                check_event(event, &categories, params_bytes_max).map(|()| change)
+                check_event(event, &categories, params_bytes_max, state_format).map(|()| change)
             }
             _ => Ok(change),
         });
@@ -127,6 +130,7 @@ fn check_event(
     event: &Event,
     categories: &BTreeSet<String>,
     params_bytes_max: u64,
+    state_format: u32,
 ) -> Result<(), Problem> {
     let invalid = |field: &str, detail: String| {
         Problem::new(ErrorCode::InvalidRequest, detail).with_field(field)
@@ -136,6 +140,12 @@ fn check_event(
     {
         let detail = format!("category {id:?} is neither in the cluster nor in the files");
         return Err(invalid("category", detail));
+    }
+    let url = event.on_start.as_ref().map_or("", |action| &action.url);
+    if url.starts_with("https://") && state_format < HTTPS_START_ACTIONS {
+        let detail =
+            format!("https needs format {HTTPS_START_ACTIONS}; see `fermata cluster status`");
+        return Err(invalid("on_start.url", detail));
     }
     let bytes = event.params.as_ref().map_or(0, |it| it.as_json().len());
     if bytes as u64 > params_bytes_max {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Said};
+use crate::harness::{Cluster, Node, Said};
 
 const INPUTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/definitions/inputs");
 const COMMANDS: [&[&str]; 2] = [&["apply"], &["event", "apply"]];
@@ -10,7 +10,7 @@ const EVERYTHING: &str = r#"{
   "events": [
     {"id": "exact", "params": {"big": 123456789012345678901234567890, "none": null, "price": 1.50}},
     {"id": "007", "title": "no", "category": "c", "params": {"z": [1.0, "1e3", "a\n"], "a": {}},
-     "on_start": {"url": "http://hook.invalid/", "headers": {"x-token": "s3cr3t"}}},
+     "on_start": {"url": "http://hook.invalid/?s3cr3t", "headers": {"x-token": "s3cr3t"}}},
     {"id": "flow", "title": "", "type": "workflow", "nodes": [{"id": "n", "event": "exact"}]}
   ],
   "categories": [{"id": "c", "limits": [{"type": "job", "amount": 5}]}],
@@ -191,4 +191,17 @@ fn the_documented_example_applies_and_can_be_disabled() {
     cluster
         .run(&["apply", "-f", &file])
         .ends(0, "sync unchanged");
+}
+
+#[test]
+fn what_needs_a_newer_format_is_found_before_the_first_change() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start(folder.path(), 1, &["--bootstrap", "--hold-format"]);
+    let cluster = Cluster { folder, node };
+    let before = cluster.run(&["export"]).ends(0, "settings").out;
+    let https = "- id: a\n- {id: b, on_start: {url: 'https://hook.invalid/'}}";
+    for text in [EVERYTHING, https] {
+        apply(&cluster, "file", text).ends(4, "needs format 2");
+    }
+    assert_eq!(cluster.run(&["export"]).out, before);
 }
