@@ -62,6 +62,36 @@ async fn send(
     request: Request<Bytes>,
 ) -> Result<Response<Bytes>, HttpError> {
     let (parts, body) = client.request(request.map(Full::new)).await?.into_parts();
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
-    Ok(Response::from_parts(parts, body.to_bytes()))
+    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+    // The status decides. Retrying after a broken body would duplicate accepted spans.
+    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    Ok(Response::from_parts(parts, body))
+}
+
+#[cfg(test)]
+mod tests {
+    use fermata_tls::Trust;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_success_with_a_truncated_body_is_a_success() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert_ne!(stream.read(&mut [0; 1024]).await.unwrap(), 0);
+            let response = b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n";
+            stream.write_all(response).await.unwrap();
+        });
+        let settings = Settings {
+            timeout: Duration::from_secs(30),
+            trust: Trust::system(),
+        };
+        let client = CollectorClient::new(&settings, Handle::current());
+        let request = Request::post(url).body(Bytes::new()).unwrap();
+        assert_eq!(client.send_bytes(request).await.unwrap().status(), 200);
+    }
 }

@@ -55,7 +55,9 @@ impl Settings {
         if let Some((name, url)) = endpoint
             && !is_http_url(&url)
         {
-            return Err(invalid(name, url, "expected an http:// or https:// URL"));
+            // Not quoted, because it may hold credentials.
+            let message = format!("invalid {name}: expected an http:// or https:// URL");
+            return Err(CommandError::Usage(message));
         }
         if let Some((name, given)) = first(names!("PROTOCOL"))
             && !given.eq_ignore_ascii_case("http/protobuf")
