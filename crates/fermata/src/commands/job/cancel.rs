@@ -22,7 +22,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
        fermata job cancel [OPTIONS] <--pool <POOL>|--event <EVENT>>",
     after_help = "\
 --pool and --event cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
-launched meanwhile are kept. If the command is interrupted, run it again.
+launched meanwhile are kept. A queued job that starts during its step is stopped; to avoid that,
+first pause the pool with an override. If the command is interrupted, run it again.
 
 Examples:
   fermata job cancel import-7 import-8
