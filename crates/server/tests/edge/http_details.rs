@@ -102,22 +102,23 @@ async fn an_unknown_outcome_names_the_generated_ids() {
             (job.clone(), "/job_id"),
             (json!({"jobs": vec![&job; 20]}), "/job_ids/19"),
         ] {
-            // Repeats until a launch both times out and commits.
+            // Searches for a deadline that falls between the proposal and its commit.
+            let timeout_ms = std::cell::Cell::new(1_u64);
             let launched = harness::until("a job with the reported id", || async {
-                let mut ids = Vec::new();
-                for timeout_ms in ["0", "1", "2", "4"] {
-                    let headers = [("fermata-timeout-ms", timeout_ms)];
-                    let answer = node
-                        .json(Method::POST, "/v1/jobs", &headers, body.clone())
-                        .await;
-                    if answer.outcome().1 == "unknown_outcome" {
-                        ids.push(answer.json().pointer(pointer).unwrap().clone());
-                    }
-                }
-                node.post("/v1/jobs", job.clone()).await;
-                let found = node
-                    .get(&format!("/v1/jobs/{}", ids.last()?.as_str()?))
+                let tried = timeout_ms.replace(timeout_ms.get() * 3 / 2 + 1);
+                let text = tried.to_string();
+                let headers = [("fermata-timeout-ms", text.as_str())];
+                let answer = node
+                    .json(Method::POST, "/v1/jobs", &headers, body.clone())
                     .await;
+                if answer.outcome().1 != "unknown_outcome" {
+                    timeout_ms.set(tried / 2);
+                    return None;
+                }
+                let problem = answer.json();
+                let id = problem.pointer(pointer).unwrap().as_str().unwrap();
+                node.post("/v1/jobs", job.clone()).await;
+                let found = node.get(&format!("/v1/jobs/{id}")).await;
                 (found.status == 200).then(|| found.json())
             })
             .await;
