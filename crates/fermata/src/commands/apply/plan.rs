@@ -58,6 +58,10 @@ pub(super) async fn plan(
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
                 check_event(event, &categories, params_bytes_max, state_format).map(|()| change)
             }
+            Definition::Memory(_) if change.old.is_none() => {
+                let detail = "a memory budget needs format 2; see `fermata cluster status`";
+                Err(Problem::new(ErrorCode::InvalidRequest, detail))
+            }
             _ => Ok(change),
         });
         changes.push(change.map_err(|problem| origin.rejected(problem)));
