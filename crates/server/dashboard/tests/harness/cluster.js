@@ -63,8 +63,7 @@ export class Cluster {
           `--ready-file=${data}.json`,
           "--listen=127.0.0.1:0",
           "--peer-listen=127.0.0.1:0",
-          // Slow timers avoid unplanned elections on a busy machine.
-          "--profile=wan",
+          "--profile=standard",
           origin,
           ...flags,
         ],
