@@ -35,7 +35,13 @@ pub(crate) struct CertsArgs {
     dir: PathBuf,
     /// A node and its DNS names or IP addresses; the hosts default to NAME, or with --renew to the
     /// current ones
-    #[arg(long, required = true, num_args = 1.., value_name = "NAME[=HOST,…]", value_parser = parse_node)]
+    #[arg(
+        long,
+        required = true,
+        num_args = 1..,
+        value_name = "NAME[=HOST,…]",
+        value_parser = parse_node
+    )]
     node: Vec<Node>,
     /// Lifetime of the node certificates, 1 to 3650
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]

@@ -66,7 +66,12 @@ pub(crate) struct PartialSettings {
     pub(crate) heartbeat_ms: Option<u64>,
     /// Election timeout, four heartbeats to 10000; a failover takes about twice as long [default:
     /// from --profile]
-    #[arg(long, env = "FERMATA_ELECTION_TIMEOUT_MS", value_name = "MS", value_parser = milliseconds)]
+    #[arg(
+        long,
+        env = "FERMATA_ELECTION_TIMEOUT_MS",
+        value_name = "MS",
+        value_parser = milliseconds
+    )]
     pub(crate) election_timeout_ms: Option<u64>,
     /// Timeout for connecting to a peer, two heartbeats to 30000 [default: from --profile]
     #[arg(long, env = "FERMATA_CONNECT_TIMEOUT_MS", value_name = "MS", value_parser = milliseconds)]
