@@ -186,7 +186,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Demo(args) => demo::run(&args, printer),
         Command::Dev(args) => dev::run(args, printer),
         Command::Serve(args) => serve::run(args, printer),
-        Command::Worker(args) => worker::run(&args),
+        Command::Worker(args) => worker::run(args),
         Command::Apply(args) => apply::run(&args, printer),
         Command::Export(args) => export::run(&args, printer),
         Command::Event(args) => event::run(&args, printer),

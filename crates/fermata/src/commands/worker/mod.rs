@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
-use fermata_api::problem::ErrorCode;
 use fermata_api::servers::ServerBody;
 use fermata_client::Client;
 use fermata_client::worker::{Departure, Worker, WorkerOptions};
@@ -134,44 +133,21 @@ pub(crate) struct WorkerArgs {
     command: Vec<OsString>,
 }
 
-pub(crate) fn run(args: &WorkerArgs) -> Result<(), CommandError> {
+pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     let _log = args.log.start()?;
     check_executable(&args.command)?;
     raise_open_file_limit();
     open_files::check_available()?;
-    let is_replaced =
-        |error: &CommandError| error.problem().map(|it| it.code) == Some(ErrorCode::WrongCluster);
-    block_on(async {
-        let mut signals = ShutdownSignals::new()?;
-        loop {
-            // A replacement is reported only once the lease has expired, so no job is running.
-            let mut signal_count = 0;
-            match Box::pin(session(args, &mut signals, &mut signal_count)).await {
-                Err(error) if signal_count == 0 && is_replaced(&error) => {
-                    warn!("the cluster was replaced; registering with the new one");
-                }
-                ended => return ended,
-            }
-        }
-    })
-}
-
-/// Works for one cluster: the first that responds.
-async fn session(
-    args: &WorkerArgs,
-    signals: &mut ShutdownSignals,
-    signal_count: &mut u32,
-) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     let journal = args.journal.as_deref().map(Journal::open).transpose()?;
     let body = ServerBody {
-        groups: args.groups.clone(),
+        groups: args.groups,
         max_jobs: args.max_jobs,
         ..ServerBody::default()
     };
     let execution = Execution {
-        server: args.server.clone(),
-        spawner: Spawner::new(args.command.clone(), args.grace.time(), Watchdog::start()?),
+        server: args.server,
+        spawner: Spawner::new(args.command, args.grace.time(), Watchdog::start()?),
         journal,
         fatal_error: watch::Sender::default(),
     };
@@ -185,29 +161,33 @@ async fn session(
     };
     let worker = client.worker(options);
     let handle = worker.handle();
-    let mut working = std::pin::pin!(work(&client, worker, body, execution));
-    loop {
-        let signal = tokio::select! {
-            worked = &mut working => return worked,
-            signal = signals.next() => signal,
-        };
-        *signal_count = signal_count.saturating_add(1);
-        match *signal_count {
-            1 => {
-                info!(signal, "draining; signal again to kill running jobs");
-                notify::stopping();
-                handle.drain();
+    block_on(async {
+        let mut signals = ShutdownSignals::new()?;
+        let mut working = std::pin::pin!(work(&client, worker, body, execution));
+        let mut signal_count = 0_u32;
+        loop {
+            let signal = tokio::select! {
+                worked = &mut working => return worked,
+                signal = signals.next() => signal,
+            };
+            signal_count = signal_count.saturating_add(1);
+            match signal_count {
+                1 => {
+                    info!(signal, "draining; signal again to kill running jobs");
+                    notify::stopping();
+                    handle.drain();
+                }
+                2 => {
+                    warn!(
+                        signal,
+                        "killing running jobs; signal again to exit immediately"
+                    );
+                    handle.kill();
+                }
+                _ => return Err(CommandError::Interrupted),
             }
-            2 => {
-                warn!(
-                    signal,
-                    "killing running jobs; signal again to exit immediately"
-                );
-                handle.kill();
-            }
-            _ => return Err(CommandError::Interrupted),
         }
-    }
+    })
 }
 
 /// Registers the server and executes jobs until a handle or the cluster stops the worker. Capacity
