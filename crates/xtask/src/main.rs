@@ -70,5 +70,15 @@ fn cargo(root: &Path, arguments: &[&str]) -> Command {
         .current_dir(root)
         .args(arguments)
         .env("CARGO_TERM_COLOR", "never");
+    for (name, _) in env::vars_os() {
+        if name.to_str().is_some_and(is_package_variable) {
+            command.env_remove(name);
+        }
+    }
     command
+}
+
+/// `cargo run` sets these for xtask. A nested cargo that inherits them rebuilds `ring`.
+fn is_package_variable(name: &str) -> bool {
+    name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
 }

@@ -26,7 +26,10 @@ pub(super) fn for_test(binary: impl AsRef<OsStr>) -> Command {
 /// A command that also runs cargo, which may need the user's proxy and toolchain settings.
 pub(super) fn for_build_and_test(binary: impl AsRef<OsStr>) -> Command {
     filtered(binary, |name| {
-        !(name.starts_with("FERMATA_") || name.starts_with("RUST_TEST_") || name == "RUST_LOG")
+        !(name.starts_with("FERMATA_")
+            || name.starts_with("RUST_TEST_")
+            || name == "RUST_LOG"
+            || crate::is_package_variable(name))
     })
 }
 

@@ -33,6 +33,9 @@ pub(super) const REQUIREMENTS: &[(Group, &[&str])] = &[
             // faketime
             "tests/end_to_end clocks::",
             "tests/end_to_end chaos::clocks_that_step",
+            // openssl, curl
+            "crates/fermata/cli certificates::a_running_node",
+            "crates/fermata/cli certificates::certificates_are",
             // script
             "crates/fermata/cli exec::a_command_beside_a_terminal",
             "crates/fermata/cli exec::at_a_terminal",
@@ -96,7 +99,10 @@ impl Group {
             Self::DocTests => ("doc-tests", "examples in doc comments"),
             Self::Simulation => ("simulation", "7 simulation seeds"),
             Self::Cases => ("cases", "JSON scenarios of the pool"),
-            Self::Tools => ("tools", "tests that need strace, faketime or script"),
+            Self::Tools => (
+                "tools",
+                "tests that need strace, faketime, script, openssl or curl",
+            ),
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
             Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
             Self::Dashboard => ("dashboard", "lints and browser tests (npm, chromium)"),

@@ -66,6 +66,7 @@ const LOADS: &[(Load, &[&str])] = &[
         Load::Busy,
         &[
             "crates/fermata/cli nodes::connections_leave",
+            "crates/fermata/cli recovery::",
             "crates/replica/cluster ",
             "crates/replica/store damage::",
             "crates/replica/store killed::",
@@ -75,6 +76,8 @@ const LOADS: &[(Load, &[&str])] = &[
             "tests/end_to_end demo::",
             "tests/end_to_end inspect::a_snapshot",
             "tests/end_to_end members::a_cluster_grows",
+            "tests/end_to_end secrets::",
+            "tests/end_to_end security_rollout::",
             "tests/end_to_end snapshots::",
             "tests/end_to_end store::killed_at",
             "tests/end_to_end workers::",
