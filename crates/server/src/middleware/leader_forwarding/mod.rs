@@ -224,17 +224,11 @@ impl RoutedRequest<'_> {
             let value = HeaderValue::from(left_ms);
             self.call.headers.insert(headers::TIMEOUT_MS, value);
         }
-        let mut leadership = self.app.replica.leadership();
-        let is_another = |now: &Leadership| match now {
-            Leadership::Leader { .. } => true,
-            Leadership::Follower { leader: now } => now.node != leader.node,
-            Leadership::Unknown => false,
-        };
         let waits = self.mode == ResponseMode::LongPoll || self.is_read;
         let answer = tokio::select! {
             answer = self.app.replica.forward(self.call.encode(), deadline) => answer,
             // The previous leader may be frozen and never respond.
-            Ok(_) = leadership.wait_for(is_another), if waits => {
+            () = replaced(self.app, leader), if waits => {
                 return match self.is_read {
                     true => Attempt::Retry(self.app.no_leader().into_response()),
                     // The poll's reports may have been committed.
@@ -280,6 +274,20 @@ impl RoutedRequest<'_> {
         };
         Attempt::Done(response)
     }
+}
+
+/// Resolves once `leader` has a successor and has had time to say so itself. After a transfer its
+/// own response is more precise than an unknown outcome.
+async fn replaced(app: &AppState, leader: &Member) {
+    const GRACE: Duration = Duration::from_millis(200);
+    let is_another = |now: &Leadership| match now {
+        Leadership::Leader { .. } => true,
+        Leadership::Follower { leader: now } => now.node != leader.node,
+        Leadership::Unknown => false,
+    };
+    // An error means that the replica has stopped, so no response will come either.
+    drop(app.replica.leadership().wait_for(is_another).await);
+    tokio::time::sleep(GRACE + app.replica.timers().round_trip_max()).await;
 }
 
 /// Tells the leader who sent the request. An older leader reads only the actor.
