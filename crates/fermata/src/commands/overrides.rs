@@ -10,6 +10,7 @@ use super::impact::{Impact, unless_refused};
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::pool;
 use crate::config::duration::seconds;
+use crate::config::rate::{Rate, rate};
 use crate::config::remote::RemoteArgs;
 use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
@@ -52,7 +53,7 @@ enum OverrideAction {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group = ArgGroup::new("size").required(true).multiple(true).args(["count", "window_s", "amount"]),
+    group = ArgGroup::new("size").required(true).multiple(true).args(["rate", "count", "window_s", "amount"]),
     after_help = "\
 Examples:
   fermata override set cap:salesforce --amount 0 --until 14:00   # block this key until 14:00
@@ -62,6 +63,9 @@ struct SetArgs {
     /// Pool or rate bucket id
     #[arg(value_parser = pool)]
     id: String,
+    /// Sets both the count and the window, such as 10/s or 100/m
+    #[arg(long, value_name = "STARTS/WINDOW", value_parser = rate, conflicts_with_all = ["count", "window_s"])]
+    rate: Option<Rate>,
     /// Starts per window, and burst size; 0 blocks all jobs that use the rate
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
@@ -111,8 +115,8 @@ struct SetResult {
 async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
     let id = &args.id;
     let body = Override {
-        count: args.count,
-        window_s: args.window_s,
+        count: args.rate.map(|it| it.starts).or(args.count),
+        window_s: args.rate.map(|it| it.window_s).or(args.window_s),
         amount: args.amount,
         expires_at: args.expiry.timestamp()?,
         note: args.note.clone(),
@@ -122,8 +126,8 @@ async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), Co
         .view
         .as_ref()
         .is_some_and(|it| it.in_use && !it.has_rate);
-    if lacks_rate && (args.count.is_some() || args.window_s.is_some()) {
-        let advice = "--count and --window-s have no effect; use --amount";
+    if lacks_rate && (body.count.is_some() || body.window_s.is_some()) {
+        let advice = "--rate, --count and --window-s have no effect; use --amount";
         impact
             .warnings
             .push(format!("{id} has no rate, so {advice}"));

@@ -16,7 +16,7 @@ const PORT_DEFAULT: u16 = 7400;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RemoteArgs {
-    /// Node URLs or HOST[:PORT]; one is enough, and more allow failover
+    /// Node URLs, HOST or HOST:PORT; one is enough, and more allow failover
     #[arg(
         long,
         global = true,

@@ -92,3 +92,17 @@ fn bulk_cancel_shows_progress_and_keeps_other_jobs() {
     cluster.job_is("other", "queued");
     cluster.job_is("later", "delayed");
 }
+
+#[test]
+fn bulk_cancel_warns_of_a_misspelt_event() {
+    let cluster = cluster();
+    run(&cluster, "job cancel --event snyc").ends(0, "event \"snyc\" not found");
+    assert_eq!(run(&cluster, "job cancel --event sync").err, "");
+}
+
+#[test]
+fn an_override_takes_a_rate() {
+    let set = cluster().json(&["override", "set", "rate:mail", "--rate", "10/m"]);
+    assert_eq!(set["override"]["count"], 10, "{set}");
+    assert_eq!(set["override"]["window_s"], 60);
+}

@@ -1,11 +1,11 @@
 //! Converts the flags of `fermata exec` to launch limits (S2, S4).
 
 use clap::ValueEnum;
-use fermata_api::bounds::{AMOUNT_MAX, RATE_MAX, WINDOW_S_MAX};
+use fermata_api::bounds::{AMOUNT_MAX, RATE_MAX};
 use fermata_api::limits::{Align, JobLimit, Limit, Mode, QueueLimit, Style};
 
 use crate::config::arguments::{key, number};
-use crate::config::duration::parse_s;
+use crate::config::rate::{Rate, rate};
 use crate::error::CommandError;
 
 /// Window lengths that can be aligned to local time (S3).
@@ -56,12 +56,6 @@ pub(super) struct LimitArgs {
         value_parser = number(1..=AMOUNT_MAX)
     )]
     queue: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Rate {
-    starts: u64,
-    window_s: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -130,31 +124,6 @@ impl LimitArgs {
             None => Some(Align::Utc),
         }
     }
-}
-
-/// Parses `100/60`, `100/1m` or `100/m`.
-fn rate(text: &str) -> Result<Rate, String> {
-    let read = || {
-        let (starts, window) = text.split_once('/')?;
-        let starts: Option<u64> = starts.parse().ok();
-        let window_s = match window {
-            "s" | "sec" | "second" => Some(1),
-            "m" | "min" | "minute" => Some(60),
-            "h" | "hour" => Some(3_600),
-            "d" | "day" => Some(86_400),
-            _ => parse_s(window),
-        };
-        Some(Rate {
-            starts: starts.filter(|starts| (1..=RATE_MAX).contains(starts))?,
-            window_s: window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))?,
-        })
-    };
-    read().ok_or_else(|| {
-        format!(
-            "expected 1 to {RATE_MAX} starts per window of 1 to {WINDOW_S_MAX} s (7 days), \
-             such as 100/60, 100/1m or 5/1h"
-        )
-    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use fermata_client::Client;
 
 use super::{StateFilter, view};
 use crate::commands::batch::for_each;
-use crate::commands::impact::{Impact, count};
+use crate::commands::impact::{Impact, count, unless_refused};
 use crate::config::arguments::{id, pool};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -89,6 +89,13 @@ async fn cancel_matching(
     }
     if let (0, Some(pool)) = (cancelled, &args.pool) {
         Impact::read(client, pool).await?.warn(printer);
+    }
+    if let (0, Some(event)) = (cancelled, &args.event)
+        && unless_refused(client.event(event).await)?.is_none()
+    {
+        printer.aside(&format!(
+            "warning: event {event:?} not found; see `fermata event list`\n"
+        ));
     }
     let response = serde_json::json!({ "cancelled": cancelled });
     printer.show(&response, |_| {

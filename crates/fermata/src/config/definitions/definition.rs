@@ -76,7 +76,11 @@ impl Definition {
             Self::Settings(settings) => normalize::settings(settings).map(Self::Settings),
             Self::Memory(budget) => Ok(Self::Memory(budget)),
             Self::Category(category) => normalize::category(category).map(Self::Category),
-            Self::Event(event) => normalize::event(event).map(Self::Event),
+            Self::Event(mut event) => {
+                // Their limit is a cluster setting, so they are checked later.
+                let params = event.params.take();
+                normalize::event(event).map(|event| Self::Event(Event { params, ..event }))
+            }
         }
     }
 

@@ -98,7 +98,9 @@ pub(crate) fn all_valid<T>(
 }
 
 fn read(path: &Path, format: Format) -> Result<Vec<(Kind, Origin)>, CommandError> {
-    let (text, file) = (read_text(path)?, path.display().to_string());
+    // TOML would keep the carriage returns in multi-line strings.
+    let text = read_text(path)?.replace("\r\n", "\n");
+    let file = path.display().to_string();
     let error = |code, detail| CommandError::Definition {
         place: file.clone(),
         problem: Box::new(Problem::new(code, detail)),

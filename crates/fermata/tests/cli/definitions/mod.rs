@@ -205,3 +205,16 @@ fn what_needs_a_newer_format_is_found_before_the_first_change() {
     }
     assert_eq!(cluster.run(&["export"]).out, before);
 }
+
+#[test]
+fn params_ignore_line_endings_and_name_the_limit_in_force() {
+    let cluster = Cluster::start();
+    let apply = |script: &str| {
+        let text = format!("id = 'e'\n[params]\nscript = '''{script}'''\n");
+        cluster.run(&["apply", "-f", &cluster.file("e.toml", &text)])
+    };
+    apply("a\nb").ends(0, "created");
+    apply("a\r\nb").ends(0, "unchanged");
+    let error = apply(&"x".repeat(70_000)).err;
+    assert!(error.contains("params_bytes_max is 16384"), "{error}");
+}

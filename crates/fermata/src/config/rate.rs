@@ -1,0 +1,36 @@
+//! Parses `--rate`.
+
+use fermata_api::bounds::{RATE_MAX, WINDOW_S_MAX};
+
+use super::duration::parse_s;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rate {
+    pub(crate) starts: u64,
+    pub(crate) window_s: u64,
+}
+
+/// Parses `100/60`, `100/1m` or `100/m`.
+pub(crate) fn rate(text: &str) -> Result<Rate, String> {
+    let read = || {
+        let (starts, window) = text.split_once('/')?;
+        let starts: Option<u64> = starts.parse().ok();
+        let window_s = match window {
+            "s" | "sec" | "second" => Some(1),
+            "m" | "min" | "minute" => Some(60),
+            "h" | "hour" => Some(3_600),
+            "d" | "day" => Some(86_400),
+            _ => parse_s(window),
+        };
+        Some(Rate {
+            starts: starts.filter(|starts| (1..=RATE_MAX).contains(starts))?,
+            window_s: window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))?,
+        })
+    };
+    read().ok_or_else(|| {
+        format!(
+            "expected 1 to {RATE_MAX} starts per window of 1 to {WINDOW_S_MAX} s (7 days), \
+             such as 100/60, 100/1m or 5/1h"
+        )
+    })
+}
