@@ -151,7 +151,7 @@ const IMPORTS_FORBIDDEN: &[(&str, &str, &str)] = &[
     (
         "fermata-client",
         "[dev-dependencies]\nfermata-server.workspace = true",
-        "fermata-api only",
+        "fermata-api, fermata-tls only",
     ),
     (
         "fermata-server",

@@ -152,11 +152,13 @@ async fn f10_what_is_not_confirmed_is_given_back_once() {
     assert_eq!(taken().await, (1, 1, 1));
     assert_eq!(api.standing("second").await, "queued");
     becomes(&api, "first", "aborted:start_timeout", "w", &[]).await;
-    assert_eq!(api.standing("second").await, "starting#1");
+    // After a missed start, the server gets no job until it polls again (S55).
+    becomes(&api, "second", "starting#1", "w", &[]).await;
     assert_eq!(taken().await, (1, 1, 1));
 
     // Now the worker is silent, which is no attempt of the job's.
     api.must_put("/v1/settings", &settings(60, 1)).await;
+    becomes(&api, "second", "starting#2", "w", &[]).await;
     wait_for("it is put back", DEADLINE, async || {
         (api.standing("second").await == "queued").then_some(())
     })
