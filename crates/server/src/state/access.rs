@@ -36,7 +36,7 @@ struct Conditions {
 }
 
 impl AppState {
-    /// A node without a bootstrap key follows the cluster, so forgetting the key opens nothing.
+    /// A node without a bootstrap key follows its copy of the state.
     pub(crate) fn auth_status(&self) -> AuthStatus {
         match self.options.auth.as_ref().map(|auth| auth.mode) {
             Some(AuthMode::Required) => AuthStatus::Required,
