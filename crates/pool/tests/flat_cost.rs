@@ -33,7 +33,10 @@ fn steps_of(cluster: &mut Cluster) -> Vec<f64> {
 #[test]
 fn what_a_command_costs_does_not_grow_with_what_is_there() {
     let small = steps_of(&mut Cluster::new(SMALL));
-    let large = steps_of(&mut Cluster::new(LARGE));
+    let mut cluster = Cluster::new(LARGE);
+    let large = steps_of(&mut cluster);
+    // `restore` and `inspect` run this check, which must not scan a queue for each job.
+    assert_eq!(cluster.pool.check_invariants(), Ok(()));
     let mut above = Vec::new();
     for (it, (small, large)) in OPERATIONS.iter().zip(small.iter().zip(&large)) {
         let ratio = large / small;

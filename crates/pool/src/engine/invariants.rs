@@ -9,7 +9,7 @@ use crate::state::Pool;
 use crate::state::index::demand::DemandIndex;
 use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::usage::SharedRow;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 
@@ -24,6 +24,7 @@ impl Pool {
         let mut unfinished = 0;
         let mut queue_ages = QueueAges::default();
         let mut demand = DemandIndex::default();
+        let queued = self.queued_jobs();
         for (number, job) in self.jobs.iter() {
             if self.terms.get(&job.terms).is_none() || self.index.interner.get(job.terms).is_none()
             {
@@ -42,7 +43,10 @@ impl Pool {
                 *members.entry(pool).or_default() += 1;
                 *running.entry(pool).or_default() += u32::from(job.current().is_some());
             }
-            self.check_job(*number)?;
+            let is_queued = job
+                .pool
+                .is_some_and(|pool| queued.contains(&(pool, *number)));
+            self.check_job(*number, job, is_queued)?;
         }
         if queue_ages != self.index.queue_ages {
             return Err("the queue ages do not match the queued jobs".into());
@@ -84,14 +88,17 @@ impl Pool {
         Ok(())
     }
 
-    fn check_job(&self, number: JobNumber) -> Result<(), String> {
-        let Some(job) = self.jobs.get(&number) else {
-            return Ok(());
-        };
-        let queued = job
-            .pool
-            .and_then(|pool| self.index.scopes.get(&pool))
-            .is_some_and(|known| known.queue.iter().any(|order| job_of(order) == number));
+    fn queued_jobs(&self) -> BTreeSet<(ScopeNumber, JobNumber)> {
+        let pools = self
+            .scopes
+            .iter()
+            .filter_map(|(pool, _)| Some((*pool, self.index.scopes.get(pool)?)));
+        pools
+            .flat_map(|(pool, known)| known.queue.iter().map(move |order| (pool, job_of(order))))
+            .collect()
+    }
+
+    fn check_job(&self, number: JobNumber, job: &Job, queued: bool) -> Result<(), String> {
         let found = match &job.state {
             State::Delayed { due } => !queued && self.index.delayed.contains(&(*due, number)),
             State::Queued => queued,

@@ -58,7 +58,7 @@ pub(crate) struct Operation {
 
 /// A pool of some size.
 pub(crate) struct Cluster {
-    pool: Pool,
+    pub(crate) pool: Pool,
     size: Size,
     index: u64,
     now: Instant,
