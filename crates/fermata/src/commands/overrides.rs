@@ -54,6 +54,7 @@ enum OverrideAction {
 #[derive(Debug, clap::Args)]
 #[command(
     group = ArgGroup::new("size").required(true).multiple(true).args(["rate", "count", "window_s", "amount"]),
+    override_usage = "fermata override set [OPTIONS] <--rate|--count|--window-s|--amount> <VALUE> <ID>",
     after_help = "\
 Examples:
   fermata override set cap:salesforce --amount 0 --until 14:00   # block this key until 14:00
