@@ -377,7 +377,12 @@ fn a_command_that_was_stopped_can_be_ended() {
 fn the_keyboard_ends_what_has_left_its_group() {
     const CTRL_C: &[u8] = &[3];
     let cluster = Cluster::start();
-    for command in ["sleep 600", "timeout 600 sleep 600"] {
+    for (name, wrapper) in [("plain", ""), ("wrapped", "timeout 600")] {
+        let pid = cluster.path(name);
+        let command = format!(
+            "{wrapper} sh -c 'echo $$ > {}; exec sleep 600'",
+            pid.display()
+        );
         let fermata = env!("CARGO_BIN_EXE_fermata");
         let command = format!("{fermata} {} -- {command}", ONE.join(" "));
         let mut terminal = isolated("script");
@@ -388,6 +393,11 @@ fn the_keyboard_ends_what_has_left_its_group() {
         wait_for("it runs", || {
             let running = cluster.json(&["job", "list", "--state", "active"]);
             (running["items"] != json!([])).then_some(())
+        });
+        // The job is active before its command exists, and the terminal cannot signal it until then.
+        let comm = format!("/proc/{}/comm", line_of(&pid).trim());
+        wait_for("the command", || {
+            (std::fs::read_to_string(&comm).ok()? == "sleep\n").then_some(())
         });
         let mut keyboard = terminal.stdin.take().expect("a pipe");
         keyboard.write_all(CTRL_C).expect("it is read");
