@@ -1,12 +1,12 @@
 //! Checks that a cluster on a slow network keeps its leader and serves reads.
 //!
-//! Connection resets and a follower's restart must not cause an election. After all nodes restart at
-//! new addresses, the cluster must form again and record them. The safety invariants apply as in
-//! every run.
+//! Connection resets and a follower's restart must not cause an election. A killed leader must be
+//! replaced sooner than the election timeout allows. After all nodes restart at new addresses, the
+//! cluster must form again and record them. The safety invariants apply as in every run.
 
 use crate::NODES;
 use crate::edge::{Answer, Question, ask_node};
-use crate::faults::{crash, links, name};
+use crate::faults::{crash, kill, links, name};
 use crate::run::Run;
 use crate::trace::Kind;
 use fermata_replica::{MemberStatus, Status};
@@ -53,6 +53,19 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
     let fault = note(run, "restarting a follower");
     restart(run, follower);
     expect_available(run, leader, window, fault)?;
+
+    note(run, "killing the leader");
+    kill(&mut run.sim, &run.cluster, leader.node);
+    // An election after a timeout would barely have started by then.
+    run.advance(timers.election_timeout() * 2 - timers.heartbeat())?;
+    let statuses = run.cluster.seen.statuses();
+    if !statuses
+        .iter()
+        .filter_map(leader_of)
+        .any(|next| next.term > leader.term)
+    {
+        return Err("no early election after killing the leader".into());
+    }
 
     let fault = note(run, "restarting all nodes at new addresses");
     run.cluster.peers.change_addresses(run.random.random());

@@ -110,7 +110,7 @@ impl Faults {
     pub(crate) fn step(&mut self, sim: &mut Sim<'_>, cluster: &Cluster) {
         let now = sim.elapsed();
         for node in cluster.seen.take_stopped() {
-            crash(sim, cluster, node);
+            kill(sim, cluster, node);
         }
         while let Some(entry) = self
             .broken
@@ -203,7 +203,7 @@ impl Faults {
                 return;
             }
             Fault::Upgrade(node) => {
-                crash(sim, cluster, *node);
+                kill(sim, cluster, *node);
                 cluster.programs[at(*node)].replace();
             }
             Fault::Kill(worker) => {
@@ -294,6 +294,12 @@ pub(crate) fn crash(sim: &mut Sim<'_>, cluster: &Cluster, node: u64) {
         sim.crash(name(node).as_str());
         disk(cluster, node).crash();
     }
+}
+
+/// Ends a node's process. Unlike after a power failure, its host refuses connections.
+pub(crate) fn kill(sim: &mut Sim<'_>, cluster: &Cluster, node: u64) {
+    crash(sim, cluster, node);
+    cluster.peers.refuse(node);
 }
 
 fn disk(cluster: &Cluster, node: u64) -> &Disk {

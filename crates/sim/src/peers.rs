@@ -1,8 +1,9 @@
-//! The network between nodes: addresses that change, slow connects and connection resets.
+//! The network between nodes: addresses that change, slow or refused connects, and resets.
 
 use crate::faults::name;
 use crate::network::Network;
 use fermata_replica::environment::{Accept, Later, Stream, Transport};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -22,6 +23,8 @@ struct State {
     connect_delay: Option<Duration>,
     old_addresses_hang: bool,
     connections: Vec<Connection>,
+    /// Hosts that are up while their node is not running.
+    refusing: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -68,15 +71,20 @@ impl Peers {
         }
     }
 
+    /// Refuses connects to a node until its next start. Those to a crashed host would hang.
+    pub(crate) fn refuse(&self, node: u64) {
+        self.lock().refusing.insert(name(node));
+    }
+
+    /// The transport of a node that is starting.
     pub(crate) fn transport(&self, network: Network) -> Arc<dyn Transport> {
-        match self.lock().connect_delay {
-            None => Arc::new(network),
-            Some(connect_delay) => Arc::new(SlowTransport {
-                network,
-                peers: self.clone(),
-                connect_delay,
-            }),
-        }
+        let mut state = self.lock();
+        state.refusing.remove(&network.host);
+        Arc::new(PeerTransport {
+            network,
+            peers: self.clone(),
+            connect_delay: state.connect_delay,
+        })
     }
 
     /// Copies a stream through a task, so that aborting the task closes both ends.
@@ -97,21 +105,27 @@ impl Peers {
 }
 
 #[derive(Debug)]
-struct SlowTransport {
+struct PeerTransport {
     network: Network,
     peers: Peers,
-    connect_delay: Duration,
+    connect_delay: Option<Duration>,
 }
 
-impl Transport for SlowTransport {
+impl Transport for PeerTransport {
     fn connect<'a>(&'a self, address: &'a str) -> Later<'a, Stream> {
         Box::pin(async move {
             let (host, port) = address.split_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+            if self.peers.lock().refusing.contains(host) {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let Some(connect_delay) = self.connect_delay else {
+                return self.network.connect(address).await;
+            };
             let is_old = port.parse() != Ok(self.peers.port());
             if is_old && self.peers.lock().old_addresses_hang {
                 return std::future::pending().await;
             }
-            tokio::time::sleep(self.connect_delay).await;
+            tokio::time::sleep(connect_delay).await;
             let stream = self.network.connect(address).await?;
             let hosts = [self.network.host.clone(), host.to_owned()];
             Ok(self.peers.relay(hosts, stream))

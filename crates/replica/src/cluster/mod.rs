@@ -1,7 +1,8 @@
-//! Cluster management: membership, peer status, divergence detection and format upgrades.
+//! Cluster management: membership, failover, peer status, divergence detection and format upgrades.
 
 pub(crate) mod announce;
 pub(crate) mod divergence;
+pub(crate) mod failover;
 pub(crate) mod formation;
 pub(crate) mod join;
 pub(crate) mod membership;

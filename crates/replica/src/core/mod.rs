@@ -14,7 +14,7 @@ use self::leases::Leases;
 use self::proposal_queue::Queue;
 use self::read_index::ReadIndexQueue;
 use self::staleness::Staleness;
-use crate::format::raft::{NodeId, StoredMembership, TypeConfig};
+use crate::format::raft::{NodeId, StoredMembership, TypeConfig, Vote};
 use crate::model::config::{Member, UpgradePolicy};
 use crate::model::status::{Leadership, Report};
 use crate::model::timers::Timers;
@@ -88,6 +88,8 @@ pub(crate) struct Core {
     leader_contact_us: AtomicI64,
     /// Notified when a leader makes contact after a timeout.
     pub(crate) leader_is_back: Notify,
+    /// The last vote whose leader this node considered dead.
+    pub(crate) waived_lease: Mutex<Option<Vote>>,
     staleness: Staleness,
 }
 
@@ -155,6 +157,7 @@ impl Core {
             digest_mismatch: Notify::new(),
             leader_contact_us: AtomicI64::new(i64::MIN),
             leader_is_back: Notify::new(),
+            waived_lease: Mutex::new(None),
             staleness: Staleness::default(),
         }
     }
@@ -186,7 +189,7 @@ impl Core {
         self.staleness.record_append(sent_us, committed, applied);
         let before_us = self.leader_contact_us.swap(now_us, Ordering::Relaxed);
         // The driver may have seen the new vote first and published an unknown leader.
-        if self.is_leader_timed_out(now_us.saturating_sub(before_us)) {
+        if self.is_leader_timed_out(from_us(now_us.saturating_sub(before_us))) {
             self.leader_is_back.notify_one();
         }
     }
@@ -236,14 +239,19 @@ impl Core {
     /// The leader to redirect to. Excludes a timed-out leader, which openraft keeps reporting while
     /// there is no quorum.
     pub(crate) fn other_leader(&self) -> Option<Member> {
-        let heard_us = self.leader_contact_us.load(Ordering::Relaxed);
-        let silent_us = self.time.monotonic_us().saturating_sub(heard_us);
+        let silence = self.leader_silence();
         self.leader()
-            .filter(|leader| leader.node != self.node && !self.is_leader_timed_out(silent_us))
+            .filter(|leader| leader.node != self.node && !self.is_leader_timed_out(silence))
     }
 
-    fn is_leader_timed_out(&self, silent_us: i64) -> bool {
-        from_us(silent_us) > self.timers.lease() * LEADER_SILENT_LEASES_MAX
+    /// Time since the last message from a leader.
+    pub(crate) fn leader_silence(&self) -> Duration {
+        let heard_us = self.leader_contact_us.load(Ordering::Relaxed);
+        from_us(self.time.monotonic_us().saturating_sub(heard_us))
+    }
+
+    fn is_leader_timed_out(&self, silence: Duration) -> bool {
+        silence > self.timers.lease() * LEADER_SILENT_LEASES_MAX
     }
 
     pub(crate) fn leases(&self) -> MutexGuard<'_, Option<Leases>> {

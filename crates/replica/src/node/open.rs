@@ -1,7 +1,7 @@
 //! Node startup: binds the peer address, opens the store and spawns the tasks.
 
 use crate::cluster::formation::{self, Formation};
-use crate::cluster::{announce, divergence, join, membership};
+use crate::cluster::{announce, divergence, failover, join, membership};
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
 use crate::core::{Core, Parts, Raft, TransferRequest};
@@ -260,6 +260,7 @@ impl Tasks {
         tokio::spawn(self.rounds.run(round));
         tokio::spawn(take_snapshots(Arc::clone(core)));
         tokio::spawn(update_members(Arc::clone(core)));
+        tokio::spawn(failover::run(Arc::clone(core)));
         tokio::spawn(divergence::watch(Arc::clone(core)));
         let core = Arc::clone(core);
         tokio::spawn(async move {

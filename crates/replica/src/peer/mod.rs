@@ -16,4 +16,5 @@ pub(crate) mod connection;
 pub(crate) mod forward;
 pub(crate) mod network;
 pub(crate) mod pre_vote;
+pub(crate) mod presence;
 mod queries;

@@ -5,6 +5,7 @@ use super::addresses::Addresses;
 use super::channel::{Channel, Endpoint, Reply};
 use super::connection::{Dialer, PeerError};
 use super::pre_vote::PreVoteTieBreaker;
+use super::presence::Presence;
 use crate::format::log::MembershipRecord;
 use crate::format::raft::{Membership, Node, NodeId, TypeConfig, Vote};
 use crate::format::wire::{
@@ -56,6 +57,7 @@ pub(crate) struct Network {
     heartbeats_paused: Arc<AtomicBool>,
     acknowledged: Acknowledged,
     pub(crate) tie_breaker: PreVoteTieBreaker,
+    pub(crate) presence: Presence,
 }
 
 impl Network {
@@ -67,6 +69,7 @@ impl Network {
             channels: Arc::default(),
             heartbeats_paused: Arc::default(),
             acknowledged: Acknowledged::default(),
+            presence: Presence::default(),
         }
     }
 

@@ -34,7 +34,8 @@ pub struct Stream {
 
 /// The network between nodes.
 pub trait Transport: Debug + Send + Sync {
-    /// Connects to an address, `host:port`.
+    /// Connects to an address, `host:port`. If nothing listens there, the error should be
+    /// [`io::ErrorKind::ConnectionRefused`], which lets followers replace a dead leader early.
     fn connect<'a>(&'a self, address: &'a str) -> Later<'a, Stream>;
 
     /// Listens on an address. Port 0 picks a free port.

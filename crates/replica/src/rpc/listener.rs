@@ -4,7 +4,7 @@
 
 use super::snapshot::receive_snapshots;
 use super::{forward, rollback};
-use crate::cluster::{divergence, join, peer_status, progress, upgrade};
+use crate::cluster::{divergence, failover, join, peer_status, progress, upgrade};
 use crate::core::Core;
 use crate::format::raft::{NodeId, TypeConfig};
 use crate::format::wire::{self, Answer, Candidacy, Greeting, Hello, Purpose, Request};
@@ -85,7 +85,11 @@ async fn serve(core: &Arc<Core>, stream: Stream) -> Result<(), PeerError> {
     match hello.purpose {
         Purpose::Forwards => forward::serve(core, connection).await,
         Purpose::Snapshots => receive_snapshots(core, connection).await,
-        Purpose::Votes | Purpose::Heartbeats | Purpose::Appends | Purpose::Membership => {
+        Purpose::Heartbeats => {
+            let _connected = core.network.presence.register(hello.from);
+            serve_sequentially(core, connection, hello.from, begun_us).await
+        }
+        Purpose::Votes | Purpose::Appends | Purpose::Membership => {
             serve_sequentially(core, connection, hello.from, begun_us).await
         }
     }
@@ -147,7 +151,8 @@ async fn dispatch(
             let mut response = response.map_err(stopped)?;
             if response.vote_granted {
                 let tie_breaker = &core.network.tie_breaker;
-                response.vote_granted = tie_breaker.may_grant(from, candidacy.last, Instant::now());
+                response.vote_granted = !failover::is_lease_restored(core, response.vote)
+                    && tie_breaker.may_grant(from, candidacy.last, Instant::now());
             }
             Ok(voted(&response))
         }

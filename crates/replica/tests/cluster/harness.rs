@@ -5,14 +5,15 @@ use fermata_calendar::Zone;
 use fermata_pool::command::{Command, Holder, Launch, ServerDefinition};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::Outcome;
-use fermata_replica::environment::Environment;
+use fermata_replica::environment::{Environment, Transport};
 use fermata_replica::store::{Disk, Folder};
 use fermata_replica::{
     Config, FORMAT_LATEST, Leadership, NodeId, Options, ProposeError, Replica, ReplicaError, Start,
-    Timing, UpgradePolicy,
+    Timers, Timing, UpgradePolicy,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -30,6 +31,10 @@ pub(crate) struct Cluster {
     formats: BTreeMap<NodeId, u32>,
     /// Applies from a member's next start.
     pub(crate) policies: BTreeMap<NodeId, UpgradePolicy>,
+    /// Replaces the `fast` profile on members without an environment.
+    pub(crate) timers: Option<Timers>,
+    /// Replaces TCP on members without an environment.
+    pub(crate) transports: BTreeMap<NodeId, Arc<dyn Transport>>,
 }
 
 impl Cluster {
@@ -42,6 +47,8 @@ impl Cluster {
             environments: BTreeMap::new(),
             formats: BTreeMap::new(),
             policies: BTreeMap::new(),
+            timers: None,
+            transports: BTreeMap::new(),
         }
     }
 
@@ -121,7 +128,16 @@ impl Cluster {
             }
             None => {
                 let policy = self.policies.get(&node).copied().unwrap_or_default();
-                Replica::open_with(config, Options::default().with_upgrade_policy(policy)).await?
+                let options = Options::default().with_upgrade_policy(policy);
+                let options = self
+                    .timers
+                    .map_or(options, |timers| options.with_timers(timers));
+                match self.transports.get(&node) {
+                    Some(transport) => {
+                        Replica::open_with_transport(config, options, Arc::clone(transport)).await?
+                    }
+                    None => Replica::open_with(config, options).await?,
+                }
             }
         };
         Ok(self.started(node, replica))

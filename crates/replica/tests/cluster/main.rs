@@ -6,6 +6,7 @@ mod addresses;
 mod backups;
 mod clocks;
 mod divergence;
+mod failover;
 mod formation;
 mod forwarding;
 mod harness;
