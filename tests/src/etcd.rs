@@ -40,7 +40,7 @@ pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
 pub struct Etcd {
     members: Vec<Option<Process>>,
     /// Where clients reach each.
-    clients: Vec<String>,
+    clients: Vec<SocketAddr>,
     /// Where the members reach each.
     peers: Vec<String>,
     /// Further flags of each.
@@ -63,13 +63,11 @@ impl Etcd {
         };
         let version = String::from_utf8_lossy(&version.stdout).into_owned();
         println!("{}", version.lines().next().unwrap_or_default());
-        let mut urls = free_addresses(2 * MEMBERS)
-            .into_iter()
-            .map(|address| format!("http://{address}"));
+        let mut addresses = free_addresses(2 * MEMBERS).into_iter();
         let mut etcd = Self {
             members: (0..MEMBERS).map(|_| None).collect(),
-            clients: urls.by_ref().take(MEMBERS).collect(),
-            peers: urls.collect(),
+            clients: addresses.by_ref().take(MEMBERS).collect(),
+            peers: addresses.map(url).collect(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             folder: tempfile::tempdir().expect("a temporary folder"),
             http: Http::default(),
@@ -83,14 +81,23 @@ impl Etcd {
 
     /// Where clients reach each member.
     #[must_use]
-    pub fn urls(&self) -> &[String] {
+    pub fn addresses(&self) -> &[SocketAddr] {
         &self.clients
     }
 
-    /// Where clients reach a member.
-    #[must_use]
-    pub fn url(&self, member: usize) -> &str {
-        &self.clients[member - 1]
+    /// The Raft term of a member; `None` while it does not respond.
+    pub async fn term(&self, member: usize) -> Option<u64> {
+        self.status(member).await?["raftTerm"]
+            .as_str()?
+            .parse()
+            .ok()
+    }
+
+    /// Kills all members and waits until they have exited.
+    pub async fn stop(mut self) {
+        for process in self.members.drain(..).flatten() {
+            process.kill().await;
+        }
     }
 
     /// Waits until a member says that it leads; answers which.
@@ -145,7 +152,7 @@ impl Etcd {
     }
 
     fn command(&self, member: usize) -> Command {
-        let (client, peer) = (&self.clients[member - 1], &self.peers[member - 1]);
+        let (client, peer) = (&url(self.clients[member - 1]), &self.peers[member - 1]);
         let all = (1..).zip(&self.peers);
         let all = all.map(|(other, peer)| format!("{}={peer}", name(other)));
         let folder: &Path = self.folder.path();
@@ -163,10 +170,14 @@ impl Etcd {
 
     /// What a member says of itself; nothing while it does not answer.
     async fn status(&self, member: usize) -> Option<Value> {
-        let url = format!("{}/v3/maintenance/status", self.url(member));
+        let url = format!("{}/v3/maintenance/status", url(self.clients[member - 1]));
         let asking = self.http.ask(Method::POST, &url).json(&json!({}));
         Some(asking.try_send().await?.json)
     }
+}
+
+fn url(address: SocketAddr) -> String {
+    format!("http://{address}")
 }
 
 fn name(member: usize) -> String {

@@ -4,10 +4,18 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+/// The size of a job's params as JSON, and of an etcd value.
+pub(crate) const PAYLOAD_BYTES: usize = 200;
+
 /// The first pause before a repetition, and the longest, to which it doubles: those of
 /// `fermata_client`, so that all clusters have clients that are as patient.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// A string that takes [`PAYLOAD_BYTES`] as JSON, including its quotes.
+pub(crate) fn params() -> serde_json::Value {
+    "x".repeat(PAYLOAD_BYTES - 2).into()
+}
 
 /// Three members, one of whom leads and is killed.
 pub(crate) trait Contender {

@@ -1,14 +1,13 @@
-//! etcd, with timers as near to the fast profile's as it allows, asked through its JSON gateway.
+//! etcd, with timers as near to the fast profile's as it allows, driven over gRPC.
 
+use std::error::Error;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use fermata_e2e::Etcd;
-use fermata_e2e::http::Http;
-use http::Method;
-use serde_json::json;
+use fermata_e2e::{Etcd, EtcdClient};
 use tokio::time::timeout;
 
-use crate::contender::{Contender, Launcher, Pauses};
+use super::contender::{Contender, Launcher, PAYLOAD_BYTES, Pauses};
 
 /// Heartbeats as in the fast profile. etcd wants five of them in an election timeout, after one to
 /// two of which members campaign; those of the profile campaign after 250 ms and 200 to 250 more.
@@ -33,9 +32,9 @@ impl Contender for Etcd {
 
     fn launcher(&self) -> EtcdLauncher {
         EtcdLauncher {
-            target: rand::random_range(0..self.urls().len()),
-            members: self.urls().to_vec(),
-            http: Http::default(),
+            target: rand::random_range(0..self.addresses().len()),
+            members: self.addresses().to_vec(),
+            client: None,
         }
     }
 
@@ -53,19 +52,26 @@ impl Contender for Etcd {
 }
 
 pub(crate) struct EtcdLauncher {
-    members: Vec<String>,
+    members: Vec<SocketAddr>,
     /// Which of them is asked; a follower passes it on.
     target: usize,
-    http: Http,
+    client: Option<EtcdClient>,
 }
 
 impl EtcdLauncher {
+    /// Keeps the connection only after a success.
+    async fn put(&mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let mut client = match self.client.take() {
+            Some(client) => client,
+            None => EtcdClient::connect(self.members[self.target]).await?,
+        };
+        client.put(b"launch", &[b'x'; PAYLOAD_BYTES]).await??;
+        self.client = Some(client);
+        Ok(())
+    }
+
     async fn attempt(&mut self) -> bool {
-        let url = format!("{}/v3/kv/put", self.members[self.target]);
-        let put = json!({"key": "bGF1bmNo", "value": "eHh4"});
-        let asking = self.http.ask(Method::POST, &url).json(&put).try_send();
-        let reply = timeout(ANSWER_TIMEOUT, asking).await;
-        let is_done = matches!(reply, Ok(Some(reply)) if reply.status.is_success());
+        let is_done = matches!(timeout(ANSWER_TIMEOUT, self.put()).await, Ok(Ok(())));
         if !is_done {
             self.target = (self.target + 1) % self.members.len();
         }

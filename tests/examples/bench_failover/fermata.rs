@@ -6,7 +6,7 @@ use fermata_client::Client;
 use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, wait_for};
 use serde_json::json;
 
-use crate::contender::{Contender, Launcher};
+use super::contender::{Contender, Launcher, params};
 
 /// Entries that a node may be behind to count as caught up: those on their way.
 const LAG_MAX: u64 = 16;
@@ -59,6 +59,7 @@ impl Launcher for Client {
     async fn launch(&mut self) {
         let launch = LaunchRequest {
             event: Some("waiting".to_owned()),
+            params: Some(serde_json::from_str(&params().to_string()).expect("valid params")),
             ..LaunchRequest::default()
         };
         Client::launch(self, launch)

@@ -1,11 +1,12 @@
 //! Clients that launch without a pause while they are let.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fermata_e2e::DEADLINE;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
-use crate::contender::{Contender, Launcher};
+use super::contender::{Contender, Launcher};
 
 /// Clients that launch one job after the other.
 const LAUNCHERS: usize = 16;
@@ -25,6 +26,7 @@ pub(crate) struct Answered {
 pub(crate) struct Load {
     goes: watch::Sender<bool>,
     answers: mpsc::Receiver<Answered>,
+    _clients: JoinSet<()>,
 }
 
 impl Load {
@@ -32,8 +34,9 @@ impl Load {
     pub(crate) fn on(cluster: &impl Contender) -> Self {
         let (goes, _) = watch::channel(false);
         let (answers, answered) = mpsc::channel(ANSWERS_MAX);
+        let mut clients = JoinSet::new();
         for _ in 0..LAUNCHERS {
-            tokio::spawn(launch_on(
+            clients.spawn(launch_on(
                 cluster.launcher(),
                 goes.subscribe(),
                 answers.clone(),
@@ -42,7 +45,23 @@ impl Load {
         Self {
             goes,
             answers: answered,
+            _clients: clients,
         }
+    }
+
+    /// Kills the leader under load and returns the time until the first response to a launch that
+    /// was sent later. Restarts the member and waits until it has caught up.
+    pub(crate) async fn kill_leader(&mut self, cluster: &mut impl Contender) -> Duration {
+        self.go();
+        let leader = cluster.settled().await;
+        self.is_calm().await;
+        let killed = Instant::now();
+        cluster.kill(leader).await;
+        let next = self.first_sent_after(killed).await;
+        cluster.start(leader).await;
+        cluster.settled().await;
+        self.pause();
+        next.at - killed
     }
 
     pub(crate) fn go(&self) {
@@ -70,7 +89,7 @@ impl Load {
     }
 
     /// The first answer of a launch that was sent after an instant.
-    pub(crate) async fn first_sent_after(&mut self, instant: Instant) -> Answered {
+    async fn first_sent_after(&mut self, instant: Instant) -> Answered {
         loop {
             let answer = self.next().await;
             if answer.sent > instant {

@@ -72,20 +72,10 @@ impl<C: Contender> Measured<C> {
         }
     }
 
-    /// Kills the leader under load, takes the time until a launch was answered that was sent later,
-    /// and has the member back.
+    /// Measures one failover and returns its part of the progress line.
     async fn kill(&mut self) -> String {
-        self.load.go();
-        let leader = self.cluster.settled().await;
-        self.load.is_calm().await;
-        let killed = Instant::now();
-        self.cluster.kill(leader).await;
-        let next = self.load.first_sent_after(killed).await;
-        let took = next.at - killed;
+        let took = self.load.kill_leader(&mut self.cluster).await;
         self.kills.0.push(took);
-        self.cluster.start(leader).await;
-        self.cluster.settled().await;
-        self.load.pause();
         format!("   {} {:>5} ms", C::NAME, took.as_millis())
     }
 

@@ -1,0 +1,121 @@
+//! Compares fermata with etcd, BullMQ and the released binary.
+//!
+//! Run it with `scripts/bench/all`, which validates the arguments and describes the method.
+
+#![expect(
+    clippy::expect_used,
+    reason = "a benchmark that cannot continue panics"
+)]
+
+mod bullmq;
+mod closed_loop;
+mod connection;
+mod cycle;
+mod etcd;
+mod failover;
+mod fermata;
+mod latency;
+mod load;
+mod open_loop;
+mod plot;
+mod report;
+mod restart;
+mod rows;
+mod sample;
+
+use std::fs::File;
+use std::io::{Write, stderr, stdout};
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Parser;
+use tokio::task::LocalSet;
+
+use crate::report::Report;
+use crate::rows::{Comparison, Row};
+use crate::sample::Sample;
+
+/// The arguments of `scripts/bench/all`, with its defaults filled in.
+#[derive(Parser)]
+struct Options {
+    #[arg(long)]
+    rounds: usize,
+    #[arg(long)]
+    seconds: u64,
+    #[arg(long)]
+    jobs: u64,
+    #[arg(long)]
+    kills: usize,
+    #[arg(long)]
+    plot: Option<PathBuf>,
+    #[arg(required = true)]
+    rows: Vec<Row>,
+}
+
+impl Options {
+    fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+}
+
+// One thread leaves the servers as much CPU as possible.
+#[tokio::main(flavor = "current_thread")]
+async fn main() {
+    let options = Options::parse();
+    // The test harness prints progress to stdout, which is reserved for the report here.
+    let mut output = File::from(
+        stdout()
+            .as_fd()
+            .try_clone_to_owned()
+            .expect("stdout is open"),
+    );
+    rustix::stdio::dup2_stdout(stderr()).expect("stderr is open");
+    let report = LocalSet::new().run_until(Box::pin(run(&options))).await;
+    write!(output, "{report}").expect("stdout is writable");
+}
+
+async fn run(options: &Options) -> Report {
+    let mut report = Report::new(options);
+    let mut rows = options.rows.clone();
+    rows.sort_unstable();
+    rows.dedup();
+    for row in rows {
+        match row.comparison() {
+            Some(comparison) => {
+                let samples = measure(&comparison, options).await;
+                report.add_comparison(&comparison, &samples);
+            }
+            None => {
+                let curves = latency::sweep(options, &mut report).await;
+                report.add_latencies(&curves);
+                if let Some(path) = &options.plot
+                    && let Err(error) = plot::write(path, &curves)
+                {
+                    report.add_note(format!("cannot write {}: {error}", path.display()));
+                }
+            }
+        }
+    }
+    report
+}
+
+/// Returns the samples by round: first fermata's, then each peer's.
+async fn measure(comparison: &Comparison, options: &Options) -> Vec<Vec<Sample>> {
+    let peers = comparison.peers.iter().map(|peer| peer.workload);
+    let workloads: Vec<_> = std::iter::once(comparison.subject).chain(peers).collect();
+    let mut samples = vec![Vec::new(); workloads.len()];
+    // fermata runs second, so that it is adjacent to each of up to two peers.
+    let mut order: Vec<usize> = (0..workloads.len()).collect();
+    order.swap(0, 1);
+    for round in 1..=options.rounds {
+        for &index in &order {
+            let sample = workloads[index].measure(options).await;
+            let system = workloads[index].system();
+            eprintln!("{}, round {round}, {system}: {sample}", comparison.title);
+            samples[index].push(sample);
+        }
+        order.reverse();
+    }
+    samples
+}
