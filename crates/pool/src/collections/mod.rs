@@ -1,7 +1,9 @@
 //! Containers and hashing that know nothing about jobs.
 
 pub(crate) mod digest;
+pub(crate) mod paged;
 pub(crate) mod ranked;
+pub(crate) mod row_store;
 pub(crate) mod sorted;
 pub mod steps;
 pub(crate) mod table;

@@ -52,6 +52,10 @@ impl Default for Node {
 
 /// The branch that covers `number`. `branches` must not be empty.
 fn branch_of(branches: &[Branch], number: u64) -> usize {
+    // Most values are appended.
+    if branches.last().is_some_and(|last| last.first <= number) {
+        return branches.len() - 1;
+    }
     let later = branches.partition_point(|branch| branch.first <= number);
     later.saturating_sub(1)
 }
@@ -107,7 +111,11 @@ impl Node {
 }
 
 fn insert_into_leaf(numbers: &mut Vec<u64>, number: u64) -> Inserted {
-    let Err(place) = numbers.binary_search(&number) else {
+    let found = match numbers.last() {
+        Some(last) if *last < number => Err(numbers.len()),
+        _ => numbers.binary_search(&number),
+    };
+    let Err(place) = found else {
         return Inserted::Known;
     };
     if numbers.len() < LEAF_MAX {

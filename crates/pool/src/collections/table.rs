@@ -5,18 +5,25 @@
 //! Extra memory is thus proportional to the writes during the scan. Only one scan can run at a
 //! time.
 //!
-//! Box large rows: a `BTreeMap` that grows at its end leaves its nodes half empty.
+//! Box large rows, except in a [`PagedTable`]: a `BTreeMap` that grows at its end leaves its nodes
+//! half empty.
 
 use crate::collections::digest::hash_of;
+use crate::collections::paged::PagedMap;
+use crate::collections::row_store::{RowStore, inclusive};
 use crate::collections::steps::{count, descend};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::borrow::Borrow;
 use core::ops::{Bound, RangeBounds};
 use serde::Serialize;
 
+/// A table whose keys are sequence numbers.
+pub(crate) type PagedTable<K, V> = Table<K, V, PagedMap<Slot<V>>>;
+
 #[derive(Debug)]
-pub(crate) struct Table<K, V> {
-    rows: BTreeMap<K, Slot<V>>,
+pub(crate) struct Table<K, V, S = BTreeMap<K, Slot<V>>> {
+    rows: S,
     digest: u64,
     /// Keys changed since the last seal.
     changed: Vec<K>,
@@ -25,7 +32,7 @@ pub(crate) struct Table<K, V> {
 
 /// A row and its hash, which is [`UNHASHED`] after a change.
 #[derive(Debug)]
-struct Slot<V> {
+pub(crate) struct Slot<V> {
     row: V,
     hash: u64,
 }
@@ -43,10 +50,10 @@ struct Walk<K, V> {
     before: BTreeMap<K, Option<V>>,
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V, S: Default> Default for Table<K, V, S> {
     fn default() -> Self {
         Table {
-            rows: BTreeMap::new(),
+            rows: S::default(),
             digest: 0,
             changed: Vec::new(),
             walk: None,
@@ -54,16 +61,7 @@ impl<K, V> Default for Table<K, V> {
     }
 }
 
-impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
-    pub(crate) fn get(&self, key: &K) -> Option<&V> {
-        descend(self.rows.len());
-        self.rows.get(key).map(|slot| &slot.row)
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.rows.len()
-    }
-
+impl<K: Ord, V> Table<K, V> {
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         descend(self.rows.len());
         self.rows.iter().map(|(key, slot)| {
@@ -82,6 +80,36 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
             (key, &slot.row)
         })
     }
+}
+
+impl<K: Copy + From<u64> + Into<u64>, V> PagedTable<K, V> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (K, &V)> {
+        self.range(..)
+    }
+
+    pub(crate) fn range(
+        &self,
+        keys: impl RangeBounds<K>,
+    ) -> impl DoubleEndedIterator<Item = (K, &V)> {
+        let rows = inclusive(&keys).map(|keys| self.rows.range(keys));
+        let rows = rows.into_iter().flatten();
+        rows.map(|(key, slot)| (K::from(key), &slot.row))
+    }
+}
+
+impl<K, V, S> Table<K, V, S>
+where
+    K: Ord + Clone + Serialize,
+    V: Clone + Serialize,
+    S: RowStore<K, Slot<V>>,
+{
+    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+        self.rows.get(key).map(|slot| &slot.row)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
 
     /// The wrapping sum of the rows' hashes, as of the last [`Table::seal`].
     pub(crate) fn digest(&self) -> u64 {
@@ -95,7 +123,6 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
     /// Updates the digest, hashing each changed row once.
     pub(crate) fn seal(&mut self) {
         for key in self.changed.drain(..) {
-            descend(self.rows.len());
             let Some(slot) = self.rows.get_mut(&key) else {
                 continue;
             };
@@ -107,7 +134,6 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
     }
 
     pub(crate) fn insert(&mut self, key: K, row: V) {
-        descend(self.rows.len());
         self.save_original(&key);
         self.changed.push(key.clone());
         let slot = Slot {
@@ -120,7 +146,6 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
-        descend(self.rows.len());
         self.save_original(key);
         let old = self.rows.remove(key)?;
         self.digest = self.digest.wrapping_sub(old.hash);
@@ -129,7 +154,6 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
 
     /// Updates a row in place. Returns the closure's result, or `None` if the row is missing.
     pub(crate) fn change<R>(&mut self, key: &K, change: impl FnOnce(&mut V) -> R) -> Option<R> {
-        descend(self.rows.len());
         self.save_original(key);
         let slot = self.rows.get_mut(key)?;
         if slot.hash != UNHASHED {
@@ -152,9 +176,10 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
 
     /// Starts a point-in-time scan.
     pub(crate) fn begin_walk(&mut self) {
-        self.walk = self.rows.last_key_value().map(|(last, _)| Walk {
+        let mut rows = self.rows.scan((Bound::Unbounded, Bound::Unbounded));
+        self.walk = rows.next_back().map(|(last, _)| Walk {
             reached: None,
-            last: last.clone(),
+            last: K::clone(last.borrow()),
             before: BTreeMap::new(),
         });
     }
@@ -176,8 +201,9 @@ impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Table<K, V> {
                 Some((key, _)) => Bound::Excluded(key),
                 None => Bound::Included(&walk.last),
             };
-            let live = self.rows.range((from.as_ref(), until));
+            let live = self.rows.scan((from.as_ref(), until));
             for (key, slot) in live.take(rows_max - passed) {
+                let key: &K = key.borrow();
                 emit(key, &slot.row);
                 passed += 1;
                 walk.reached = Some(key.clone());
@@ -217,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_walk_shows_the_rows_as_they_were_when_it_began() {
-        let mut table = Table::default();
+        let mut table: Table<u32, u32> = Table::default();
         for key in [1, 3, 5, 7] {
             table.insert(key, key * 10);
         }

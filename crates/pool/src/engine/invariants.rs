@@ -30,11 +30,11 @@ impl Pool {
             {
                 return Err(format!("{} has no job spec", job.id));
             }
-            if self.number_of_job(&job.id) != Some(*number) {
+            if self.number_of_job(&job.id) != Some(number) {
                 return Err(format!("{} is not found by its id", job.id));
             }
             if let (State::Queued, Some(pool)) = (&job.state, job.pool) {
-                let order = order_of(*number, job);
+                let order = order_of(number, job);
                 queue_ages.add(job);
                 demand.update(true, &self.interned(job), (order, pool));
             }
@@ -45,8 +45,8 @@ impl Pool {
             }
             let is_queued = job
                 .pool
-                .is_some_and(|pool| queued.contains(&(pool, *number)));
-            self.check_job(*number, job, is_queued)?;
+                .is_some_and(|pool| queued.contains(&(pool, number)));
+            self.check_job(number, job, is_queued)?;
         }
         if queue_ages != self.index.queue_ages {
             return Err("the queue ages do not match the queued jobs".into());

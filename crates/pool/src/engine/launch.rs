@@ -180,7 +180,7 @@ impl Pool {
         }
         let pool = job.pool;
         self.index.job_ids.insert(hash_of(&*job.id), number);
-        self.jobs.insert(number, Box::new(job));
+        self.jobs.insert(number, job);
         self.header.unfinished += 1;
         pool
     }

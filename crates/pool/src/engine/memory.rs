@@ -87,7 +87,7 @@ impl Pool {
         for footprint in self
             .jobs
             .iter()
-            .filter_map(|(number, _)| self.footprint(*number))
+            .filter_map(|(number, _)| self.footprint(number))
         {
             usage.add(&footprint);
         }

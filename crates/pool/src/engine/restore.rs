@@ -93,6 +93,7 @@ impl Restore {
             Row::Job(number, job) => pool.restore_job(number, job.into_owned())?,
             Row::Params(number, params) => {
                 pool.params.insert(number, params.into_owned());
+                pool.params.seal();
             }
             Row::Run(window, at, starts) => pool.runs.insert((window, at), starts),
             Row::Stretch(class, begin, gate) => pool.segments.insert((class, begin), gate),
@@ -205,7 +206,9 @@ impl Pool {
                 self.index.finished.insert((end.at, number));
             }
         }
-        self.jobs.insert(number, Box::new(job));
+        self.jobs.insert(number, job);
+        // Hash the row while it is in the CPU cache.
+        self.jobs.seal();
         Ok(())
     }
 

@@ -19,6 +19,18 @@ use serde::{Deserialize, Serialize};
 )]
 pub struct JobNumber(pub u64);
 
+impl From<u64> for JobNumber {
+    fn from(number: u64) -> Self {
+        JobNumber(number)
+    }
+}
+
+impl From<JobNumber> for u64 {
+    fn from(number: JobNumber) -> Self {
+        number.0
+    }
+}
+
 /// Identifies interned [`crate::terms::Terms`].
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

@@ -145,13 +145,15 @@ impl Pool {
     /// The number of jobs ahead of a queued job.
     #[must_use]
     pub fn position(&self, id: &str) -> Option<u64> {
-        let number = self.number_of_job(id)?;
-        let job = self
-            .jobs
-            .get(&number)
-            .filter(|job| matches!(job.state, State::Queued))?;
+        self.position_of(&self.job(id)?)
+    }
+
+    /// Like [`Pool::position`], for a job that was already looked up.
+    #[must_use]
+    pub fn position_of(&self, view: &JobView<'_>) -> Option<u64> {
+        let job = Some(view.job).filter(|job| matches!(job.state, State::Queued))?;
         let known = self.index.scopes.get(&job.pool?)?;
-        Some(known.queue.rank(order_of(number, job)) as u64)
+        Some(known.queue.rank(order_of(view.number, job)) as u64)
     }
 
     /// Lists up to `jobs_max` jobs after the cursor in launch order, scanning at most `rows_max`
@@ -183,9 +185,9 @@ impl Pool {
         self.jobs_page(rows.map(|(number, _)| number), filter, jobs_max, rows_max)
     }
 
-    fn jobs_page<'a>(
+    fn jobs_page(
         &self,
-        numbers: impl Iterator<Item = &'a JobNumber>,
+        numbers: impl Iterator<Item = JobNumber>,
         filter: &JobFilter,
         jobs_max: usize,
         rows_max: usize,
@@ -198,9 +200,9 @@ impl Pool {
             if page.jobs.len() == jobs_max || looked_at == rows_max {
                 return page;
             }
-            page.next = Some(*number);
+            page.next = Some(number);
             page.jobs.extend(
-                self.view_of(*number)
+                self.view_of(number)
                     .filter(|view| self.passes(view, filter)),
             );
         }

@@ -1,7 +1,7 @@
 //! The header and tables, which are everything that a snapshot stores.
 
 use crate::collections::digest::hash_of;
-use crate::collections::table::Table;
+use crate::collections::table::{PagedTable, Table};
 use crate::model::access::{JobOrigin, KeyHash, StoredKey};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::command::Claim;
@@ -93,8 +93,8 @@ pub struct Pool {
     pub(crate) servers: Table<ServerNumber, Box<Server>>,
     pub(crate) terms: Table<TermsNumber, Arc<Terms>>,
     pub(crate) scopes: Table<ScopeNumber, Box<Scope>>,
-    pub(crate) jobs: Table<JobNumber, Box<Job>>,
-    pub(crate) params: Table<JobNumber, Params>,
+    pub(crate) jobs: PagedTable<JobNumber, Job>,
+    pub(crate) params: PagedTable<JobNumber, Params>,
     pub(crate) runs: Runs,
     /// The gate of each waiter class segment, keyed by class and first order.
     pub(crate) segments: Table<(KindNumber, u64), Gate>,
@@ -103,7 +103,7 @@ pub struct Pool {
     /// Inherited parameters, keyed by their hash (S56).
     pub(crate) shared_params: Table<u64, Params>,
     /// Each job's key into `shared_params`. Such a job has no row in `params`.
-    pub(crate) params_keys: Table<JobNumber, u64>,
+    pub(crate) params_keys: PagedTable<JobNumber, u64>,
     /// At most one row. Without it, the default applies (S57).
     pub(crate) memory_budget: Table<(), u64>,
     pub(crate) keys: Table<Box<str>, StoredKey>,
@@ -111,7 +111,7 @@ pub struct Pool {
     pub(crate) revoked_keys: Table<u64, KeyHash>,
     /// At most one row. Without it, keys are not required.
     pub(crate) keys_required: Table<(), bool>,
-    pub(crate) job_origins: Table<JobNumber, JobOrigin>,
+    pub(crate) job_origins: PagedTable<JobNumber, JobOrigin>,
     pub(crate) server_owners: Table<ServerNumber, Arc<str>>,
     pub(crate) index: Index,
     pub(crate) walk: Option<WalkState>,
