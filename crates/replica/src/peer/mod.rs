@@ -12,6 +12,7 @@
 pub(crate) mod acknowledged;
 mod addresses;
 mod channel;
+mod commit_delay;
 pub(crate) mod connection;
 pub(crate) mod forward;
 pub(crate) mod network;

@@ -3,6 +3,7 @@
 use super::acknowledged::Acknowledged;
 use super::addresses::Addresses;
 use super::channel::{Channel, Endpoint, Reply};
+use super::commit_delay::merge_empty_appends;
 use super::connection::{Dialer, PeerError};
 use super::pre_vote::PreVoteTieBreaker;
 use super::presence::Presence;
@@ -13,13 +14,17 @@ use crate::format::wire::{
 };
 use crate::store::snapshot::SnapshotReader;
 use crate::store::state_machine::Snapshot;
+use futures_util::Stream;
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::error::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{
+    RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
+};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, StorageError};
@@ -424,6 +429,17 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             Answer::AppendHigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
             other => Err(unexpected(&other)),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        stream_append_sequential(self, merge_empty_appends(input), option)
     }
 
     async fn vote(
