@@ -15,7 +15,7 @@
 //! Only the body is sent to peers.
 
 use super::raft::{self, Node, Payload, Proposal};
-use super::{ENTRY_BYTES_MAX, FormatError, decode, encode_into};
+use super::{ENTRY_BYTES_MAX, ENTRY_VERSION, FormatError, decode, encode_into};
 use openraft::EntryPayload;
 use raft_log::codeq::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -323,6 +323,12 @@ impl Decode for StoredPayload {
         }
         let mut body = vec![0; len as usize];
         r.read_exact(&mut body)?;
-        Ok(StoredPayload(decode_payload(&body)?))
+        // Opening the log reads every entry, and most of them are already in the snapshot.
+        Ok(StoredPayload(match body.as_slice() {
+            [KIND_ENTRY, ENTRY_VERSION, ..] => {
+                EntryPayload::Normal(Proposal::undecoded(&body[1..]))
+            }
+            other => decode_payload(other)?,
+        }))
     }
 }

@@ -72,7 +72,7 @@ impl Proposal {
     /// It exceeds [`format::ENTRY_BYTES_MAX`].
     pub fn new(entry: Entry) -> Result<Proposal, FormatError> {
         let bytes = format::encode_entry(&entry)?.into();
-        Ok(Proposal::of(entry, bytes))
+        Ok(Proposal::of(Some(entry), bytes))
     }
 
     /// Decodes an entry.
@@ -82,13 +82,18 @@ impl Proposal {
     pub fn from_bytes(bytes: impl Into<Arc<[u8]>>) -> Result<Proposal, FormatError> {
         let bytes = bytes.into();
         let entry = format::decode_entry(&bytes)?;
-        Ok(Proposal::of(entry, bytes))
+        Ok(Proposal::of(Some(entry), bytes))
     }
 
-    fn of(entry: Entry, bytes: Arc<[u8]>) -> Proposal {
+    /// Wraps an encoded entry, which is decoded only if it is applied.
+    pub(super) fn undecoded(bytes: &[u8]) -> Proposal {
+        Proposal::of(None, bytes.into())
+    }
+
+    fn of(entry: Option<Entry>, bytes: Arc<[u8]>) -> Proposal {
         Proposal {
             bytes,
-            entry: Arc::new(Mutex::new(Some(entry))),
+            entry: Arc::new(Mutex::new(entry)),
         }
     }
 

@@ -18,7 +18,7 @@
 mod worker;
 
 use super::data_dir;
-use super::restore::RowRestore;
+use super::restore::restore_in_parallel;
 use crate::format::record::{Kind, open, seal};
 use crate::format::snapshot::{
     CHUNK_BYTES, Identity, Manifest, PutBack, STORED_CHUNK_BYTES_MAX, stream_format,
@@ -32,8 +32,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Size of sled's page cache.
-const CACHE_BYTES: u64 = 64 << 20;
+/// Size of sled's page cache. Snapshots are read and written in order, so a larger one does not help.
+const CACHE_BYTES: u64 = 4 << 20;
 /// sled's background flush interval, which also drives its garbage collection.
 const FLUSH_EVERY_MS: u64 = 500;
 /// The log's `fdatasync` queues behind snapshot writes on the same disk. Syncing a whole snapshot
@@ -244,11 +244,8 @@ impl Database {
                 self.damaged(format!("snapshot {generation}: {why}"))
             }
         };
-        let mut rows = RowRestore::default();
-        for chunk in 0..manifest.chunks() {
-            rows.push(&self.chunk(generation, chunk)?).map_err(fault)?;
-        }
-        rows.finish(manifest).map_err(fault)
+        let chunks = (0..manifest.chunks()).map(|chunk| self.chunk(generation, chunk));
+        restore_in_parallel(chunks, manifest, fault)
     }
 
     fn format_of(&self, generation: u64, manifest: &Manifest) -> Result<u32, ReplicaError> {

@@ -399,7 +399,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             tokio::task::yield_now().await;
         }
-        let manifest = manifest(meta, &snapshot, rows.rows);
+        let manifest = manifest(meta, &snapshot, rows.rows());
         let pool = rows.finish(&manifest).map_err(FormatError::received)?;
         snapshot.complete(manifest).await?;
         self.recovery
