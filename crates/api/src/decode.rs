@@ -1,5 +1,6 @@
 //! Parses request bodies, and converts parse errors to problems that name the field.
 
+use std::fmt::Display;
 use std::ops::Range;
 
 use serde::Deserialize;
@@ -51,6 +52,10 @@ pub fn decode<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, Problem> {
         let detail = "the body is empty, expected a JSON object";
         return Err(Problem::new(ErrorCode::InvalidJson, detail));
     }
+    // Tracking the path allocates for every key, so only an invalid body is parsed that way.
+    if let Ok(Object(value)) = serde_json::from_slice(body) {
+        return Ok(value);
+    }
     let mut deserializer = serde_json::Deserializer::from_slice(body);
     let Object(value) = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
         let path = error.path().to_string();
@@ -66,14 +71,14 @@ pub fn decode<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, Problem> {
 /// be relative to the item.
 pub(crate) fn decode_item<'de, T: Deserialize<'de>>(
     json: &'de str,
-    place: &str,
+    place: impl Display,
 ) -> Result<T, Problem> {
     decode(json.as_bytes()).map_err(|mut problem| {
         if let Some(at) = problem.detail.rfind(" at line ") {
             problem.detail.truncate(at);
         }
         problem.field = Some(match problem.field {
-            None => place.to_owned(),
+            None => place.to_string(),
             Some(field) => format!("{place}.{field}"),
         });
         problem

@@ -18,6 +18,12 @@ pub const AGE_MS: &str = "fermata-age-ms";
 pub const APPLIED_INDEX: &str = "fermata-applied-index";
 /// Request header for `POST /v1/jobs`: makes retries safe without an explicit `id` (S40).
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+/// Request header for `POST /v1/jobs`: [`RETURN_MINIMAL`] asks for only ids and states (RFC 7240).
+pub const PREFER: &str = "prefer";
+/// Response header: [`RETURN_MINIMAL`] if the node followed that preference.
+pub const PREFERENCE_APPLIED: &str = "preference-applied";
+/// The value of [`PREFER`] and [`PREFERENCE_APPLIED`].
+pub const RETURN_MINIMAL: &str = "return=minimal";
 /// Request header for `PUT` and `DELETE` of a definition: the expected revision, in quotes.
 pub const IF_MATCH: &str = "if-match";
 /// Request header for `PUT` of a definition: `*` requires that it does not exist yet.

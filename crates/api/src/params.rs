@@ -69,6 +69,17 @@ impl<'de> Deserialize<'de> for Params {
 
 /// Counts brackets outside of strings. The text is known to be one JSON value.
 fn is_too_deep(json: &str) -> bool {
+    // Most values have too few brackets to need the slow scan. This sum is vectorized.
+    let brackets = |chunk: &[u8]| -> u8 {
+        chunk
+            .iter()
+            .map(|it| u8::from(matches!(it, b'[' | b'{')))
+            .fold(0, u8::wrapping_add)
+    };
+    let chunks = json.as_bytes().chunks(128);
+    if chunks.map(|it| usize::from(brackets(it))).sum::<usize>() <= PARAMS_DEPTH_MAX {
+        return false;
+    }
     let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
     for byte in json.bytes() {
         match byte {

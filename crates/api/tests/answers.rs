@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use fermata_api::audit::AuditRecord;
 use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
-use fermata_api::jobs::{BatchAnswer, JobView};
+use fermata_api::jobs::{BatchAnswer, JobView, MinimalBatch};
 use fermata_api::pools::{PoolView, WindowView};
 use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, Problem};
 use fermata_api::query::Page;
@@ -37,6 +37,7 @@ fn views_are_written_as_they_were_read() {
     let documents: Value = serde_json::from_str(include_str!("data/answers.json")).expect("JSON");
     same::<JobView>(&documents["job"]);
     same::<BatchAnswer>(&documents["batch"]);
+    same::<MinimalBatch>(&documents["minimal_batch"]);
     same::<Page<JobView>>(&documents["jobs"]);
     same::<PollAnswer>(&documents["poll"]);
     same::<ServerView>(&documents["server"]);

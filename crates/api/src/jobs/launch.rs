@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::{Executor, JobView, Priority, Wait, WorkflowNode};
+use super::{Executor, JobState, JobView, Priority, Wait, WorkflowNode};
 use crate::bounds::{self, BATCH_JOBS_MAX, LIMITS_MAX, TARGETS_MAX};
 use crate::decode::{decode, decode_item};
 use crate::limits::Limit;
@@ -125,7 +125,7 @@ impl<'a> Launches<'a> {
         let RawBatch { jobs } = decode(body)?;
         let items = jobs.into_iter().enumerate().map(|(place, raw)| BatchItem {
             json: raw.get(),
-            request: decode_item(raw.get(), &format!("jobs[{place}]")),
+            request: decode_item(raw.get(), format_args!("jobs[{place}]")),
         });
         Ok(Self::Batch(items.collect()))
     }
@@ -201,4 +201,64 @@ pub struct LaunchResult {
     /// The error, if the launch was rejected or the job was aborted immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<Problem>>,
+}
+
+/// A launched job in a response to `Prefer: return=minimal`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MinimalJob {
+    /// The id.
+    pub id: String,
+    /// The state right after the launch.
+    pub state: JobState,
+}
+
+impl MinimalJob {
+    /// Describes a launched job.
+    #[must_use]
+    pub fn new(id: String, state: JobState) -> Self {
+        Self { id, state }
+    }
+}
+
+/// Like [`BatchAnswer`], in a response to `Prefer: return=minimal`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MinimalBatch {
+    /// One result per job, in request order.
+    pub results: Vec<MinimalResult>,
+}
+
+/// Like [`LaunchResult`], with a [`MinimalJob`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MinimalResult {
+    /// The HTTP status that the item would get as a single request.
+    pub status: u16,
+    /// The job, if it was launched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<MinimalJob>,
+    /// The error, if the launch was rejected or the job was aborted immediately.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Box<Problem>>,
+}
+
+impl FromIterator<Result<MinimalJob, Problem>> for MinimalBatch {
+    fn from_iter<I: IntoIterator<Item = Result<MinimalJob, Problem>>>(items: I) -> Self {
+        let results = items.into_iter().map(|item| match item {
+            Ok(job) => MinimalResult {
+                status: 201,
+                job: Some(job),
+                problem: None,
+            },
+            Err(problem) => MinimalResult {
+                status: problem.code.status(),
+                job: None,
+                problem: Some(Box::new(problem)),
+            },
+        });
+        Self {
+            results: results.collect(),
+        }
+    }
 }

@@ -16,6 +16,7 @@ use crate::time::Timestamp;
 
 pub use launch::{
     BatchAnswer, BatchItem, LaunchBatch, LaunchQuery, LaunchRequest, LaunchResult, Launches,
+    MinimalBatch, MinimalJob, MinimalResult,
 };
 pub use priority::Priority;
 

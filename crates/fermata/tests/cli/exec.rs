@@ -114,6 +114,15 @@ fn what_has_too_few_files_says_so_and_runs_nothing() {
     said.ends(0, "64\n");
 }
 
+#[test]
+fn a_command_does_not_inherit_the_allocators_huge_page_setting() {
+    let cluster = Cluster::start();
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let own = status.lines().find(|line| line.starts_with("THP_enabled"));
+    let said = exec(&cluster, &[], "cat /proc/self/status");
+    said.ends(0, own.unwrap_or("Pid"));
+}
+
 /// A crontab whose variable is not set must not lose its limit.
 #[test]
 fn what_cannot_be_is_refused_by_the_name_of_its_flag() {

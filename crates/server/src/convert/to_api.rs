@@ -37,7 +37,7 @@ pub(crate) enum Detail {
 pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobView {
     let job = view.job;
     let mut shown = jobs::JobView {
-        id: job.id.to_string(),
+        id: String::from(&*job.id),
         event: view.terms.event.as_deref().map(Into::into),
         state: state(&job.state),
         code: None,
@@ -71,9 +71,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobV
         shown.meta = job.meta.iter().map(meta_line).collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
-        if matches!(job.state, State::Queued) {
-            shown.position = pool.position(&job.id);
-        }
+        shown.position = pool.position_of(view);
     }
     match &job.state {
         State::Delayed { due } => shown.due_at = Some(time(*due)),

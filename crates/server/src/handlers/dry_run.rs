@@ -8,7 +8,7 @@ use fermata_api::why::{DryRunAnswer, DryRunResult, WhyView};
 use fermata_pool::command::Launch;
 use http::StatusCode;
 
-use super::jobs::in_batch;
+use super::launch::in_batch;
 use crate::convert::{rejections, why};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;

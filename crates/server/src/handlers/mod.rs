@@ -10,6 +10,7 @@ pub(crate) mod dry_run;
 pub(crate) mod impact;
 pub(crate) mod jobs;
 pub(crate) mod keys;
+pub(crate) mod launch;
 pub(crate) mod leader;
 pub(crate) mod memory;
 pub(crate) mod ownership;

@@ -40,8 +40,13 @@ pub(crate) fn tightest<'a>(
     calendar: Calendar<'_>,
 ) -> Option<Rate> {
     // Jobs in a batch usually share their rate limits, so evaluate each once.
-    let mut seen = HashSet::new();
-    jobs.flat_map(|view| named_rates(pool, &view))
+    let (mut seen, mut previous) = (HashSet::new(), None);
+    let is_new = |view: &JobView<'_>| {
+        let key = view.job.pool.map(|pool| (pool, view.job.terms));
+        std::mem::replace(&mut previous, key) != key || key.is_none()
+    };
+    jobs.filter(is_new)
+        .flat_map(|view| named_rates(pool, &view))
         .filter(|named| seen.insert(named.clone()))
         .map(|(name, settings)| {
             let (settings, remaining) = match pool.window(&name, at) {

@@ -42,7 +42,8 @@ impl IdSeed {
     pub(crate) fn id(self, position: usize) -> String {
         const POSITIONS: u128 = 1 << 10;
         const _: () = assert!(fermata_api::bounds::BATCH_JOBS_MAX as u128 <= POSITIONS);
-        Uuid::from_u128((self.0.as_u128() & !(POSITIONS - 1)) | position as u128).to_string()
+        let id = Uuid::from_u128((self.0.as_u128() & !(POSITIONS - 1)) | position as u128);
+        id.into()
     }
 }
 
@@ -64,9 +65,9 @@ pub(crate) fn unquote(key: &str) -> Option<String> {
 ///
 /// `ordinal` numbers the batch items without an explicit id, from 0. Item 0 gets the same id as a
 /// single launch with that key, so reusing the key for both is detected.
-pub(crate) fn choose(own: Option<&str>, key: Option<&str>, ordinal: usize) -> String {
+pub(crate) fn choose(own: Option<String>, key: Option<&str>, ordinal: usize) -> String {
     match (own, key) {
-        (Some(own), _) => own.to_owned(),
+        (Some(own), _) => own,
         (None, Some(key)) => from_key(key, ordinal),
         (None, None) => Uuid::now_v7().to_string(),
     }
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn an_own_id_wins_and_each_job_has_its_own() {
-        assert_eq!(choose(Some("own"), Some("key"), 1), "own");
+        assert_eq!(choose(Some("own".into()), Some("key"), 1), "own");
         let ids: std::collections::BTreeSet<String> = [
             choose(None, Some("k"), 0),
             choose(None, Some("k"), 1),

@@ -3,39 +3,33 @@
 //! The leader may die without responding, so the node with the client's connection picks the ids.
 
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::Launches;
 use fermata_pool::Pool;
 use fermata_pool::format::FORMAT_FIRST;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Collected};
 use serde_json::{Value, json};
 
 use crate::idempotency::job_id::IdSeed;
+use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
-pub(crate) async fn assign(
-    State(app): State<AppState>,
-    request: Request,
-    next: Next,
-) -> Result<Response, ApiError> {
+pub(crate) async fn assign(app: &AppState, request: Request, next: impl Continuation) -> Response {
     let is_forwarded = request.extensions().get::<Forwarded>().is_some();
     if is_forwarded || request.headers().contains_key(IDEMPOTENCY_KEY) {
-        return Ok(next.run(request).await);
+        return next.run(request).await;
     }
     let (mut parts, body) = request.into_parts();
     // Both bodies are already in memory.
-    let launches = body
-        .collect()
-        .await
-        .map_err(|_| ApiError::unknown())?
-        .to_bytes();
+    let Ok(launches) = body.collect().await.map(Collected::to_bytes) else {
+        return ApiError::unknown().into_response();
+    };
     let seed = IdSeed::generate();
     seed.write(&mut parts.headers);
     // A leader from the first release ignores the seed.
@@ -44,17 +38,15 @@ pub(crate) async fn assign(
         .run(Request::from_parts(parts, launches.clone().into()))
         .await;
     if response.status() != StatusCode::SERVICE_UNAVAILABLE {
-        return Ok(response);
+        return response;
     }
     let (mut parts, body) = response.into_parts();
-    let problem = body
-        .collect()
-        .await
-        .map_err(|_| ApiError::unknown())?
-        .to_bytes();
+    let Ok(problem) = body.collect().await.map(Collected::to_bytes) else {
+        return ApiError::unknown().into_response();
+    };
     let body = with_ids(&problem, &launches, seed).map_or_else(|| problem.into(), Body::from);
     parts.headers.remove(CONTENT_LENGTH);
-    Ok(Response::from_parts(parts, body))
+    Response::from_parts(parts, body)
 }
 
 /// Returns `None` for other problems, and if the client chose every id.

@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::problem::{ErrorCode, Problem};
@@ -16,6 +15,7 @@ use http::request::Parts;
 use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout};
 
+use crate::middleware::Continuation;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
@@ -28,9 +28,9 @@ const DRAINED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 const DRAINED_MS_MAX: u64 = 2_000;
 
 /// Assigns a slot and a deadline to the request and buffers its body, or rejects it.
-pub(crate) async fn admit(State(app): State<AppState>, request: Request, next: Next) -> Response {
+pub(crate) async fn admit(app: &AppState, request: Request, next: impl Continuation) -> Response {
     let (mut parts, mut body) = request.into_parts();
-    let mut response = match admitted(&app, &mut parts, &mut body).await {
+    let mut response = match admitted(app, &mut parts, &mut body).await {
         Ok(body) => next.run(Request::from_parts(parts, body.into())).await,
         Err(error) => {
             drain(&mut body).await;

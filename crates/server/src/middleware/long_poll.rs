@@ -14,8 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::headers::APPLIED_INDEX;
 use fermata_api::jobs::{BatchAnswer, JobQuery, JobView, LaunchQuery, LaunchResult, Wait};
@@ -27,7 +26,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
-use crate::handlers::jobs;
+use crate::handlers::launch;
+use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
@@ -56,13 +56,13 @@ enum WaitOutcome {
 
 /// Delays the response to a launch or job read until the job reaches the requested state.
 pub(crate) async fn long_poll(
-    State(app): State<AppState>,
+    app: &AppState,
     mut request: Request,
-    next: Next,
+    next: impl Continuation,
 ) -> Response {
     // The forwarding node does the waiting. A `HEAD` response has no body to wait for.
     let is_forwarded = request.extensions().get::<Forwarded>().is_some();
-    if is_forwarded || request.method() == Method::HEAD {
+    if is_forwarded || request.method() == Method::HEAD || request.uri().query().is_none() {
         return next.run(request).await;
     }
     let mut hold = match requested_wait(&mut request) {
@@ -175,7 +175,7 @@ impl AppState {
                 continue;
             };
             results.push(match self.watch(hold, headers, *view).await {
-                WaitOutcome::Reached(view) => jobs::result(self.launched(view)),
+                WaitOutcome::Reached(view) => launch::response::result(self.launched(view)),
                 WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => LaunchResult {
                     status: StatusCode::ACCEPTED.as_u16(),
                     job: Some(Box::new(view)),

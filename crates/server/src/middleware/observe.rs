@@ -5,8 +5,7 @@
 
 use std::time::Instant;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::routes;
 use fermata_api::trace::TRACEPARENT;
@@ -18,6 +17,7 @@ use tracing::Span;
 use tracing::field::Empty;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
+use crate::middleware::Continuation;
 use crate::middleware::auth::policy;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deferred::Deferred;
@@ -33,14 +33,14 @@ const METHODS: [&str; 5] = ["GET", "POST", "PUT", "DELETE", "HEAD"];
 const BACKGROUND_ROUTES: [&str; 2] = [routes::SERVER_POLL, routes::LEADER];
 
 pub(crate) async fn observe(
-    State(app): State<AppState>,
+    app: &AppState,
     mut request: Request,
-    next: Next,
+    next: impl Continuation,
 ) -> Response {
     if !request.uri().path().starts_with(API_PREFIX) {
         return next.run(request).await;
     }
-    let observation = Observation::start(app, &mut request);
+    let observation = Observation::start(app.clone(), &mut request);
     let response = next.run(request).await;
     if response.extensions().get::<Deferred>().is_none() {
         return observation.finish(response);

@@ -7,7 +7,7 @@ use fermata_api::events::{Category, Event};
 use fermata_api::incidents::{CancelProgress, CancelRequest, ImpactView};
 use fermata_api::jobs::{
     AttemptAnswer, BatchAnswer, CompletedRequest, HeartbeatRequest, JobQuery, JobView, JobsQuery,
-    LaunchBatch, LaunchQuery, LaunchRequest, StartedRequest,
+    LaunchBatch, LaunchQuery, LaunchRequest, MinimalBatch, MinimalJob, StartedRequest,
 };
 use fermata_api::leader::{LeaderQuery, LeaderView};
 use fermata_api::pools::{Override, OverrideView, PoolView, WindowView};
@@ -57,17 +57,22 @@ fn jobs() -> Vec<Op> {
         .response(
             200,
             "The results of a batch, or the prediction of a dry run.",
-            &[of::<BatchAnswer>, of::<WhyView>, of::<DryRunAnswer>],
+            &[
+                of::<BatchAnswer>,
+                of::<WhyView>,
+                of::<DryRunAnswer>,
+                of::<MinimalBatch>,
+            ],
         )
         .response(
             201,
             "The job was started, queued or delayed.",
-            &[of::<JobView>],
+            &[of::<JobView>, of::<MinimalJob>],
         )
         .response(202, TIMED_OUT, &[of::<JobView>])
         .headers(
-            &["Idempotency-Key", "traceparent"],
-            &["RateLimit", "RateLimit-Policy"],
+            &["Idempotency-Key", "Prefer", "traceparent"],
+            &["Preference-Applied", "RateLimit", "RateLimit-Policy"],
         )
         .errors(&[429]),
         Op::new("GET", routes::JOBS, "list_jobs", "List jobs")

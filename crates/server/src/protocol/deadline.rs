@@ -5,7 +5,7 @@ use std::time::Duration;
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers::TIMEOUT_MS;
 use fermata_api::problem::{ErrorCode, Problem};
-use http::HeaderMap;
+use http::{Extensions, HeaderMap};
 use tokio::time::Instant;
 
 use crate::protocol::extract::header_text;
@@ -48,6 +48,12 @@ impl Deadline {
             at: now + Duration::from_millis(time_ms - margin_ms),
             is_given: true,
         })
+    }
+
+    /// The deadline that load shedding attached.
+    pub(crate) fn of_request(extensions: &Extensions) -> Result<Self, Problem> {
+        let missing = || Problem::new(ErrorCode::Internal, "the request has no deadline");
+        extensions.get().copied().ok_or_else(missing)
     }
 
     pub(crate) fn left(&self) -> Duration {

@@ -11,6 +11,7 @@ use fermata_api::problem::{ErrorCode, Problem};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
+use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
@@ -71,8 +72,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let body = body(request, state).await?;
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let body = body(request).await?;
         Ok(decode(&body).map(Self)?)
     }
 }
@@ -80,9 +81,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
 impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJson<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         let said = is_json(request.headers());
-        let bytes = bytes(request, state).await?;
+        let bytes = bytes(request).await?;
         if bytes.is_empty() {
             return Ok(Self(T::default()));
         }
@@ -92,14 +93,16 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJ
 }
 
 /// Reads the body after checking that its content type is JSON.
-pub(crate) async fn body<S: Send + Sync>(request: Request, state: &S) -> Result<Bytes, ApiError> {
+pub(crate) async fn body(request: Request) -> Result<Bytes, ApiError> {
     is_json(request.headers())?;
-    bytes(request, state).await
+    bytes(request).await
 }
 
-async fn bytes<S: Send + Sync>(request: Request, state: &S) -> Result<Bytes, ApiError> {
-    let bytes = Bytes::from_request(request, state).await;
-    bytes.map_err(|rejection| Problem::new(ErrorCode::InvalidRequest, rejection.body_text()).into())
+/// Load shedding has already buffered the body and limited its size.
+async fn bytes(request: Request) -> Result<Bytes, ApiError> {
+    let body = request.into_body().collect().await;
+    let body = body.map_err(|error| Problem::new(ErrorCode::InvalidRequest, error.to_string()))?;
+    Ok(body.to_bytes())
 }
 
 /// Decodes a header value. An error message should quote only an [`excerpt`] of it.
@@ -250,6 +253,17 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Probl
     let bare = job_id::unquote(text);
     from_api::key(headers::IDEMPOTENCY_KEY, bare.as_deref().unwrap_or(text))?;
     Ok(Some(text))
+}
+
+/// Whether the first `return` preference is `minimal` (RFC 7240). Other preferences are ignored.
+pub(crate) fn prefers_minimal(headers: &HeaderMap) -> bool {
+    let lines = headers.get_all(headers::PREFER).iter();
+    let mut preferences = lines.flat_map(|line| line.to_str().unwrap_or_default().split(','));
+    let value = preferences.find_map(|preference| {
+        let (name, value) = preference.split(';').next()?.split_once('=')?;
+        name.trim().eq_ignore_ascii_case("return").then_some(value)
+    });
+    value.is_some_and(|value| matches!(value.trim(), "minimal" | "\"minimal\""))
 }
 
 /// The node id in the path.

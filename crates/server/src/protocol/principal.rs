@@ -10,7 +10,7 @@ use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 
 use crate::convert::audit::REDACTED;
 use crate::protocol::response::ApiError;
@@ -47,6 +47,11 @@ impl Principal {
             key: Some(key),
             session_ends_at: None,
         }
+    }
+
+    /// The sender that the guard attached.
+    pub(crate) fn of_request(extensions: &Extensions) -> Result<Self, ApiError> {
+        extensions.get().cloned().ok_or_else(ApiError::missing_key)
     }
 
     pub(crate) fn bootstrap() -> Self {
@@ -111,11 +116,7 @@ impl<S: Sync> FromRequestParts<S> for Principal {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        parts
-            .extensions
-            .get()
-            .cloned()
-            .ok_or_else(ApiError::missing_key)
+        Self::of_request(&parts.extensions)
     }
 }
 

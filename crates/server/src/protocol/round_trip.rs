@@ -52,10 +52,10 @@ pub(crate) struct PutBody<T>(pub(crate) T);
 impl<T: Writable, S: Send + Sync> FromRequest<S> for PutBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         let id = request.uri().path().rsplit('/').next().unwrap_or("");
         let id = percent_decode_str(id).decode_utf8_lossy().into_owned();
-        let body = extract::body(request, state).await?;
+        let body = extract::body(request).await?;
         let is_extra = |name: &str| T::READ_ONLY.contains(&name) || T::ENVELOPE == Some(name);
         match decode(&body) {
             Err(problem) if problem.field.as_deref().is_some_and(is_extra) => {

@@ -4,19 +4,20 @@
 //! leader forwarding, and the handler. A route is reachable only if `auth::policy` lists it.
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
-use axum::middleware::from_fn_with_state;
-use axum::response::Response;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use fermata_api::routes;
 use fermata_pool::format::{API_KEYS, FORMAT_LATEST, MEMORY_BUDGET};
+use futures_util::FutureExt;
 use http::StatusCode;
 use tokio::time::Instant;
 use tower::Service;
 
 use crate::handlers::{
-    attempts, audit, backup, bulk_cancel, cluster, definitions, impact, jobs, keys, leader, memory,
-    poll, pools, servers, upgrade, why,
+    attempts, audit, backup, bulk_cancel, cluster, definitions, impact, jobs, keys, launch, leader,
+    memory, poll, pools, servers, upgrade, why,
 };
 use crate::middleware::auth::{guard, session};
 use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
@@ -37,27 +38,51 @@ pub(crate) fn router(app: &AppState) -> Router {
         .merge(members(app))
         .merge(access(app))
         .route(routes::STREAM, crate::stream::start(app))
-        // Load shedding enforces the body limit.
-        .layer(DefaultBodyLimit::disable())
-        .layer(from_fn_with_state(app.clone(), admit))
+        .layer(from_fn_with_state(app.clone(), admitted));
+    let others = Router::new()
         .route(
             routes::SESSION,
             get(session::get)
                 .post(session::login)
                 .delete(session::logout),
         )
-        // The guard responds first. An explicit fallback keeps its layers in the merge below.
+        // The guard responds first. An explicit fallback keeps its layer in the merge below.
         .fallback(StatusCode::NOT_FOUND)
-        .layer(from_fn_with_state(app.clone(), guard))
-        .layer(from_fn_with_state(app.clone(), observe));
+        .layer(from_fn_with_state(app.clone(), observed));
     let public = Router::new()
         .route(routes::LIVEZ, get(health::livez))
         .route(routes::READYZ, get(health::readyz))
         .route(routes::METRICS, get(metrics::metrics))
         .route(routes::OPENAPI, get(crate::openapi::get))
         .merge(crate::dashboard::router())
-        .layer(from_fn_with_state(app.clone(), guard));
-    handlers.merge(public).with_state(app.clone())
+        .layer(from_fn_with_state(app.clone(), guarded));
+    handlers.merge(others).merge(public).with_state(app.clone())
+}
+
+async fn guarded(State(app): State<AppState>, request: Request, next: Next) -> Response {
+    guard(&app, request, |request| next.run(request)).await
+}
+
+async fn observed(State(app): State<AppState>, request: Request, next: Next) -> Response {
+    let guarded = |request| guard(&app, request, |request| next.run(request));
+    observe(&app, request, guarded).await
+}
+
+async fn admitted(State(app): State<AppState>, request: Request, next: Next) -> Response {
+    let admitted = |request| admit(&app, request, |request| next.run(request));
+    observe(&app, request, |request| guard(&app, request, admitted)).await
+}
+
+/// The busiest route, with its steps composed statically.
+async fn launch_route(State(app): State<AppState>, request: Request) -> Response {
+    let app = &app;
+    let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
+    let handler = |request| launch::launch(app, request).map(IntoResponse::into_response);
+    let routed = |request| route_to_leader(app, mode, conditions, request, handler);
+    long_poll(app, request, |request| {
+        launch_ids::assign(app, request, routed)
+    })
+    .await
 }
 
 /// Requests that the leader handles.
@@ -82,7 +107,10 @@ fn with_revision(app: &AppState, handlers: MethodRouter<AppState>) -> MethodRout
 
 /// Leader requests that can wait for a job.
 fn with_long_poll(app: &AppState, handlers: MethodRouter<AppState>) -> MethodRouter<AppState> {
-    on_leader(app, handlers).route_layer(from_fn_with_state(app.clone(), long_poll))
+    let layer = |State(app): State<AppState>, request: Request, next: Next| async move {
+        long_poll(&app, request, |request| next.run(request)).await
+    };
+    on_leader(app, handlers).route_layer(from_fn_with_state(app.clone(), layer))
 }
 
 /// Leader requests that a leader with an older binary would not understand.
@@ -101,10 +129,10 @@ fn routed(
     mode: ResponseMode,
     conditions: Preconditions,
 ) -> MethodRouter<AppState> {
-    handlers.route_layer(from_fn_with_state(
-        (app.clone(), mode, conditions),
-        route_to_leader,
-    ))
+    let layer = move |State(app): State<AppState>, request: Request, next: Next| async move {
+        route_to_leader(&app, mode, conditions, request, |request| next.run(request)).await
+    };
+    handlers.route_layer(from_fn_with_state(app.clone(), layer))
 }
 
 fn definitions(app: &AppState) -> Router<AppState> {
@@ -134,10 +162,7 @@ fn definitions(app: &AppState) -> Router<AppState> {
 }
 
 fn jobs_and_servers(app: &AppState) -> Router<AppState> {
-    let jobs = on_leader(app, post(jobs::launch))
-        .route_layer(from_fn_with_state(app.clone(), launch_ids::assign))
-        .route_layer(from_fn_with_state(app.clone(), long_poll))
-        .merge(on_leader(app, get(jobs::list)));
+    let jobs = post(launch_route).merge(on_leader(app, get(jobs::list)));
     let server = put(servers::put).get(servers::get).delete(servers::delete);
     let poll = routed(
         app,

@@ -17,6 +17,7 @@ mod http_details;
 mod jobs;
 mod memory;
 mod metrics;
+mod minimal;
 mod network;
 mod openapi;
 mod peer_tls;

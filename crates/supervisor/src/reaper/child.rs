@@ -389,6 +389,9 @@ fn prepare(command: &mut Command, process_group: ProcessGroup) {
     unsafe {
         command.pre_exec(move || {
             rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+            // The binary's allocator turns huge pages off, and commands must not inherit that. A
+            // sandbox may forbid the call, which is no reason to fail the command.
+            let _ = rustix::thread::disable_transparent_huge_pages(false);
             if process_group == ProcessGroup::New {
                 rustix::process::setsid()?;
             }

@@ -9,8 +9,9 @@ pub(crate) mod session;
 mod sync;
 mod token;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use std::pin::pin;
+
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_api::excerpt::excerpt;
@@ -21,6 +22,7 @@ use http::{HeaderMap, Method};
 use self::policy::Access;
 use crate::config::PublicUrl;
 use crate::convert::keys;
+use crate::middleware::Continuation;
 use crate::middleware::load_shedding::drain;
 use crate::protocol::deferred::Deferred;
 use crate::protocol::extract::header_text;
@@ -31,16 +33,16 @@ use crate::state::AppState;
 pub(crate) use sync::maintain;
 
 /// Attaches the [`Principal`] to a request, or rejects it.
-pub(crate) async fn guard(State(app): State<AppState>, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(app: &AppState, request: Request, next: impl Continuation) -> Response {
     let (mut parts, mut body) = request.into_parts();
-    let principal = match authorize(&app, &parts).await {
+    let principal = match authorize(app, &parts).await {
         Ok(principal) => principal,
         Err(error) => {
             // Reading would tell a client that waits for `100 Continue` to send the body.
             if !parts.headers.contains_key(EXPECT) {
                 tokio::spawn(async move { drain(&mut body).await });
             }
-            return rejection(&app, error);
+            return rejection(app, error);
         }
     };
     if let Some(principal) = &principal {
@@ -50,14 +52,16 @@ pub(crate) async fn guard(State(app): State<AppState>, request: Request, next: N
     // A `DELETE` never waits long, and a key may revoke itself.
     let revocable =
         principal.filter(|it| it.replicated_key().is_some() && parts.method != Method::DELETE);
-    let handled = next.run(Request::from_parts(parts, body));
+    // Pinned, so that this large future is not copied into the next one.
+    let handled = pin!(next.run(Request::from_parts(parts, body)));
     let Some(principal) = revocable else {
         return handled.await;
     };
-    let response = while_authorized(&app, &principal, is_safe, handled).await;
+    let response = while_authorized(app, &principal, is_safe, handled).await;
     if response.extensions().get::<Deferred>().is_none() {
         return response;
     }
+    let app = app.clone();
     let rest =
         async move { while_authorized(&app, &principal, is_safe, Deferred::of(response)).await };
     Deferred::new(rest).into_response()

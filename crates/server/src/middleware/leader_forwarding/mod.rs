@@ -17,10 +17,8 @@ pub(crate) mod wire;
 
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::POLL_WAIT_MS_MAX;
 use fermata_api::excerpt::excerpt;
@@ -33,6 +31,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep_until};
 
+use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::wire::{ForwardedRequest, ForwardedResponse};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -46,13 +45,14 @@ use crate::state::capacity::RequestSlot;
 const LEADER_RETRY_MS: u64 = 25;
 /// The headers that reach handlers. The leader filters too, so a header missing from this list
 /// fails on every node and not only after forwarding.
-const ALLOWED_HEADERS: [HeaderName; 6] = [
+static ALLOWED_HEADERS: [HeaderName; 7] = [
     crate::idempotency::job_id::ID_SEED,
     CONTENT_TYPE,
     HeaderName::from_static(fermata_api::trace::TRACEPARENT),
     HeaderName::from_static(headers::IDEMPOTENCY_KEY),
     HeaderName::from_static(headers::IF_MATCH),
     HeaderName::from_static(headers::IF_NONE_MATCH),
+    HeaderName::from_static(headers::PREFER),
 ];
 
 /// A request extension that marks a forwarded request.
@@ -84,11 +84,16 @@ enum Attempt {
 
 /// Handles the request locally, forwards it or redirects it.
 pub(crate) async fn route_to_leader(
-    State((app, mode, conditions)): State<(AppState, ResponseMode, Preconditions)>,
-    Extension(deadline): Extension<Deadline>,
+    app: &AppState,
+    mode: ResponseMode,
+    conditions: Preconditions,
     request: Request,
-    next: Next,
+    next: impl Continuation + Clone,
 ) -> Response {
+    let deadline = match Deadline::of_request(request.extensions()) {
+        Ok(deadline) => deadline,
+        Err(problem) => return ApiError::from(problem).into_response(),
+    };
     let (mut parts, body) = request.into_parts();
     parts.headers = allowed_headers(&parts.headers);
     if conditions == Preconditions::Unsupported
@@ -117,7 +122,7 @@ pub(crate) async fn route_to_leader(
         detach(&mut parts);
     }
     let mut routed = RoutedRequest {
-        app: &app,
+        app,
         mode,
         deadline,
         is_read: parts.method.is_safe() || is_dry_run(&parts.uri),
@@ -134,7 +139,7 @@ pub(crate) async fn route_to_leader(
     routed.run().await
 }
 
-struct RoutedRequest<'a> {
+struct RoutedRequest<'a, C> {
     app: &'a AppState,
     mode: ResponseMode,
     deadline: Deadline,
@@ -142,10 +147,10 @@ struct RoutedRequest<'a> {
     is_forwarded: bool,
     call: ForwardedRequest,
     parts: Parts,
-    next: Next,
+    next: C,
 }
 
-impl RoutedRequest<'_> {
+impl<C: Continuation + Clone> RoutedRequest<'_, C> {
     async fn run(&mut self) -> Response {
         let mut leadership = self.app.replica.leadership();
         loop {
@@ -161,7 +166,8 @@ impl RoutedRequest<'_> {
                 Leadership::Follower { leader } if self.wants_redirect() => {
                     return redirect(&leader, &self.call.uri);
                 }
-                Leadership::Follower { leader } => match self.forward(&leader).await {
+                // Boxed to keep the future small for requests that the leader gets directly.
+                Leadership::Follower { leader } => match Box::pin(self.forward(&leader)).await {
                     Attempt::Done(response) => return response,
                     Attempt::Retry(response) => response,
                 },
@@ -187,13 +193,14 @@ impl RoutedRequest<'_> {
 
     async fn handle_locally(&mut self) -> Attempt {
         if self.is_read
-            && let Err(error) = self.app.confirm(self.deadline).await
+            && let Err(error) = Box::pin(self.app.confirm(self.deadline)).await
         {
             return Attempt::Retry(error.into_response());
         }
         let body = Body::from(self.call.body.clone());
         let request = Request::from_parts(self.parts.clone(), body);
-        let mut response = self.next.clone().run(request).await;
+        let next = self.next.clone();
+        let mut response = next.run(request).await;
         self.app.set_leader_headers(response.headers_mut());
         if response.extensions().get::<NoLeader>().is_some() {
             Attempt::Retry(response)
@@ -328,8 +335,8 @@ fn detach(parts: &mut Parts) {
 
 fn allowed_headers(given: &HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    for name in ALLOWED_HEADERS {
-        for value in given.get_all(&name) {
+    for (name, value) in given {
+        if ALLOWED_HEADERS.contains(name) {
             headers.append(name.clone(), value.clone());
         }
     }

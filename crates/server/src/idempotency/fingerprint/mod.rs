@@ -7,86 +7,73 @@
 //! An `Idempotency-Key` covers the whole request, so an item whose id derives from the key matches
 //! only within an identical batch.
 
+#[cfg(test)]
+mod released;
+
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use ring::digest::{SHA256, digest};
 use serde_json::value::RawValue;
-use sha2::{Digest, Sha256};
+
+use super::canonical_json;
 
 /// Fingerprints a launch that has already been parsed. The id is excluded, since only requests with
 /// the same id are compared.
 pub(crate) fn of_launch(json: &str) -> u64 {
-    first_bytes(&canonical(json, &["id"]))
+    let mut text = String::new();
+    write_request(json, &["id"], &mut text);
+    first_bytes(&text)
 }
 
 /// Fingerprints a batch item whose id derives from the key. `batch` is the result of [`of_batch`].
 pub(crate) fn of_item(json: &str, batch: u64) -> u64 {
-    first_bytes(&format!("{batch:x} {}", canonical(json, &["id"])))
+    let mut text = format!("{batch:x} ");
+    write_request(json, &["id"], &mut text);
+    first_bytes(&text)
 }
 
 /// Fingerprints all items in order, including explicit ids.
 pub(crate) fn of_batch<'a>(items: impl Iterator<Item = &'a str>) -> u64 {
-    let texts: Vec<String> = items.map(|item| canonical(item, &[])).collect();
-    first_bytes(&texts.join(","))
+    let mut text = String::new();
+    for (index, item) in items.enumerate() {
+        if index > 0 {
+            text.push(',');
+        }
+        write_request(item, &[], &mut text);
+    }
+    first_bytes(&text)
 }
 
-/// Returns the canonical JSON of a request, without the `left_out` fields.
-fn canonical(json: &str, left_out: &[&str]) -> String {
+/// Appends the canonical JSON of a request, without the `left_out` fields.
+fn write_request(json: &str, left_out: &[&str], out: &mut String) {
+    out.reserve(json.len() + json.len() / 4);
     let Ok(fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json) else {
-        return exact(json).to_string();
+        return canonical_json::write(json, out);
     };
-    let fields = fields.into_iter().filter_map(|(name, value)| {
+    out.push('{');
+    let start = out.len();
+    for (name, value) in &fields {
         // Match the parser: null means absent, and booleans are priorities (S19).
         let value = match (name.as_str(), value.get()) {
-            (name, _) if left_out.contains(&name) => return None,
-            (_, "null") => return None,
+            (name, _) if left_out.contains(&name) => continue,
+            (_, "null") => continue,
             ("priority", "true") => "1",
             ("priority", "false") => "0",
             (_, value) => value,
         };
-        Some((name, exact(value)))
-    });
-    Value::Object(fields.collect()).to_string()
-}
-
-/// Parses JSON with numbers kept as strings, to preserve their precision. Real strings get an `s`
-/// prefix so that they cannot collide with numbers.
-fn exact(json: &str) -> Value {
-    let mut marked = String::with_capacity(json.len() * 2);
-    let mut rest = json;
-    while let Some(at) = rest.find(|next: char| matches!(next, '"' | '-' | '0'..='9')) {
-        let (before, scalar) = rest.split_at(at);
-        let (mark, (text, after)) = match scalar.strip_prefix('"') {
-            Some(string) => ("\"s", string.split_at(string_length(string))),
-            None => ("\"", scalar.split_at(number_length(scalar))),
-        };
-        marked.extend([before, mark, text, "\""]);
-        rest = after.strip_prefix('"').unwrap_or(after);
+        if out.len() > start {
+            out.push(',');
+        }
+        canonical_json::write_string("", name, out);
+        out.push(':');
+        canonical_json::write(value, out);
     }
-    marked.push_str(rest);
-    // JSON that is too deep to parse is compared verbatim.
-    serde_json::from_str(&marked).unwrap_or_else(|_| json.into())
-}
-
-/// Returns the offset of the closing quote.
-fn string_length(string: &str) -> usize {
-    let mut is_escaped = false;
-    let end = string.find(|next| {
-        let ends = next == '"' && !is_escaped;
-        is_escaped = next == '\\' && !is_escaped;
-        ends
-    });
-    end.unwrap_or(string.len())
-}
-
-fn number_length(number: &str) -> usize {
-    let end = number.find(|next| !matches!(next, '+' | '-' | '.' | 'e' | 'E' | '0'..='9'));
-    end.unwrap_or(number.len())
+    out.push('}');
 }
 
 fn first_bytes(text: &str) -> u64 {
     let mut first = [0; 8];
-    first.copy_from_slice(&Sha256::digest(text)[..8]);
+    first.copy_from_slice(&digest(&SHA256, text.as_bytes()).as_ref()[..8]);
     u64::from_le_bytes(first)
 }
 
@@ -137,6 +124,15 @@ mod tests {
         for (one, other) in different {
             assert_ne!(of_launch(one), of_launch(other), "{one} {other}");
         }
+    }
+
+    #[test]
+    fn fingerprints_are_frozen() {
+        let launch = r#"{"params": {"a": 1}, "id": "a", "event": "e"}"#;
+        assert_eq!(of_launch(launch), 0x33dc_b123_ade3_eb8f);
+        let batch = [r#"{"id": "a"}"#, "{}"];
+        assert_eq!(of_batch(batch.into_iter()), 0x6a10_cbd9_6787_455b);
+        assert_eq!(of_item(r#"{"event": "e"}"#, 255), 0xfd36_036c_f0a8_4e76);
     }
 
     #[test]

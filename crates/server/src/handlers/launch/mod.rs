@@ -1,0 +1,171 @@
+//! Validates and proposes single launches and batches.
+
+pub(crate) mod response;
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::response::Response;
+use fermata_api::headers;
+use fermata_api::jobs::{BatchItem, LaunchQuery, Launches};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::command::Launch;
+use fermata_pool::outcome::{Outcome, Refusal};
+use tokio::time::Instant;
+
+use self::response::Form;
+use crate::convert::{from_api, rejections};
+use crate::handlers::ownership::Launcher;
+use crate::idempotency::fingerprint;
+use crate::idempotency::job_id::{self, IdSeed};
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::capacity::RequestSlot;
+use crate::state::{AppState, unexpected};
+use crate::telemetry::trace_context;
+
+pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response, ApiError> {
+    let principal = Principal::of_request(request.extensions())?;
+    let deadline = Deadline::of_request(request.extensions())?;
+    let query: LaunchQuery = extract::query(request.uri())?;
+    let is_dry = query.dry_run == Some(true);
+    if is_dry && query.wait.is_some() {
+        let detail = "wait cannot be combined with dry_run, which launches nothing";
+        return Err(Problem::new(ErrorCode::InvalidRequest, detail)
+            .with_field("wait")
+            .into());
+    }
+    let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
+    let seed = key.is_none().then(|| IdSeed::read(request.headers()));
+    let launcher = Launcher {
+        key: app.owning_key(&principal),
+        trace: trace_context::of_launch(app, &request),
+    };
+    // A long poll needs the full job.
+    let form = match query.wait.is_none() && extract::prefers_minimal(request.headers()) {
+        true => Form::Minimal,
+        false => Form::Full,
+    };
+    // Reading the body drops the request, but the body must stay counted while it is in memory.
+    let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
+    let body = extract::body(request).await?;
+    match Launches::decode(&body)? {
+        Launches::One(request) => {
+            app.check_params(request.params.as_ref())?;
+            let key = key.map(|key| app.canonical_key(key, 1));
+            let own = request.id.clone().or_else(|| Some(seed?.id(0)));
+            let id = job_id::choose(own, key.as_deref(), 0);
+            // The body parsed as JSON, so it is UTF-8.
+            let json = std::str::from_utf8(&body).unwrap_or_default();
+            let launch = from_api::launch(*request, &id, fingerprint::of_launch(json))?;
+            app.authorize_launch(&principal, deadline, &launch).await?;
+            if is_dry {
+                return app.dry_run_one(&launch);
+            }
+            match app.propose(deadline, launcher.command(launch)).await? {
+                Outcome::Job(outcome) => Ok(app.respond_to_launch(&outcome, form)?),
+                outcome => Err(unexpected(&outcome)),
+            }
+        }
+        Launches::Batch(items) => {
+            let key = key.map(|key| app.canonical_key(key, items.len()));
+            let checked = app.check_batch(items, key.as_deref(), seed)?;
+            app.authorize_batch(&principal, deadline, &checked).await?;
+            if is_dry {
+                Ok(app.dry_run_all(checked)?)
+            } else {
+                Box::pin(app.launch_all(deadline, &launcher, checked, form)).await
+            }
+        }
+    }
+}
+
+impl AppState {
+    /// Validates each batch item. Rejects the whole batch if its idempotency key was used for a
+    /// different request (S40).
+    fn check_batch(
+        &self,
+        items: Vec<BatchItem<'_>>,
+        key: Option<&str>,
+        seed: Option<IdSeed>,
+    ) -> Result<Vec<Result<Launch, Problem>>, Problem> {
+        let batch = key.map(|_| fingerprint::of_batch(items.iter().map(|item| item.json)));
+        let mut keyed = 0;
+        let mut launches = Vec::with_capacity(items.len());
+        for (place, item) in items.into_iter().enumerate() {
+            let own = item
+                .request
+                .as_ref()
+                .ok()
+                .and_then(|request| request.id.clone())
+                .or_else(|| Some(seed?.id(place)));
+            let of_key = batch.filter(|_| own.is_none());
+            let id = job_id::choose(own, key, keyed);
+            keyed += usize::from(of_key.is_some());
+            let launch = item.request.and_then(|request| {
+                let hash = match of_key {
+                    Some(batch) => fingerprint::of_item(item.json, batch),
+                    None => fingerprint::of_launch(item.json),
+                };
+                self.check_params(request.params.as_ref())
+                    .and_then(|()| from_api::launch(request, &id, hash))
+                    .map_err(|problem| in_batch(problem, place))
+            });
+            if let (Ok(launch), true) = (&launch, of_key.is_some())
+                && self.replica.read(|pool| pool.is_id_conflict(launch))
+            {
+                let mut problem = rejections::refusal(Refusal::IdConflict);
+                problem.field = Some(headers::IDEMPOTENCY_KEY.to_owned());
+                return Err(problem);
+            }
+            launches.push(launch);
+        }
+        Ok(launches)
+    }
+
+    async fn launch_all(
+        &self,
+        deadline: Deadline,
+        launcher: &Launcher,
+        launches: Vec<Result<Launch, Problem>>,
+        form: Form,
+    ) -> Result<Response, ApiError> {
+        // The response repeats each job's parameters, so it can be far larger than the request.
+        let params_bytes = self.replica.read(|pool| {
+            launches
+                .iter()
+                .flatten()
+                .map(|launch| pool.params_len(launch))
+                .sum()
+        });
+        // Leave half of the time for the commit.
+        let now = Instant::now();
+        let until = now + deadline.at.saturating_duration_since(now) / 2;
+        let reservation = self.capacity.reserve_response(params_bytes, until).await?;
+        let mut commands = Vec::with_capacity(launches.len());
+        let mut add = |launch| commands.push(launcher.command(launch));
+        let checked = Vec::from_iter(launches.into_iter().map(|launch| launch.map(&mut add)));
+        let mut outcomes = self.propose_all(deadline, commands).await?.into_iter();
+        let mut items = Vec::with_capacity(checked.len());
+        for (index, item) in checked.into_iter().enumerate() {
+            items.push(match item.map(|()| outcomes.next()) {
+                Err(problem) => Err(problem),
+                Ok(Some(Outcome::Job(outcome))) => Ok(outcome),
+                Ok(Some(Outcome::Refused(refusal))) => {
+                    Err(in_batch(rejections::refusal(refusal), index))
+                }
+                Ok(Some(outcome)) => return Err(unexpected(&outcome)),
+                Ok(None) => return Err(ApiError::unknown()),
+            });
+        }
+        reservation.attach(self.respond_to_batch(items, form)).await
+    }
+}
+
+/// Prefixes the problem's field with the path of its batch item.
+pub(crate) fn in_batch(mut problem: Problem, place: usize) -> Problem {
+    problem.field = problem.field.map(|field| format!("jobs[{place}].{field}"));
+    problem
+}

@@ -1,0 +1,201 @@
+//! Builds the responses to launches, in full or minimal form.
+
+use axum::response::Response;
+use fermata_api::headers::{PREFERENCE_APPLIED, RETURN_MINIMAL};
+use fermata_api::jobs::{
+    AbortReason, BatchAnswer, JobView, LaunchResult, MinimalBatch, MinimalJob,
+};
+use fermata_api::problem::{ErrorCode, Problem};
+use fermata_pool::outcome::{JobOutcome, Standing};
+use http::{HeaderValue, StatusCode};
+
+use super::in_batch;
+use crate::convert::{rates, to_api};
+use crate::handlers::rate_headers::{self, Rate};
+use crate::protocol::response::{self, json};
+use crate::state::AppState;
+
+/// How much a response says about each job. A problem always has the full job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Full,
+    /// Only the id and state, taken from the result of applying the launch.
+    Minimal,
+}
+
+fn mark_minimal(mut response: Response) -> Response {
+    let value = HeaderValue::from_static(RETURN_MINIMAL);
+    response.headers_mut().insert(PREFERENCE_APPLIED, value);
+    response
+}
+
+fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
+    if let Some(rate) = rate {
+        rate.write(response.headers_mut());
+    }
+    response
+}
+
+fn describe_each<T>(
+    items: Vec<Result<JobOutcome, Problem>>,
+    describe: impl Fn(&JobOutcome) -> Result<T, Problem>,
+) -> impl Iterator<Item = Result<T, Problem>> {
+    let items = items.into_iter().enumerate();
+    items.map(move |(index, item)| describe(&item?).map_err(|problem| in_batch(problem, index)))
+}
+
+/// Builds the result of one batch item.
+pub(crate) fn result(launched: Result<JobView, Problem>) -> LaunchResult {
+    match launched {
+        Ok(job) => LaunchResult {
+            status: StatusCode::CREATED.as_u16(),
+            job: Some(Box::new(job)),
+            problem: None,
+        },
+        Err(problem) => LaunchResult {
+            status: problem.code.status(),
+            job: None,
+            problem: Some(Box::new(problem)),
+        },
+    }
+}
+
+/// Returns the job's id, even if it was aborted, or `None` if no job was created.
+fn launched_id(result: &LaunchResult) -> Option<&str> {
+    let aborted = || result.problem.as_ref()?.job.as_deref();
+    let job = result.job.as_deref().or_else(aborted)?;
+    Some(&job.id)
+}
+
+impl AppState {
+    pub(super) fn respond_to_launch(
+        &self,
+        outcome: &JobOutcome,
+        form: Form,
+    ) -> Result<Response, Problem> {
+        if form == Form::Full {
+            return Ok(self.launch_response(self.job(&outcome.job)?));
+        }
+        let response = match self.minimal(outcome) {
+            Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
+            Err(problem) => response::problem(&problem),
+        };
+        Ok(self.with_rate_headers(&[&outcome.job], response))
+    }
+
+    /// The problems in `items` must already name their batch item.
+    pub(super) fn respond_to_batch(
+        &self,
+        items: Vec<Result<JobOutcome, Problem>>,
+        form: Form,
+    ) -> Response {
+        match form {
+            Form::Full => {
+                let full = |it: &JobOutcome| self.launched(self.job(&it.job)?);
+                let results = describe_each(items, full).map(result).collect();
+                self.batch_response(&BatchAnswer { results })
+            }
+            Form::Minimal => {
+                let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
+                let rate = self.tightest_rate(&ids);
+                let batch: MinimalBatch = describe_each(items, |it| self.minimal(it)).collect();
+                with_rate(rate, mark_minimal(json(StatusCode::OK, &batch)))
+            }
+        }
+    }
+
+    fn minimal(&self, outcome: &JobOutcome) -> Result<MinimalJob, Problem> {
+        if matches!(outcome.standing, Standing::Aborted { .. }) {
+            self.launched(self.job(&outcome.job)?)?;
+        }
+        let state = to_api::standing(&outcome.standing);
+        Ok(MinimalJob::new(String::from(&*outcome.job), state))
+    }
+
+    /// Like [`JobView::launched`], with details of the limit that rejected the job.
+    pub(crate) fn launched(&self, job: JobView) -> Result<JobView, Problem> {
+        job.launched()
+            .map_err(|problem| self.explain_rejection(*problem))
+    }
+
+    fn explain_rejection(&self, mut problem: Problem) -> Problem {
+        let Some(job) = problem.job.take() else {
+            return problem;
+        };
+        let exhausted = self
+            .tightest_rate(&[&job.id])
+            .and_then(|rate| rate.exhausted());
+        if let (ErrorCode::RateLimited, Some(exhausted)) = (problem.code, exhausted) {
+            problem.detail = format!("{}; {exhausted}", problem.detail);
+        }
+        problem.detail.extend(self.blocking_limit(&job));
+        problem.detail.extend(self.overridden(&job.id));
+        problem.retry_after_ms = self.replica.read(|pool| {
+            // Use the last replicated timestamp, not the local clock: it is never ahead of the
+            // leader's time.
+            let at = pool.stamp().at;
+            let admits = pool.admits_at(&job.id, at, &self.calendar())?;
+            let admits_us = u64::try_from(admits.since_us(at)).unwrap_or(0);
+            Some(admits_us.div_ceil(1_000))
+        });
+        problem.job = Some(job);
+        problem
+    }
+
+    /// Describes the non-rate limit that rejected the job.
+    fn blocking_limit(&self, job: &JobView) -> Option<String> {
+        let pool = job.pool.as_deref()?;
+        match job.reason? {
+            AbortReason::ConcurrencyLimited => Some(format!("; {pool} has no free slot")),
+            AbortReason::QueueFull => Some(format!("; the queue of {pool} is full")),
+            AbortReason::NoServer => self.replica.read(|pool| {
+                let targets = pool.job(&job.id)?.terms.targets.join(", ");
+                let of = match targets.is_empty() {
+                    true => String::new(),
+                    false => format!(" matching {targets}"),
+                };
+                Some(format!(
+                    "; no server{of} is online and enabled with enough free capacity"
+                ))
+            }),
+            _ => None,
+        }
+    }
+
+    /// Describes the pool's override, if any, since an operator may have blocked the pool.
+    fn overridden(&self, job: &str) -> Option<String> {
+        self.replica.read(|pool| {
+            let name = pool.pool_name(&pool.job(job)?)?;
+            let sizes = rates::overridden(pool.override_of(&name)?);
+            Some(format!("; {name} is overridden: {sizes}"))
+        })
+    }
+
+    pub(crate) fn launch_response(&self, job: JobView) -> Response {
+        let id = job.id.clone();
+        let answer = match self.launched(job) {
+            Ok(job) => json(StatusCode::CREATED, &job),
+            Err(problem) => response::problem(&problem),
+        };
+        self.with_rate_headers(&[&id], answer)
+    }
+
+    /// Adds the headers of the jobs' tightest rate limit.
+    pub(crate) fn with_rate_headers(&self, ids: &[&str], answer: Response) -> Response {
+        with_rate(self.tightest_rate(ids), answer)
+    }
+
+    pub(crate) fn batch_response(&self, answer: &BatchAnswer) -> Response {
+        let ids: Vec<&str> = answer.results.iter().filter_map(launched_id).collect();
+        self.with_rate_headers(&ids, json(StatusCode::OK, answer))
+    }
+
+    /// Returns `None` if none of the jobs has a rate limit.
+    fn tightest_rate(&self, ids: &[&str]) -> Option<Rate> {
+        let calendar = self.calendar();
+        self.replica.read(|pool| {
+            let jobs = ids.iter().filter_map(|id| pool.job(id));
+            rate_headers::tightest(pool, jobs, pool.stamp().at, &calendar)
+        })
+    }
+}
