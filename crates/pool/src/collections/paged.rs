@@ -81,32 +81,43 @@ impl<V> PagedMap<V> {
         page.values.get(page.search(key).ok()?)
     }
 
-    pub(crate) fn get_mut(&mut self, key: u64) -> Option<&mut V> {
+    fn page_mut(&mut self, number: u64) -> Option<&mut Page<V>> {
         count(1);
-        let number = key / PAGE_KEYS;
-        let page = self
-            .pages
-            .find_mut(hash(number), |it| it.number == number)?;
+        self.pages
+            .find_mut(hash(number), |page| page.number == number)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: u64) -> Option<&mut V> {
+        let page = self.page_mut(key / PAGE_KEYS)?;
         let index = page.search(key).ok()?;
         page.values.get_mut(index)
     }
 
-    /// Returns the value that the key had before.
-    pub(crate) fn insert(&mut self, key: u64, value: V) -> Option<V> {
-        count(1);
-        let number = key / PAGE_KEYS;
+    fn add_page(&mut self, number: u64) -> &mut Page<V> {
+        // Keys mostly ascend, so the last page will not fill up any further.
+        let last = self.order.last().copied();
+        if let Some(last) = last.and_then(|last| self.page_mut(last)) {
+            last.values.shrink_to_fit();
+        }
+        self.order.insert(number);
+        let page = Page {
+            number,
+            present: 0,
+            values: Vec::new(),
+        };
         let entry = self
             .pages
-            .entry(hash(number), |it| it.number == number, |it| hash(it.number));
-        let entry = entry.or_insert_with(|| {
-            self.order.insert(number);
-            Page {
-                number,
-                present: 0,
-                values: Vec::new(),
-            }
-        });
-        let page = entry.into_mut();
+            .insert_unique(hash(number), page, |it| hash(it.number));
+        entry.into_mut()
+    }
+
+    /// Returns the value that the key had before.
+    pub(crate) fn insert(&mut self, key: u64, value: V) -> Option<V> {
+        let number = key / PAGE_KEYS;
+        let page = match self.page_mut(number) {
+            Some(page) => page,
+            None => self.add_page(number),
+        };
         let index = match page.search(key) {
             Ok(index) => return Some(core::mem::replace(&mut page.values[index], value)),
             Err(index) => index,
@@ -192,6 +203,19 @@ mod tests {
         }
     }
 
+    fn capacity(map: &PagedMap<u64>) -> usize {
+        map.pages.iter().map(|page| page.values.capacity()).sum()
+    }
+
+    #[test]
+    fn sparse_keys_leave_room_only_in_the_last_page() {
+        let mut map = PagedMap::default();
+        for key in (0..100 * PAGE_KEYS).step_by(6) {
+            map.insert(key, key);
+        }
+        assert!(capacity(&map) < map.len() + PAGE_KEYS as usize);
+    }
+
     #[test]
     fn removals_free_memory() {
         let mut map = PagedMap::default();
@@ -199,9 +223,6 @@ mod tests {
         for key in keys.clone() {
             map.insert(key, key);
         }
-        let capacity = |map: &PagedMap<u64>| -> usize {
-            map.pages.iter().map(|page| page.values.capacity()).sum()
-        };
         assert_eq!(capacity(&map), map.len());
         for key in keys.filter(|key| key % 100 != 0) {
             map.remove(key);
