@@ -209,7 +209,7 @@ pub struct LaunchResult {
 pub struct MinimalJob {
     /// The id.
     pub id: String,
-    /// The state right after the launch.
+    /// The state when the request was applied.
     pub state: JobState,
 }
 

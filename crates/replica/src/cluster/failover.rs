@@ -7,6 +7,9 @@
 //!
 //! Safety does not depend on the leader lease: reads and worker lease renewals wait for a quorum
 //! to acknowledge a later request (S38, S41). A leadership transfer ends the lease in the same way.
+//!
+//! Limitation: after a false alarm, the follower's lease stays waived for the rest of the term, so
+//! it starts pre-votes after one election timeout instead of two.
 
 use crate::core::Core;
 use crate::format::raft::{NodeId, Vote};

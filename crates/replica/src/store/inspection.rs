@@ -17,6 +17,7 @@ use crate::format::snapshot::{Identity, Manifest};
 use crate::model::error::ReplicaError;
 use fermata_pool::Pool;
 use fermata_pool::query::JobCounts;
+use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -289,7 +290,7 @@ pub(super) enum Replay {
     All,
 }
 
-/// Reads every entry, and applies the selected ones that are not yet in the snapshot.
+/// Decodes every entry, and applies the selected ones that are not yet in the snapshot.
 pub(super) async fn replay(
     store: &mut Store,
     found: &mut LogFound,
@@ -314,10 +315,15 @@ pub(super) async fn replay(
         };
         next = last.log_id.index + 1;
         found.entries += entries.len() as u64;
-        let due = entries
+        let (due, skipped): (Vec<_>, Vec<_>) = entries
             .into_iter()
-            .filter(|entry| Some(entry.log_id) > applied && Some(entry.log_id) <= until);
-        apply(&mut store.machine, due.collect()).await?;
+            .partition(|entry| Some(entry.log_id) > applied && Some(entry.log_id) <= until);
+        apply(&mut store.machine, due).await?;
+        for entry in skipped {
+            if let EntryPayload::Normal(proposal) = entry.payload {
+                proposal.take_entry()?;
+            }
+        }
     }
     Ok(())
 }

@@ -62,17 +62,20 @@ pub(crate) async fn long_poll(
 ) -> Response {
     // The forwarding node does the waiting. A `HEAD` response has no body to wait for.
     let is_forwarded = request.extensions().get::<Forwarded>().is_some();
-    if is_forwarded || request.method() == Method::HEAD || request.uri().query().is_none() {
-        return next.run(request).await;
-    }
-    let mut hold = match requested_wait(&mut request) {
-        Ok(Some(hold)) => hold,
-        Ok(None) => return next.run(request).await,
-        Err(problem) => return ApiError::from(problem).into_response(),
+    let may_wait = !is_forwarded && request.method() != Method::HEAD;
+    let has_query = request.uri().query().is_some();
+    let hold = match (may_wait && has_query).then(|| requested_wait(&mut request)) {
+        Some(Ok(hold)) => hold,
+        Some(Err(problem)) => return ApiError::from(problem).into_response(),
+        None => None,
     };
-    let slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
+    let slot = hold.and_then(|_| request.extensions().get::<Arc<RequestSlot>>().cloned());
     let is_get = request.method() == Method::GET;
-    let answered = next.run(request).await;
+    // Boxed, so that its memory is freed before the wait.
+    let answered = Box::pin(next.run(request)).await;
+    let Some(mut hold) = hold else {
+        return answered;
+    };
     // The slot is kept until the response, which limits the number of long polls.
     if let Some(slot) = &slot
         && let Err(error) = slot.hold()

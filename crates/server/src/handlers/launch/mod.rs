@@ -133,6 +133,7 @@ impl AppState {
         form: Form,
     ) -> Result<Response, ApiError> {
         // The response repeats each job's parameters, so it can be far larger than the request.
+        // A minimal one repeats those of aborted jobs, and any job may be aborted.
         let params_bytes = self.replica.read(|pool| {
             launches
                 .iter()
