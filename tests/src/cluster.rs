@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use fermata_api::cluster::ClusterView;
-use fermata_client::{Client, ClientOptions};
+use fermata_client::{Client, ClientError, ClientOptions};
 use http::StatusCode;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -451,11 +451,33 @@ impl Cluster {
         .await;
     }
 
-    /// Kills all nodes at once, and sees that what lies on their disks gives the same state (S37).
+    async fn wait_until_all_applied(&self) {
+        wait_for(
+            "every node has applied the whole log",
+            DEADLINE,
+            async || {
+                let nodes = self.view(self.leader().await).await?.nodes;
+                let last = nodes.iter().filter_map(|node| node.last_index).max()?;
+                let is_done = nodes.iter().all(|node| node.applied == Some(last));
+                is_done.then_some(())
+            },
+        )
+        .await;
+    }
+
+    /// Kills the nodes of an idle cluster, and checks that their disks hold the same state (S37).
     ///
     /// # Panics
-    /// Two differ, or have not applied the same entries: something was under way.
+    /// Two nodes differ, or the cluster was not idle.
     pub async fn same_state(&mut self) {
+        // A node writes its commit index only with the next entry, so log one that changes no job.
+        self.wait_until_all_applied().await;
+        let rejected = self.client().cancel("no-such-job").await;
+        assert!(
+            matches!(rejected, Err(ClientError::Refused(_))),
+            "{rejected:?}"
+        );
+        self.wait_until_all_applied().await;
         let ids: Vec<u64> = self.nodes.iter().map(|node| node.id).collect();
         let mut states = Vec::new();
         for id in &ids {

@@ -37,7 +37,7 @@ async fn main() {
 
     println!("step: check the history and the final digests");
     load.finish(&cluster).await;
-    nodes::assert_same_state(&mut cluster).await;
+    cluster.same_state().await;
 
     println!("step: upgrade a second cluster without --hold-format");
     upgrade_automatically().await;
@@ -118,7 +118,7 @@ async fn upgrade_automatically() {
         nodes::start(&mut cluster, id, Current, &[]).await;
     }
     nodes::wait_for_format(&cluster, 2).await;
-    nodes::assert_same_state(&mut cluster).await;
+    cluster.same_state().await;
 }
 
 async fn assert_upgrade_blocked(cluster: &Cluster, leader: u64, blockers: &[u64]) {

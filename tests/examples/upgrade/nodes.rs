@@ -100,21 +100,3 @@ pub(crate) async fn wait_for_format(cluster: &Cluster, format: u32) {
         .await;
     }
 }
-
-/// Kills the nodes of an idle cluster and compares their digests.
-pub(crate) async fn assert_same_state(cluster: &mut Cluster) {
-    wait_for(
-        "every node has applied the whole log",
-        DEADLINE,
-        async || {
-            let nodes = cluster.view(1).await?.nodes;
-            let last = nodes.iter().filter_map(|node| node.last_index).max()?;
-            nodes
-                .iter()
-                .all(|node| node.applied == Some(last))
-                .then_some(())
-        },
-    )
-    .await;
-    cluster.same_state().await;
-}

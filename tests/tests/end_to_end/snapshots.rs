@@ -195,13 +195,6 @@ async fn f22_f07_a_snapshot_has_everything_and_nothing_else() {
     api.must_say("active", "completed", &end).await;
     assert_eq!(api.standing("waiting").await, "starting#1");
 
-    wait_for("both have applied the same", DEADLINE, async || {
-        let view = cluster.view(late).await?;
-        let mut applied = view.nodes.iter().map(|node| node.applied);
-        let first = applied.next()??;
-        applied.all(|it| it == Some(first)).then_some(())
-    })
-    .await;
     cluster.same_state().await;
     for node in [1, late] {
         cluster.start_node(node).await;
