@@ -41,8 +41,13 @@ pub const POLL_WAIT_MS_MAX: u64 = 30_000;
 pub const WAIT_S_MAX: u64 = 3_600;
 /// Maximum `amount` of a concurrency or queue limit (S3).
 pub const AMOUNT_MAX: u64 = 10_000_000;
-/// Maximum starts per window, and maximum capacity of a token bucket (S3).
-pub const RATE_MAX: u64 = 1_000_000;
+/// Maximum units per window, capacity of a token bucket, and cost (S3, S62). A cluster on format 1
+/// allows 1,000,000.
+pub const RATE_MAX: u64 = 1_000_000_000_000;
+/// Maximum windows in the `cost` of a launch or completion (S62).
+pub const COSTS_MAX: usize = 16;
+/// Longest backoff of a pool or bucket, in seconds (S66).
+pub const BACKOFF_S_MAX: u64 = 86_400;
 /// Longest window, in seconds (S3).
 pub const WINDOW_S_MAX: u64 = 604_800;
 /// Maximum job weight and server capacity (S3).

@@ -46,12 +46,20 @@ pub const SERVER_DRAIN: &str = "/v1/servers/{id}/drain";
 pub const SERVER_LEAVE: &str = "/v1/servers/{id}/leave";
 /// One pool: `GET`.
 pub const POOL: &str = "/v1/pools/{id}";
+/// `GET`: the tenants with queued jobs in a pool.
+pub const POOL_TENANTS: &str = "/v1/pools/{id}/tenants";
 /// All pools: `GET`.
 pub const POOLS: &str = "/v1/pools";
 /// One window: `GET`; `DELETE` resets it.
 pub const WINDOW: &str = "/v1/windows/{id}";
 /// The active windows: `GET`; `DELETE` resets all.
 pub const WINDOWS: &str = "/v1/windows";
+/// The backoff of a pool or bucket: `POST` starts or extends it, `DELETE` clears it.
+pub const WINDOW_BACKOFF: &str = "/v1/windows/{id}/backoff";
+/// The active backoffs: `GET`.
+pub const BACKOFFS: &str = "/v1/backoffs";
+/// `POST`: takes units from the bucket `rate:KEY`. The id is the key, without the prefix.
+pub const RATE_TAKE: &str = "/v1/rates/{id}/take";
 /// One override: `PUT`, `GET`, `DELETE`.
 pub const OVERRIDE: &str = "/v1/overrides/{id}";
 /// All overrides: `GET`.

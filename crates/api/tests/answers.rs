@@ -10,10 +10,12 @@ use std::collections::BTreeSet;
 use fermata_api::audit::AuditRecord;
 use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
+use fermata_api::extended::{ExtendedJob, ExtendedPollAnswer, ExtendedPool, ExtendedWhy};
 use fermata_api::jobs::{BatchAnswer, JobView, MinimalBatch};
 use fermata_api::pools::{PoolView, WindowView};
 use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, Problem};
 use fermata_api::query::Page;
+use fermata_api::quotas::{BackoffView, TakeView, TenantView};
 use fermata_api::routes;
 use fermata_api::servers::{PollAnswer, ServerView};
 use fermata_api::settings::MemoryView;
@@ -53,6 +55,15 @@ fn views_are_written_as_they_were_read() {
     same::<NetworkView>(&documents["network"]);
     same::<StatsView>(&documents["stats"]);
     same::<Problem>(&documents["problem"]);
+    for samples in [&documents, &documents["quotas"]] {
+        same::<ExtendedJob>(&samples["job"]);
+        same::<ExtendedPollAnswer>(&samples["poll"]);
+        same::<ExtendedPool>(&samples["pool"]);
+        same::<ExtendedWhy>(&samples["why"]);
+    }
+    same::<BackoffView>(&documents["quotas"]["backoff"]);
+    same::<TakeView>(&documents["quotas"]["take"]);
+    same::<TenantView>(&documents["quotas"]["tenant"]);
 }
 
 #[test]

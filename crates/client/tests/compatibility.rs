@@ -88,6 +88,7 @@ fn samples() -> Value {
     status["network"] = samples["network"][0].take();
     samples["network"] = json!([status]);
     remove(&mut samples, "/problem");
+    remove(&mut samples, "/quotas");
     // The client never asks for minimal responses.
     remove(&mut samples, "/minimal_batch");
     samples

@@ -119,16 +119,28 @@ impl<'a> Launches<'a> {
     /// See [`decode`]. A batch fails as a whole if it is not valid JSON, or if `jobs` is not a list
     /// or is too long.
     pub fn decode(body: &'a [u8]) -> Result<Self, Problem> {
-        if !is_batch(body) {
-            return decode(body).map(|launch| Self::One(Box::new(launch)));
+        match decode_batch(body, |json, request| BatchItem { json, request })? {
+            Some(items) => Ok(Self::Batch(items)),
+            None => decode(body).map(|launch| Self::One(Box::new(launch))),
         }
-        let RawBatch { jobs } = decode(body)?;
-        let items = jobs.into_iter().enumerate().map(|(place, raw)| BatchItem {
-            json: raw.get(),
-            request: decode_item(raw.get(), format_args!("jobs[{place}]")),
-        });
-        Ok(Self::Batch(items.collect()))
     }
+}
+
+/// Builds an item from the text and the parse result of each job. Returns `None` if the body is not
+/// a batch.
+pub(crate) fn decode_batch<'a, T: Deserialize<'a>, I>(
+    body: &'a [u8],
+    item: impl Fn(&'a str, Result<T, Problem>) -> I,
+) -> Result<Option<Vec<I>>, Problem> {
+    if !is_batch(body) {
+        return Ok(None);
+    }
+    let RawBatch { jobs } = decode(body)?;
+    let items = jobs.into_iter().enumerate().map(|(place, raw)| {
+        let json = raw.get();
+        item(json, decode_item(json, format_args!("jobs[{place}]")))
+    });
+    Ok(Some(items.collect()))
 }
 
 /// Whether the body is an object with the key `jobs`. Reads no further than that key.

@@ -14,6 +14,7 @@ use crate::problem::{ErrorCode, Problem, RetryWith};
 use crate::query::Consistency;
 use crate::time::Timestamp;
 
+pub(crate) use launch::decode_batch;
 pub use launch::{
     BatchAnswer, BatchItem, LaunchBatch, LaunchQuery, LaunchRequest, LaunchResult, Launches,
     MinimalBatch, MinimalJob, MinimalResult,

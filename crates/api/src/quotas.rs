@@ -1,0 +1,252 @@
+//! Costs, backoff, takes and tenants (S62-S72). See `docs/quotas.md`.
+//!
+//! The fields that launches, jobs and completions gain for them are in [`crate::extended`].
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+
+use crate::bounds::{BACKOFF_S_MAX, COSTS_MAX, RATE_MAX, WINDOW_S_MAX};
+use crate::excerpt::excerpt;
+use crate::integer;
+use crate::limits::Style;
+use crate::pools::Gate;
+use crate::time::Timestamp;
+
+/// Reports that a vendor throttled an attempt (S67).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object with `retry_after_s`")]
+#[non_exhaustive]
+pub struct Throttled {
+    /// The length of the backoff in seconds.
+    #[serde(deserialize_with = "integer::number::<_, _, 1, BACKOFF_S_MAX>")]
+    pub retry_after_s: u64,
+    /// The window that backs off. Defaults to all of the job's windows, or else its pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window: Option<String>,
+}
+
+impl Throttled {
+    /// Backs off all of the job's windows for `retry_after_s` seconds.
+    #[must_use]
+    pub fn new(retry_after_s: u64) -> Self {
+        Self {
+            retry_after_s,
+            window: None,
+        }
+    }
+
+    /// Backs off only this window.
+    #[must_use]
+    pub fn with_window(mut self, window: impl Into<String>) -> Self {
+        self.window = Some(window.into());
+        self
+    }
+}
+
+/// The body of `POST /v1/windows/{id}/backoff` (S66).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object with `for_s`")]
+#[non_exhaustive]
+pub struct BackoffRequest {
+    /// Seconds for which nothing starts. A backoff that ends later stays in effect.
+    #[serde(deserialize_with = "integer::number::<_, _, 1, BACKOFF_S_MAX>")]
+    pub for_s: u64,
+}
+
+impl BackoffRequest {
+    /// Stops starts for at least `for_s` seconds.
+    #[must_use]
+    pub fn new(for_s: u64) -> Self {
+        Self { for_s }
+    }
+}
+
+/// An active backoff (S66).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct BackoffView {
+    /// The pool's id, or `rate:KEY`.
+    pub id: String,
+    /// When it ends.
+    pub until: Timestamp,
+    /// Milliseconds until it ends.
+    pub remaining_ms: u64,
+}
+
+impl BackoffView {
+    /// Describes a backoff.
+    #[must_use]
+    pub fn new(id: String, until: Timestamp, remaining_ms: u64) -> Self {
+        Self {
+            id,
+            until,
+            remaining_ms,
+        }
+    }
+}
+
+/// The body of `POST /v1/rates/{key}/take`: a bucket's settings, as in a `rate` limit (S72).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with `count` and `per_seconds`"
+)]
+#[non_exhaustive]
+pub struct TakeRequest {
+    /// Maximum units per window.
+    #[serde(deserialize_with = "integer::number::<_, _, 1, RATE_MAX>")]
+    pub count: u64,
+    /// Length of the window in seconds.
+    #[serde(deserialize_with = "integer::number::<_, _, 1, WINDOW_S_MAX>")]
+    pub per_seconds: u64,
+    /// The rate limit algorithm; `fixed`, aligned to UTC, by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub style: Option<Style>,
+    /// Capacity of a token bucket; the count by default. For `token_bucket` only.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, RATE_MAX>"
+    )]
+    pub burst: Option<u64>,
+    /// The units to take; 1 by default.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, RATE_MAX>"
+    )]
+    pub cost: Option<u64>,
+}
+
+impl TakeRequest {
+    /// Takes one unit from a bucket that allows `count` every `per_seconds` seconds.
+    #[must_use]
+    pub fn new(count: u64, per_seconds: u64) -> Self {
+        Self {
+            count,
+            per_seconds,
+            style: None,
+            burst: None,
+            cost: None,
+        }
+    }
+
+    /// Sets the rate limit algorithm.
+    #[must_use]
+    pub fn with_style(mut self, style: Style) -> Self {
+        self.style = Some(style);
+        self
+    }
+
+    /// Sets the capacity of a token bucket.
+    #[must_use]
+    pub fn with_burst(mut self, burst: u64) -> Self {
+        self.burst = Some(burst);
+        self
+    }
+
+    /// Sets the units to take.
+    #[must_use]
+    pub fn with_cost(mut self, cost: u64) -> Self {
+        self.cost = Some(cost);
+        self
+    }
+}
+
+/// The response to a successful take.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TakeView {
+    /// The bucket's id: `rate:KEY`.
+    pub id: String,
+    /// The units that were taken.
+    pub cost: u64,
+    /// The units that were left when the response was built.
+    pub remaining: u64,
+}
+
+impl TakeView {
+    /// Describes a successful take.
+    #[must_use]
+    pub fn new(id: String, cost: u64, remaining: u64) -> Self {
+        Self {
+            id,
+            cost,
+            remaining,
+        }
+    }
+}
+
+/// A tenant's queue in a pool: an item of `GET /v1/pools/{id}/tenants` (S69).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TenantView {
+    /// The tenant.
+    pub tenant: String,
+    /// Its jobs in `queued`.
+    pub waiting: u64,
+    /// The head of its queue.
+    pub head: String,
+    /// The gate that blocks the head.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<Gate>,
+}
+
+impl TenantView {
+    /// Describes a tenant's queue.
+    #[must_use]
+    pub fn new(tenant: String, waiting: u64, head: String, waits_for: Option<Gate>) -> Self {
+        Self {
+            tenant,
+            waiting,
+            head,
+            waits_for,
+        }
+    }
+}
+
+/// Deserializes at most [`COSTS_MAX`] costs by window id, each from `MIN` to [`RATE_MAX`].
+pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
+    deserializer: D,
+) -> Result<BTreeMap<String, u64>, D::Error> {
+    struct Amount<const MIN: u64>(u64);
+
+    impl<'de, const MIN: u64> Deserialize<'de> for Amount<MIN> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            integer::number::<_, _, MIN, RATE_MAX>(deserializer).map(Self)
+        }
+    }
+
+    struct Costs<const MIN: u64>;
+
+    impl<'de, const MIN: u64> Visitor<'de> for Costs<MIN> {
+        type Value = BTreeMap<String, u64>;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("an object with a cost for each window id")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            let mut costs = BTreeMap::new();
+            while let Some((window, Amount::<MIN>(amount))) = map.next_entry::<String, _>()? {
+                if costs.contains_key(&window) {
+                    let window = excerpt(&window);
+                    return Err(Error::custom(format_args!("duplicate window \"{window}\"")));
+                }
+                if costs.len() == COSTS_MAX {
+                    return Err(Error::custom(format_args!(
+                        "too many windows, expected at most {COSTS_MAX}"
+                    )));
+                }
+                costs.insert(window, amount);
+            }
+            Ok(costs)
+        }
+    }
+
+    deserializer.deserialize_map(Costs::<MIN>)
+}
