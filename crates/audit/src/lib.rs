@@ -10,6 +10,8 @@
 //! Answers about one kind of pool, a [`Ration`], are put to a further test: one order of all that was
 //! asked must explain them (`linear.rs`), as if one node had answered everybody, one after the other.
 //!
+//! Costs, settlement, backoff and tenants have their own records and invariants, in [`quota`].
+//!
 //! The checker knows neither the pool nor the clock: the same history gives the same report.
 //!
 //! # Caveats
@@ -20,7 +22,7 @@
 //!   have no length.
 //! - Windows are judged as expected for the whole history: a reset or an override in the middle of
 //!   it must be told as boundaries.
-//! - Fixed windows only; rolling ones and shared `rate` buckets are not expressed yet.
+//! - Fixed windows only; [`quota`] checks the other styles and shared `rate` buckets.
 //! - Attempts that were never confirmed were never executed, and no worker recorded them. So the
 //!   order is judged by first attempts, and a job whose first attempt was put back is not judged.
 
@@ -29,6 +31,7 @@
 mod history;
 mod invariants;
 mod linear;
+pub mod quota;
 mod ration;
 mod record;
 mod report;

@@ -1,0 +1,78 @@
+//! S69 and S70: order within a tenant, and turns between tenants.
+
+use crate::builder::{Builder, at, unknown};
+use fermata_audit::quota::Disposition::Requeued;
+use fermata_audit::quota::Invariant::{TenantOrder, Turns};
+use fermata_audit::quota::{Style, check};
+
+fn launch(jobs: &[&str]) -> Builder {
+    let empty = Builder::new(Style::Fixed);
+    jobs.iter().fold(empty, |history, id| history.launch(id, 1))
+}
+
+fn start(history: Builder, jobs: &[&str]) -> Builder {
+    let starts = jobs.iter().zip(3_000..);
+    starts.fold(history, |history, (id, ms)| history.start(id, ms))
+}
+
+#[test]
+fn a_tenant_keeps_its_order() {
+    let two = || launch(&["a1", "a2"]);
+    start(two(), &["a1", "a2"]).passes();
+    start(two(), &["a2", "a1"]).violates(TenantOrder);
+    two().start("a2", 0).start("a1", 0).violates(TenantOrder);
+    start(launch(&["a1", "b1"]), &["b1", "a1"]).passes();
+
+    let urgent = || two().edit("a2", |job| job.priority = 1);
+    start(urgent(), &["a2", "a1"]).passes();
+    start(urgent(), &["a1", "a2"]).violates(TenantOrder);
+}
+
+#[test]
+fn a_job_that_may_not_have_been_queued_can_be_passed() {
+    let two = || launch(&["a1", "a2"]);
+    start(two().refunded("a1", 1), &["a2", "a1"]).passes();
+    start(two().unobserved("a1"), &["a2", "a1"]).passes();
+}
+
+#[test]
+fn a_throttled_job_returns_to_its_place() {
+    let running = || launch(&["a1", "a2"]).start("a1", 1);
+    let throttled = |when| running().throttle("a1", when, Requeued);
+    start(throttled(at(2)), &["a1", "a2"]).passes();
+    start(throttled(at(2)), &["a2", "a1"]).violates(TenantOrder);
+    start(throttled(unknown(2)), &["a2", "a1"]).passes();
+}
+
+#[test]
+fn waiting_tenants_take_turns() {
+    let four = || launch(&["a1", "a2", "b1", "b2"]);
+    let fair = start(four(), &["a1", "b1", "a2", "b2"]);
+    assert_eq!(check(&fair.0).counts.turns, 1);
+    fair.passes();
+    start(four(), &["a1", "a2", "b1", "b2"]).violates(Turns);
+}
+
+#[test]
+fn a_tenant_is_passed_only_for_a_reason() {
+    let passed = || start(launch(&["a1", "a2", "b1"]), &["a1", "a2", "b1"]);
+    passed().violates(Turns);
+    passed().edit("b1", |job| job.priority = -1).passes();
+    let own_rate = [("rate:b".to_owned(), 1)];
+    passed()
+        .edit("b1", |job| job.costs.extend(own_rate))
+        .passes();
+    for late in ["a2", "b1"] {
+        let history = passed().edit(late, |job| job.launched.as_mut().unwrap().at_us = 3_000_000);
+        history.passes();
+    }
+}
+
+#[test]
+fn any_start_may_use_a_turn() {
+    let first = || launch(&["a1", "a2", "b1", "b2"]).start("a1", 1);
+    start(first().refunded("b1", 2), &["a2", "b1", "b2"]).passes();
+    start(first().unobserved("b1"), &["a2", "b1", "b2"]).passes();
+    let elsewhere = first().edit("b1", |job| job.pool = "cap:other".to_owned());
+    start(elsewhere, &["b1", "a2", "b2"]).passes();
+}
