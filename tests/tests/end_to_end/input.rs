@@ -152,14 +152,14 @@ const CASES: &[Case] = &[
     ),
     case(
         EVENT,
-        r#"{"limits": [{"type": "job", "rate": 1000001, "window": 60}]}"#,
+        r#"{"limits": [{"type": "job", "rate": 1000000000001, "window": 60}]}"#,
         400,
         "invalid_request",
         "limits[0].rate",
     ),
     case(
         EVENT,
-        r#"{"limits": [{"type": "job", "rate": 100001, "window": 60, "style": "sliding"}]}"#,
+        r#"{"limits": [{"type": "job", "rate": 1000000000001, "window": 60, "style": "sliding"}]}"#,
         400,
         "invalid_request",
         "limits[0].rate",
