@@ -46,7 +46,13 @@ const PAGES = [
   ["reset", "pools", "may start at once", "Reset"],
   ["override", "pools", "Set override", "Override"],
   ["pool", "pools/cap:github", "Running jobs"],
+  ["tenants", "pools/event:summarize", "Next job"],
+  ["bucket", "pools/rate:llm-tokens", "Backing off"],
+  ["backoff", "pools/rate:llm-tokens", "Set backoff", "Back off"],
+  ["job-cost", "jobs/summary-initech", "This job costs"],
+  ["launch-cost", "events/summarize", "Cost in", "Launch"],
   ["jobs", "jobs", "cap:sendgrid"],
+  ["jobs-cost", "jobs?event=summarize", "initech"],
   ["job-waiting", "jobs/sync-acme", "Why it waits"],
   ["job-finished", "jobs/export-eu", "Succeeded"],
   ["events", "events", "Sync CRM"],
@@ -94,6 +100,20 @@ async function seed(cluster) {
   await cluster.key("billing", "submitter", { events: ["charge"] });
 }
 
+async function seedTenants(cluster) {
+  const tokens = { key: "llm-tokens", count: 2e7, per_seconds: 3600, style: "sliding" };
+  await cluster.api("PUT", "events/summarize", {
+    title: "Summarize documents",
+    limits: [{ type: "rate", mode: "wait", ...tokens }],
+  });
+  const cost = { "rate:llm-tokens": 1_250_000 };
+  await cluster.launch("summarize", 9, { tenant: "acme", cost });
+  await cluster.api("POST", "windows/rate:llm-tokens/backoff", { for_s: 900 });
+  await cluster.launch("summarize", 4, { tenant: "acme", cost });
+  await cluster.launch("summarize", 2, { tenant: "globex", cost });
+  await cluster.launch("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
+}
+
 async function captureLooks(page, directory, name) {
   for (const [look, colorScheme, viewport] of LOOKS) {
     await page.emulateMedia({ colorScheme });
@@ -119,6 +139,7 @@ try {
   if (directory) await captureLooks(page, directory, "login");
   await logIn(page, await cluster.key("oncall", "admin"));
   await seed(cluster);
+  await seedTenants(cluster);
   // Gives the charts some history.
   for (let second = 0; second < 20; second++) {
     await cluster.launch("send-email", 2);

@@ -4,6 +4,19 @@ const numbers = new Intl.NumberFormat("en");
 
 export const number = (value?: number | null) => (value == null ? "–" : numbers.format(value));
 
+// Truncates, so that a window with units left does not look full.
+const compact = new Intl.NumberFormat("en", {
+  notation: "compact",
+  maximumSignificantDigits: 4,
+  roundingMode: "trunc",
+});
+
+export const isLarge = (value: number) => value >= 1e6;
+
+/** 1,250,000 becomes `1.25M`. Smaller numbers keep all their digits. */
+export const abbreviate = (value: number) =>
+  isLarge(value) ? compact.format(value) : number(value);
+
 export const plural = (count: number, noun: string) =>
   `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 
@@ -46,7 +59,8 @@ export function describeLimit(limit: Limit) {
   const named = (field: string) => limit[field] && `${field} ${limit[field]}`;
   const options = list(
     limit.style && String(limit.style).replace("_", " "),
-    ...["burst", "align", "mode", "weight"].map(named),
+    limit.burst && `burst ${number(value("burst"))}`,
+    ...["align", "mode", "weight"].map(named),
   );
   switch (limit.type) {
     case "job":

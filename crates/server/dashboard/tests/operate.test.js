@@ -16,15 +16,15 @@ pageTest(
     await open("pools");
     const pool = row(page, "event:rise");
     await cluster.launch("rise");
-    await hasTexts(cells(pool, "Starts"), ["1 / 3"]);
+    await hasTexts(cells(pool, "Usage"), ["1 / 3"]);
     await cluster.launch("rise", 4);
-    await hasTexts(cells(pool, "Starts"), ["3 / 3"]);
+    await hasTexts(cells(pool, "Usage"), ["3 / 3"]);
     await hasTexts(cells(pool, "Queued"), ["2"]);
     await see(cells(pool, "Expires in"), /^59m/);
     await button(pool, "Reset").click();
     await see(page, "2 queued jobs may start at once");
     await confirm(page, "Reset pool");
-    await hasTexts(cells(pool, "Starts"), ["2 / 3"]);
+    await hasTexts(cells(pool, "Usage"), ["2 / 3"]);
     await hasTexts(cells(pool, "Queued"), ["0"]);
   },
 );
@@ -61,13 +61,13 @@ pageTest("an override is set by keyboard and cleared", {}, async (page, open) =>
   await button(pool, "Override").press("Enter");
   await page.getByRole("dialog").waitFor();
   await page.keyboard.type("3\n");
-  await hasTexts(cells(pool, "Starts"), ["3 / 3"]);
+  await hasTexts(cells(pool, "Usage"), ["3 / 3"]);
   await hasTexts(pool.locator(":focus"), ["Override"]);
   await page.keyboard.press("Enter");
   await button(page, "Clear override").click();
   await see(page, "Clear the override of event:raise?");
   await confirm(page, "Clear override");
-  await hasTexts(cells(pool, "Starts"), ["3 / 1"]);
+  await hasTexts(cells(pool, "Usage"), ["3 / 1"]);
 });
 
 pageTest(
@@ -86,7 +86,7 @@ pageTest(
     await open("pools/event:line");
     await hasTexts(cells(card(page, "Queue"), "Job"), ["high", "low"]);
     await hasTexts(cells(card(page, "Running jobs"), "Job"), ["holder"]);
-    await card(page, "Starts against the limit").locator("canvas").waitFor();
+    await card(page, "Usage against the limit").locator("canvas").waitFor();
     await page.getByRole("link", { name: "All jobs" }).click();
     await hasTexts(cells(page, "Job"), ["high", "low", "holder"]);
     await field(page, "State").selectOption("queued");
@@ -117,9 +117,9 @@ pageTest(
       `{"params":${PARAMS},${definition.slice(1)}`,
     );
     await open("events/edit");
-    await field(page, "Rate").fill("99999999");
+    await field(page, "Rate").fill("1000000000001");
     await button(page, "Save").click();
-    await see(page.locator(".field", { has: field(page, "Rate") }), "0 to 1000000");
+    await see(page.locator(".field", { has: field(page, "Rate") }), "0 to 1000000000000");
     await field(page, "Rate").fill("100");
     for (const key of ["Home", "Delete", "7"]) await page.keyboard.press(key);
     await button(page, "Save").click();
@@ -288,7 +288,7 @@ pageTest(
     await cluster.api("GET", "jobs/before?wait=end");
     const { leader, follower } = await cluster.roles();
     await open("pools", { url: follower.url });
-    const starts = cells(row(page, "event:failover"), "Starts");
+    const starts = cells(row(page, "event:failover"), "Usage");
     await hasTexts(starts, ["1 / 10"]);
     await cluster.kill(leader);
     await cluster.launch("failover", 2);

@@ -9,7 +9,9 @@ export interface Session {
   auth: "off" | "optional" | "required";
   role: string | null;
   key?: string;
+  limits: boolean;
   events: string[];
+  capacity_keys: string[];
 }
 
 export interface ApiKey {
@@ -39,6 +41,7 @@ export interface EventDefinition {
   enabled: boolean;
   category?: string;
   limits: Limit[];
+  inherit_rates?: boolean;
   targets?: string[];
   nodes?: { id: string; title?: string; limits: Limit[] }[];
   revision?: number;
@@ -50,6 +53,18 @@ export interface Override {
   amount?: number;
   expires_at?: string;
   note?: string;
+}
+
+export interface WaitsFor {
+  gate: string;
+  id?: string;
+}
+
+export interface TenantQueue {
+  tenant: string;
+  waiting: number;
+  head: string;
+  waits_for?: WaitsFor;
 }
 
 export interface Pool {
@@ -70,7 +85,9 @@ export interface Pool {
     style: string;
     expires_at: string | null;
   } | null;
-  waits_for: { gate: string; id?: string } | null;
+  waits_for: WaitsFor | null;
+  backoff_until?: string;
+  tenants?: number;
   override: Override | null;
   mismatches: string[];
   starts_after_reset: number;
@@ -85,6 +102,9 @@ export interface History {
   queued: (number | null)[];
 }
 
+/** Units by window ID. */
+export type Cost = Record<string, number>;
+
 export interface JobSummary {
   id: string;
   event?: string | null;
@@ -94,6 +114,8 @@ export interface JobSummary {
   server?: string | null;
   launched_at: string;
   started_at?: string | null;
+  tenant?: string;
+  cost?: Cost;
 }
 
 export interface Job extends JobSummary {
@@ -104,6 +126,8 @@ export interface Job extends JobSummary {
   executor: string;
   workflow?: { job: string; node: string };
   cancel: boolean;
+  inherit_rates?: boolean;
+  throttles?: number;
   due_at?: string;
   active_at?: string;
   ended_at?: string;
@@ -119,6 +143,9 @@ export type Gate = { open: boolean; opens_at?: string; override?: Override } & (
       max: number;
       window?: { count: number; style: string };
       ahead?: string[];
+      cost?: number;
+      backoff_until?: string;
+      reserved_by?: string;
     }
   | { gate: "server"; servers: { id: string; online: boolean; enabled: boolean; room?: number }[] }
 );
@@ -127,6 +154,7 @@ export interface Forecast {
   state: string;
   reason?: string;
   server?: string;
+  tenant?: string;
   position?: number;
   gates: Gate[];
   earliest_at?: string;
@@ -208,6 +236,7 @@ export interface Topics {
     queue: JobSummary[];
     running: JobSummary[];
     blocked_pools: string[];
+    tenant_queues?: TenantQueue[];
     history: History;
   };
   jobs: { items: Job[]; before: number | null };

@@ -1,10 +1,11 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
+import { number } from "../format";
 import { theme } from "../state/theme";
 import type { Tone } from "./values";
 
 const HEIGHT = 230;
-const INTEGER_STEPS = [0, 1, 2, 3, 4, 5, 6, 7].flatMap((power) =>
+const INTEGER_STEPS = [...Array(13).keys()].flatMap((power) =>
   [1, 2, 5].map((n) => n * 10 ** power),
 );
 const clock = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
@@ -57,7 +58,7 @@ function options(element: HTMLElement, series: Series[]): uPlot.Options {
           shape === "bars"
             ? uPlot.paths.bars?.({ size: [0.6, 12] })
             : uPlot.paths.stepped?.({ align: 1 }),
-        value: (_, value) => value ?? "",
+        value: (_, value) => (value == null ? "" : number(value)),
       })),
     ],
   };

@@ -14,6 +14,30 @@ function Jobs({ label, ids }: { label: string; ids?: string[] }) {
   ) : null;
 }
 
+function RateUsage({ gate }: { gate: Extract<Gate, { gate: "rate" }> }) {
+  const { id, max, window, cost, backoff_until, reserved_by, ahead, override } = gate;
+  const isBucket = window?.style === "token_bucket";
+  // A backoff gives a rate gate to a job that has no rate.
+  const hasRate = max > 0 || window || override?.count === 0;
+  return (
+    <>
+      <b>Rate</b>:{" "}
+      {hasRate
+        ? `${number(window?.count ?? 0)} of ${number(max)} ${isBucket ? "tokens left" : "used"}`
+        : "no limit"}{" "}
+      in <Link to="pools" id={id} />
+      {cost && <small>This job costs {number(cost)}</small>}
+      {backoff_until && (
+        <small>
+          Backoff ends in <Countdown at={backoff_until} />
+        </small>
+      )}
+      {reserved_by && <Jobs label="Reserved by" ids={[reserved_by]} />}
+      <Jobs label="Behind" ids={ahead?.filter((job) => job !== reserved_by)} />
+    </>
+  );
+}
+
 function GateUsage({ gate }: { gate: Gate }) {
   switch (gate.gate) {
     case "slot":
@@ -25,14 +49,7 @@ function GateUsage({ gate }: { gate: Gate }) {
         </>
       );
     case "rate":
-      return (
-        <>
-          <b>Rate</b>: {number(gate.window?.count ?? 0)} of {number(gate.max)}{" "}
-          {gate.window?.style === "token_bucket" ? "tokens left" : "starts used"} in{" "}
-          <Link to="pools" id={gate.id} />
-          <Jobs label="Behind" ids={gate.ahead} />
-        </>
-      );
+      return <RateUsage gate={gate} />;
     case "server": {
       const servers = gate.servers.map(({ id, online, enabled, room }) => {
         if (!online || !enabled) return `${id} is ${online ? "disabled" : "offline"}`;
@@ -66,7 +83,8 @@ function Outcome({ forecast }: { forecast: Forecast }) {
   if (state !== "queued" && state !== "delayed") {
     return <p class="notice good">The job starts now{server && ` on ${server}`}.</p>;
   }
-  const place = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
+  const ahead = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
+  const place = forecast.tenant ? `${ahead} of tenant ${forecast.tenant}` : ahead;
   return (
     <p class="notice warn">
       The job {state === "delayed" ? "is delayed" : place}.{" "}

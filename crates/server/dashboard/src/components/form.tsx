@@ -2,7 +2,7 @@ import { type ComponentChildren, createContext } from "preact";
 import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, toApiError } from "../api/http";
 import type { Scalar } from "../api/types";
-import { per, WINDOWS, words } from "../format";
+import { isLarge, number, per, WINDOWS, words } from "../format";
 import { refresh } from "../state/poll";
 
 const FormError = createContext<ApiError | undefined>(undefined);
@@ -88,7 +88,11 @@ export function Field({ name, label, kind, options, hint, value, onChange, ...re
   const [typed, setTyped] = useState("");
   const error = useContext(FormError);
   const invalid = error?.field?.replace(/\[\d+\]$/, "") === name;
-  const note = invalid ? error?.message.replace(`invalid ${name}:`, "Invalid value:") : hint;
+  // Long runs of zeros are hard to count.
+  const grouped =
+    kind === "integer" && typeof value === "number" && isLarge(value) && number(value);
+  const help = [grouped, hint].filter(Boolean).join(" · ") || undefined;
+  const note = invalid ? error?.message.replace(`invalid ${name}:`, "Invalid value:") : help;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
   const text = {
     ...common,

@@ -1,6 +1,6 @@
 import type { Limit } from "../api/types";
 import { useIsAdmin } from "../state/session";
-import { Fields, integer, type Specs, windowOptions } from "./form";
+import { Fields, type FieldSpec, integer, type Specs, windowOptions } from "./form";
 import { Card } from "./layout";
 
 const TYPES: Record<string, { title: string; initial: object }> = {
@@ -12,6 +12,14 @@ const TYPES: Record<string, { title: string; initial: object }> = {
 };
 
 const isFixed = (limit: Limit) => (limit.style ?? "fixed") === "fixed";
+
+export const INHERIT_RATES: FieldSpec = {
+  label: "Inherited shared rates",
+  options: [
+    [undefined, "Apply"],
+    [false, "Drop"],
+  ],
+};
 
 function rateSpecs(limit: Limit, defaultMode: string): Specs {
   return {
@@ -40,7 +48,7 @@ function specs(limit: Limit): Specs {
     case "job":
       return {
         amount: integer("Max jobs", "Unlimited", "At once; 0 is unlimited"),
-        rate: integer("Rate", "Unlimited", "Starts per window; 0 is unlimited"),
+        rate: integer("Rate", "Unlimited", "Starts or cost per window; 0 is unlimited"),
         window: { label: "Window", options: windowOptions(limit.window, "None") },
         ...rateSpecs(limit, "Wait if there is a queue"),
         align: isFixed(limit) && {

@@ -1,4 +1,4 @@
-import type { Pool } from "../api/types";
+import type { Pool, WaitsFor } from "../api/types";
 import { describeOverride, words } from "../format";
 import { Badge, Countdown } from "./values";
 
@@ -9,24 +9,23 @@ const WAITS: Record<string, string> = {
   server: "No free server",
 };
 
+export function WaitBadge({ gate }: WaitsFor) {
+  return <Badge tone={gate === "server" ? "bad" : "warn"}>{WAITS[gate] ?? "Waiting"}</Badge>;
+}
+
 function State({ pool }: { pool: Pool }) {
   const { override, waits_for, window } = pool;
   if (override?.amount === 0 || (override?.count === 0 && pool.limits.rate)) {
     return <Badge tone="bad">Paused</Badge>;
   }
-  if (waits_for) {
-    return (
-      <Badge tone={waits_for.gate === "server" ? "bad" : "warn"}>
-        {WAITS[waits_for.gate] ?? "Waiting"}
-      </Badge>
-    );
-  }
+  if (pool.backoff_until) return <Badge tone="warn">Backing off</Badge>;
+  if (waits_for) return <WaitBadge {...waits_for} />;
   if (window && window.used >= window.max) return <Badge tone="warn">At limit</Badge>;
   return <Badge tone="good">OK</Badge>;
 }
 
 export function PoolStatus({ pool }: { pool: Pool }) {
-  const { override, mismatches, waits_for } = pool;
+  const { backoff_until, override, mismatches, waits_for } = pool;
   return (
     <>
       <div class="badges">
@@ -34,7 +33,13 @@ export function PoolStatus({ pool }: { pool: Pool }) {
         {override && <Badge tone="info">Override</Badge>}
         {mismatches.length > 0 && <Badge tone="bad">Mismatch</Badge>}
       </div>
-      {waits_for?.id && <small>by {waits_for.id}</small>}
+      {backoff_until ? (
+        <small>
+          Backoff ends in <Countdown at={backoff_until} />
+        </small>
+      ) : (
+        waits_for?.id && <small>by {waits_for.id}</small>
+      )}
       {override && (
         <small>
           {words(describeOverride(override))}

@@ -13,6 +13,8 @@ export interface Column<T> {
   cell: (row: T, index: number) => ComponentChildren;
   kind?: "numeric" | "buttons" | "wide";
   sort?: string;
+  /** Hides the column while all its cells are empty. */
+  optional?: boolean;
 }
 
 interface Props<T> {
@@ -26,7 +28,9 @@ export const byId = (row: { id: string | number }) => row.id;
 
 export function Table<T>({ rows, rowKey, empty, sorting, ...props }: Props<T> & { rows: T[] }) {
   if (!rows.length) return <>{empty}</>;
-  const columns = props.columns.filter((column) => column !== false);
+  const columns = props.columns
+    .filter((column) => column !== false)
+    .filter(({ optional, cell }) => !optional || rows.some(cell));
   const direction = sorting?.descending ? "descending" : "ascending";
   return (
     <div class="scroll">

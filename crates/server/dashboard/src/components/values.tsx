@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
-import { duration, number, words } from "../format";
+import type { Cost } from "../api/types";
+import { abbreviate, duration, isLarge, number, words } from "../format";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
 
@@ -43,11 +44,35 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
   );
 }
 
+/** A count that fits a table cell. The tooltip has all the digits. */
+export function Count({ value }: { value: number }) {
+  return <span title={isLarge(value) ? number(value) : undefined}>{abbreviate(value)}</span>;
+}
+
+export function Costs({ cost }: { cost: Cost }) {
+  return (
+    <>
+      {Object.entries(cost).map(([id, units]) => (
+        <div key={id}>
+          <Count value={units} /> <span class="muted">in</span> <Link to="pools" id={id} />
+        </div>
+      ))}
+    </>
+  );
+}
+
 export function Ratio({ value, max }: { value: number; max?: number }) {
   return (
     <span class="nowrap">
-      <b>{number(value)}</b>
-      {max != null && <span class="muted"> / {number(max)}</span>}
+      <b>
+        <Count value={value} />
+      </b>
+      {max != null && (
+        <span class="muted">
+          {" "}
+          / <Count value={max} />
+        </span>
+      )}
     </span>
   );
 }

@@ -1,16 +1,18 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError, request } from "../api/http";
-import type { EventDefinition, Forecast, Job } from "../api/types";
+import type { EventDefinition, Forecast, Job, Scalar } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
 import { Fields, integer } from "../components/form";
+import { INHERIT_RATES } from "../components/limit-editor";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
-import { useCanSubmit } from "../state/session";
+import { useCanSetLimits, useCanSubmit } from "../state/session";
 
 interface Draft {
   event: string;
   params?: string;
+  cost?: Record<string, Scalar>;
 }
 
 /** Inserts params as typed, so that large numbers keep their digits. */
@@ -28,9 +30,40 @@ function body({ params, ...fields }: Draft) {
 // crypto.randomUUID is not available over plain HTTP.
 const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
 
+/** A cost field for each window of the dry run. A field stays for as long as it has a value. */
+function CostFields({
+  forecast,
+  cost = {},
+  onChange,
+}: {
+  forecast?: Forecast;
+  cost: Draft["cost"];
+  onChange: (cost: Draft["cost"]) => void;
+}) {
+  // The forecast is absent while it reloads, and its fields must keep the focus.
+  const windows = useRef<string[]>([]);
+  if (forecast?.gates.length) {
+    windows.current = forecast.gates.flatMap((it) => (it.gate === "rate" && it.max ? it.id : []));
+  }
+  const ids = [...windows.current, ...Object.keys(cost)];
+  function change(next: typeof cost) {
+    const entries = Object.entries(next).filter(([, units]) => units != null);
+    onChange(entries.length ? Object.fromEntries(entries) : undefined);
+  }
+  return ids.length ? (
+    <Fields
+      prefix="cost."
+      value={cost}
+      onChange={change}
+      specs={Object.fromEntries(ids.map((id) => [id, integer(`Cost in ${id}`, "1")]))}
+    />
+  ) : null;
+}
+
 function LaunchDialog({ event }: { event: EventDefinition }) {
   const [draft, setDraft] = useState<Draft>({ event: event.id });
   const [settled, setSettled] = useState(draft);
+  const canSetLimits = useCanSetLimits();
   const key = useRef(newKey());
   useEffect(() => {
     const timer = setTimeout(() => setSettled(draft), 400);
@@ -70,8 +103,15 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
         specs={{
           priority: integer("Priority", "From the event"),
           delay_s: integer("Delay (seconds)", "0"),
+          tenant: { label: "Tenant", placeholder: "None" },
+          inherit_rates: canSetLimits && INHERIT_RATES,
           params: { label: "Parameters (JSON)", kind: "json", placeholder: "From the event" },
         }}
+      />
+      <CostFields
+        forecast={preview.data?.data}
+        cost={draft.cost}
+        onChange={(cost) => setDraft({ ...draft, cost })}
       />
       <div class="preview stack">
         <h3>Dry run: if you launch now</h3>

@@ -22,6 +22,7 @@ function Consequence({ starts }: { starts?: number }) {
 
 export function ResetDialog({ pool }: { pool: Pool }) {
   const live = useStream(["pool"], { pool: pool.id, limit: 1 }).pool;
+  const row = live ? live.row : pool;
   return (
     <FormDialog
       title={`Reset ${pool.id}?`}
@@ -30,7 +31,8 @@ export function ResetDialog({ pool }: { pool: Pool }) {
       danger
       onSubmit={() => request("DELETE", resource("windows", pool.id))}
     >
-      <Consequence starts={(live ? live.row : pool)?.starts_after_reset ?? 0} />
+      <Consequence starts={row?.starts_after_reset ?? 0} />
+      {row?.backoff_until && <p>A reset does not end the backoff.</p>}
     </FormDialog>
   );
 }

@@ -10,6 +10,21 @@ export async function refreshSession() {
 
 export const useIsAdmin = () => session.use()?.role === "admin";
 
+export function useCanSetLimits() {
+  const { role, limits } = session.use() ?? {};
+  return role === "admin" || (role === "submitter" && Boolean(limits));
+}
+
+/** A bound key may back off only the events and keys that it lists. */
+export function useCanBackOff(pool: string) {
+  const { events = [], capacity_keys = [] } = session.use() ?? {};
+  const listed = [
+    ...events.map((event) => `event:${event}`),
+    ...capacity_keys.flatMap((key) => [`cap:${key}`, `rate:${key}`]),
+  ];
+  return useCanSetLimits() && (!listed.length || listed.includes(pool));
+}
+
 export function useCanSubmit(event?: string | null) {
   const { role, events = [] } = session.use() ?? {};
   return (

@@ -4,7 +4,7 @@ import type { EventDefinition } from "../api/types";
 import { DocumentForm } from "../components/document-form";
 import { Fields, integer } from "../components/form";
 import { Card, PageHeader } from "../components/layout";
-import { LimitEditor } from "../components/limit-editor";
+import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
 import { LaunchButton } from "../dialogs/launch";
 import { usePoll } from "../state/poll";
 
@@ -27,6 +27,10 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
                   [true, "Enabled"],
                   [false, "Disabled"],
                 ],
+              },
+              inherit_rates: {
+                ...INHERIT_RATES,
+                hint: "From the workflow node, category and settings",
               },
             }}
           />

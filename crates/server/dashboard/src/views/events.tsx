@@ -33,11 +33,12 @@ const COLUMNS: Column<EventDefinition>[] = [
   {
     title: "Limits",
     kind: "wide",
-    cell({ limits, category }) {
+    cell({ limits, category, inherit_rates }) {
       const [first = "None of its own", ...others] = limits
         .filter((limit) => limit.enabled)
         .map(describeLimit);
       if (category) others.push(`Category ${category}`);
+      if (inherit_rates === false) others.push("Drops inherited shared rates");
       return (
         <>
           {first}

@@ -5,7 +5,7 @@ import { Confirm } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Table } from "../components/table";
-import { Badge, JobState, Link, Time } from "../components/values";
+import { Badge, Costs, JobState, Link, Time } from "../components/values";
 import { describeLimit, words } from "../format";
 import { usePoll } from "../state/poll";
 import { useCanSubmit } from "../state/session";
@@ -27,6 +27,8 @@ function Details({ job, params }: { job: Job; params?: string }) {
               Event: <Link to="events" id={job.event} />,
               Pool: <Link to="pools" id={job.pool} />,
               Priority: job.priority,
+              Tenant: job.tenant,
+              Cost: job.cost && <Costs cost={job.cost} />,
               Launched: <Time at={job.launched_at} />,
               Due: <Time at={job.due_at} />,
               Workflow: job.workflow && (
@@ -42,6 +44,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
             items={{
               "Latest attempt": job.attempt || "None yet",
               Executor: job.server ?? words(job.executor),
+              Throttles: job.throttles ?? 0,
               "Exit code": job.code,
               Started: <Time at={job.started_at} />,
               Confirmed: <Time at={job.active_at} />,
@@ -49,7 +52,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
             }}
           />
         </Card>
-        <Card title="Limits">
+        <Card title="Limits" aside={job.inherit_rates === false && "Drops inherited shared rates"}>
           <Table
             rows={job.limits}
             rowKey={(_, index) => index}

@@ -5,7 +5,7 @@ import type { Job } from "../api/types";
 import { Filter } from "../components/filter";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
-import { Ago, JobState, Link } from "../components/values";
+import { Ago, Costs, JobState, Link } from "../components/values";
 import { words } from "../format";
 import { href, route, setQuery } from "../state/route";
 import { useStream } from "../state/stream";
@@ -18,8 +18,11 @@ const COLUMNS: Column<Job>[] = [
   { title: "State", cell: (job) => <JobState job={job} /> },
   { title: "Event", cell: (job) => <Link to="events" id={job.event} /> },
   { title: "Pool", cell: (job) => <Link to="pools" id={job.pool} /> },
+  { title: "Tenant", optional: true, cell: (job) => job.tenant },
+  { title: "Cost", optional: true, cell: ({ cost }) => cost && <Costs cost={cost} /> },
   { title: "Server", cell: (job) => job.server ?? (job.executor === "caller" ? "Caller" : "–") },
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
+  { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
   { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
 ];
 

@@ -3,9 +3,10 @@ import type { Pool, Topics } from "../api/types";
 import { Chart, type Series } from "../components/chart";
 import { DialogButton } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
-import { PoolStatus } from "../components/pool-status";
+import { PoolStatus, WaitBadge } from "../components/pool-status";
 import { byId, Table } from "../components/table";
-import { Ago, Countdown, JobState, Link, Ratio } from "../components/values";
+import { Ago, Costs, Countdown, JobState, Link, Ratio } from "../components/values";
+import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { number, per, words } from "../format";
@@ -24,7 +25,7 @@ function Summary({ pool }: { pool: Pool }) {
       </div>
       <div class="tiles">
         <Tile
-          label="Starts"
+          label="Usage"
           value={
             rate && (
               <Ratio
@@ -66,7 +67,7 @@ function Charts({ history, row }: Topics["pool"]) {
   // One sample per second says nothing about a one-second window.
   if (rate?.window_s !== 1) {
     series.unshift({
-      label: rate?.style === "token_bucket" ? "Tokens used" : "Starts in window",
+      label: rate?.style === "token_bucket" ? "Tokens used" : "Used in window",
       values: history.used,
       tone: "info",
       shape: "area",
@@ -74,8 +75,8 @@ function Charts({ history, row }: Topics["pool"]) {
   }
   return (
     <div class="columns">
-      <Card title="Starts against the limit" aside="Up to 5 minutes">
-        <Chart label="Chart of starts against the limit" times={history.at_s} series={series} />
+      <Card title="Usage against the limit" aside="Up to 5 minutes">
+        <Chart label="Chart of usage against the limit" times={history.at_s} series={series} />
       </Card>
       <Card title="Backlog">
         <Chart
@@ -91,6 +92,42 @@ function Charts({ history, row }: Topics["pool"]) {
   );
 }
 
+function Tenants({ tenant_queues: queues = [], row }: Topics["pool"]) {
+  if (!queues.length) return null;
+  const total = row?.tenants ?? 0;
+  return (
+    <Card
+      title="Tenants"
+      aside={total > queues.length && `First ${queues.length} of ${number(total)}`}
+    >
+      <Table
+        rows={queues}
+        rowKey={(queue) => queue.tenant}
+        columns={[
+          { title: "Tenant", cell: (queue) => queue.tenant },
+          { title: "Queued", kind: "numeric", cell: (queue) => number(queue.waiting) },
+          { title: "Next job", cell: (queue) => <Link to="jobs" id={queue.head} /> },
+          {
+            title: "Status",
+            kind: "wide",
+            cell: ({ waits_for }) => (
+              <>
+                <WaitBadge gate={waits_for?.gate ?? ""} />
+                {waits_for?.id && (
+                  <span>
+                    {" "}
+                    by <Link to="pools" id={waits_for.id} />
+                  </span>
+                )}
+              </>
+            ),
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
 function Jobs({ queue, running, row }: Topics["pool"]) {
   const shown = (total = 0) => total > JOBS_MAX && `First ${JOBS_MAX} of ${number(total)}`;
   return (
@@ -102,7 +139,10 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
           empty={<Empty title="No queued jobs">Jobs wait here when a limit blocks them.</Empty>}
           columns={[
             { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
-            { title: "Position", kind: "numeric", cell: (_, index) => index + 1 },
+            { title: "Tenant", optional: true, cell: (job) => job.tenant },
+            { title: "Cost", optional: true, cell: ({ cost }) => cost && <Costs cost={cost} /> },
+            // Tenants take turns, so their jobs have no fixed position in the pool.
+            !row?.tenants && { title: "Position", kind: "numeric", cell: (_, index) => index + 1 },
             { title: "Priority", kind: "numeric", cell: (job) => job.priority },
             { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
           ]}
@@ -115,6 +155,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
           empty={<Empty title="No running jobs">Jobs appear here when they start.</Empty>}
           columns={[
             { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
+            { title: "Tenant", optional: true, cell: (job) => job.tenant },
             { title: "State", cell: (job) => <JobState job={job} /> },
             { title: "Server", cell: (job) => job.server ?? "Caller" },
             { title: "Started", kind: "numeric", cell: (job) => <Ago at={job.started_at} /> },
@@ -147,6 +188,7 @@ export function PoolView({ id }: { id: string }) {
             <OverrideDialog id={id} current={pool.row?.override} />
           </DialogButton>
         )}
+        {pool && <BackoffButtons id={id} until={pool.row?.backoff_until} />}
       </PageHeader>
       <LoadState data={pool} />
       {pool && (
@@ -155,11 +197,12 @@ export function PoolView({ id }: { id: string }) {
             <Summary pool={pool.row} />
           ) : (
             <p class="notice info">
-              This pool has no window, jobs or override now. <a href="#/events">Launch an event</a>{" "}
-              that uses it.
+              This pool has no window, jobs, override or backoff now.{" "}
+              <a href="#/events">Launch an event</a> that uses it.
             </p>
           )}
           <Charts {...pool} />
+          <Tenants {...pool} />
           {isBucket ? (
             <Card title="Waiting pools">
               <Table

@@ -7,7 +7,7 @@ import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table"
 import { Countdown, Link, Ratio, Usage } from "../components/values";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
-import { number, per, words } from "../format";
+import { number, per, plural, words } from "../format";
 import { route, setQuery } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -18,14 +18,14 @@ const COLUMNS: Column<Pool>[] = [
   { title: "Pool or key", sort: "id", cell: (pool) => <Link to="pools" id={pool.id} /> },
   { title: "Event", sort: "event", cell: (pool) => <Link to="events" id={pool.event} /> },
   {
-    title: "Starts",
+    title: "Usage",
     sort: "usage",
     cell({ window, limits: { rate } }) {
       const max = window?.max ?? rate?.burst ?? rate?.count;
       return max == null ? (
         <span class="muted">No rate limit</span>
       ) : (
-        <Usage label="Starts" value={window?.used ?? 0} max={max} />
+        <Usage label="Usage" value={window?.used ?? 0} max={max} />
       );
     },
   },
@@ -61,7 +61,12 @@ const COLUMNS: Column<Pool>[] = [
     title: "Queued",
     sort: "queued",
     kind: "numeric",
-    cell: (pool) => <Ratio value={pool.queued} />,
+    cell: ({ queued, tenants }) => (
+      <>
+        <Ratio value={queued} />
+        {tenants && <small>{plural(tenants, "tenant")}</small>}
+      </>
+    ),
   },
   { title: "Status", kind: "wide", cell: (pool) => <PoolStatus pool={pool} /> },
 ];
@@ -87,7 +92,7 @@ function Totals({ pools, stats }: { pools?: number; stats?: Stats }) {
   return (
     <div class="tiles">
       <Tile label="Active pools" value={pools}>
-        with a window, jobs or an override
+        with a window, jobs, an override or a backoff
       </Tile>
       <Tile label="Running" value={stats && stats.jobs.active + stats.jobs.starting}>
         {number(stats?.jobs.starting)} starting

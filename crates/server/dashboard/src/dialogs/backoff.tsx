@@ -1,0 +1,56 @@
+import { useState } from "preact/hooks";
+import { request, resource } from "../api/http";
+import { Confirm, DialogButton, FormDialog } from "../components/dialog";
+import { Fields, integer } from "../components/form";
+import { useCanBackOff, useIsAdmin } from "../state/session";
+
+const path = (id: string) => `${resource("windows", id)}/backoff`;
+
+function BackoffDialog({ id }: { id: string }) {
+  const [draft, setDraft] = useState({ for_s: 60 });
+  return (
+    <FormDialog
+      title={`Back off ${id}`}
+      submit="Set backoff"
+      done="Backoff set"
+      onSubmit={() => request("POST", path(id), draft)}
+    >
+      <p class="muted">
+        No job starts until the backoff ends. Running jobs continue. A longer backoff stays in
+        effect, and so does an override.
+      </p>
+      <Fields
+        value={draft}
+        onChange={setDraft}
+        specs={{
+          for_s: { ...integer("Duration (seconds)"), hint: "Up to 86400 (1 day)", required: true },
+        }}
+      />
+    </FormDialog>
+  );
+}
+
+export function BackoffButtons({ id, until }: { id: string; until?: string }) {
+  const admin = useIsAdmin();
+  const canBackOff = useCanBackOff(id);
+  return (
+    <>
+      {canBackOff && (
+        <DialogButton label="Back off">
+          <BackoffDialog id={id} />
+        </DialogButton>
+      )}
+      {admin && until && (
+        <Confirm
+          label="Clear backoff"
+          title={`Clear the backoff of ${id}?`}
+          done="Backoff cleared"
+          onSubmit={() => request("DELETE", path(id))}
+        >
+          Queued jobs may start immediately, although the service behind the limit may still reject
+          them.
+        </Confirm>
+      )}
+    </>
+  );
+}
