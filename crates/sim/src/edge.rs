@@ -54,9 +54,12 @@ pub(crate) enum Question {
 }
 
 impl Question {
-    /// Whether to ask twice is as to ask once: a second reset would drop starts that came since.
+    /// A repeated reset or clear would undo what came since, and a repeated take is charged again.
     fn is_harmless_to_repeat(&self) -> bool {
-        !matches!(self, Self::Propose(Command::Reset { .. }))
+        !matches!(
+            self,
+            Self::Propose(Command::Reset { .. } | Command::ClearBackoff { .. } | Command::Take(_))
+        )
     }
 }
 

@@ -6,9 +6,11 @@ use crate::disk::Disk;
 use crate::invariants::Seen;
 use crate::node::Program;
 use crate::peers::Peers;
+use crate::scenario::Scenario;
 use crate::trace::{Kind, Trace};
 use crate::worker::Worker;
 use fermata_audit::{Disturbed, Record};
+use fermata_pool::format::QUOTAS;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -24,6 +26,8 @@ const JUMP_S_MAX: i64 = 86_400;
 const LASTS_MS: std::ops::Range<u64> = 200..5_000;
 /// The time between two things that go wrong, in milliseconds.
 const PAUSE_MS: std::ops::Range<u64> = 300..2_500;
+/// Both of the above in the `quotas` scenario, in milliseconds.
+const BRIEF_MS: std::ops::Range<u64> = 400..1_600;
 
 /// What goes wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,12 +88,13 @@ pub(crate) struct Faults {
     broken: BTreeMap<Duration, Vec<Fault>>,
     /// Questions that are to be asked by the one who breaks things.
     wishes: tokio::sync::mpsc::Sender<Fault>,
-    pub(crate) only_lost_transfers: bool,
+    scenario: Scenario,
     pub(crate) count: u64,
 }
 
 impl Faults {
     pub(crate) fn new(
+        scenario: Scenario,
         seed: u64,
         from: Duration,
         until: Duration,
@@ -101,7 +106,7 @@ impl Faults {
             until,
             broken: BTreeMap::new(),
             wishes,
-            only_lost_transfers: false,
+            scenario,
             count: 0,
         }
     }
@@ -122,8 +127,11 @@ impl Faults {
             }
         }
         if now >= self.next && now < self.until {
-            self.next = now + Duration::from_millis(self.random.random_range(PAUSE_MS));
-            let fault = self.draw(cluster.seen.leader());
+            self.next = now + self.draw_duration(PAUSE_MS);
+            let fault = match self.scenario {
+                Scenario::Quotas => self.draw_failover(cluster),
+                _ => self.draw(cluster.seen.leader()),
+            };
             if !self
                 .broken
                 .values()
@@ -135,9 +143,33 @@ impl Faults {
         }
     }
 
+    fn draw_duration(&mut self, usual_ms: std::ops::Range<u64>) -> Duration {
+        let range_ms = match self.scenario {
+            Scenario::Quotas => BRIEF_MS,
+            _ => usual_ms,
+        };
+        Duration::from_millis(self.random.random_range(range_ms))
+    }
+
+    /// Upgrades the nodes that lack the format of quotas, and then mostly replaces the leader.
+    fn draw_failover(&mut self, cluster: &Cluster) -> Fault {
+        let is_old = |node: &u64| cluster.programs[at(*node)].format_max() < QUOTAS;
+        if let Some(node) = (1..=crate::NODES).find(is_old) {
+            return Fault::Upgrade(node);
+        }
+        let leader = cluster.seen.leader().unwrap_or(1);
+        match self.random.random_range(0..12) {
+            0 => Fault::CrashAll,
+            1 => Fault::Crash(leader),
+            2 => Fault::Cut(leader),
+            3..=5 => Fault::Snapshot(leader),
+            _ => Fault::Transfer,
+        }
+    }
+
     fn draw(&mut self, leader: Option<u64>) -> Fault {
         let node = self.random.random_range(1..=crate::NODES);
-        if self.only_lost_transfers {
+        if self.scenario == Scenario::StaleLeader {
             return Fault::LostTransfer(leader.unwrap_or(node));
         }
         let worker = self.random.random_range(0..crate::WORKERS as usize);
@@ -222,7 +254,7 @@ impl Faults {
         let lasts = match fault {
             // Longer than the lease: what it runs must be stopped.
             Fault::CutWorker(_) => Duration::from_secs(6),
-            _ => Duration::from_millis(self.random.random_range(LASTS_MS)),
+            _ => self.draw_duration(LASTS_MS),
         };
         self.broken.entry(now + lasts).or_default().push(fault);
     }

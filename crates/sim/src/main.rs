@@ -1,8 +1,8 @@
 //! Runs a whole cluster in one process, with a simulated network, disks and clocks.
 //!
 //! The nodes run the real pool, leader driver and openraft under a workload of launches, cancels,
-//! resets and reads. After the faults are repaired, every job must finish. Each file in
-//! `invariants/` checks one property of the recorded history.
+//! resets and reads, and one of costs, backoffs and tenants in `quotas/`. After the faults are
+//! repaired, every job must finish. Each file in `invariants/` checks one property of the history.
 //!
 //! A run prints a hash of every message, write, entry and response. The same seed gives the same
 //! hash, so any failure can be replayed with `--trace`.
@@ -17,6 +17,7 @@
 
 mod availability;
 mod clock;
+mod coverage;
 mod disk;
 mod edge;
 mod faults;
@@ -26,6 +27,7 @@ mod many;
 mod network;
 mod node;
 mod peers;
+mod quotas;
 mod ration;
 mod reader;
 mod run;

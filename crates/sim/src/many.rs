@@ -1,12 +1,16 @@
 //! Many seeds, each in a process of its own: what one leaves behind in its process must not be seen
 //! by the next.
 
+use crate::coverage::Coverage;
 use crate::scenario::Scenario;
 use std::ops::Range;
 use std::process::{Command, ExitCode, Output};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+
+/// Fewer runs of the `faults` scenario may by chance exercise too little.
+const COVERAGE_RUNS_MIN: u64 = 7;
 
 /// Reads `A..B`.
 pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
@@ -29,6 +33,7 @@ pub(crate) fn run(scenario: Scenario, seeds: &Range<u64>, twice: u64) -> ExitCod
     };
     let next = AtomicU64::new(seeds.start);
     let failed = Mutex::new(Vec::new());
+    let coverage = Mutex::new(Coverage::default());
     let at_once = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         for _ in 0..at_once {
@@ -44,6 +49,9 @@ pub(crate) fn run(scenario: Scenario, seeds: &Range<u64>, twice: u64) -> ExitCod
                         command.args(["--seed", &seed.to_string()]).output()
                     };
                     let first = run();
+                    if let (Ok(output), Ok(mut coverage)) = (&first, coverage.lock()) {
+                        coverage.add_output(&String::from_utf8_lossy(&output.stdout));
+                    }
                     let same = seed - seeds.start >= twice || is_same(&first, &run());
                     if !same {
                         println!("seed {seed}: not deterministic: two runs differ");
@@ -67,11 +75,26 @@ pub(crate) fn run(scenario: Scenario, seeds: &Range<u64>, twice: u64) -> ExitCod
     for seed in &failed {
         println!("reproduce with: {}", scenario.command(*seed));
     }
-    if failed.is_empty() {
+    let is_covered = has_coverage(scenario, ran, coverage.into_inner().unwrap_or_default());
+    if failed.is_empty() && is_covered {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
+}
+
+/// Prints what the runs exercised too rarely. Returns whether there is nothing to print.
+fn has_coverage(scenario: Scenario, runs: u64, coverage: Coverage) -> bool {
+    let is_expected = match scenario {
+        Scenario::Quotas => true,
+        _ => scenario.has_quotas() && runs >= COVERAGE_RUNS_MIN,
+    };
+    let shortfalls = coverage.shortfalls(runs).filter(|_| is_expected);
+    let shortfalls: Vec<String> = shortfalls.collect();
+    for shortfall in &shortfalls {
+        println!("{shortfall}");
+    }
+    shortfalls.is_empty()
 }
 
 /// Whether two runs of a seed said the same, with the hash of all that happened.

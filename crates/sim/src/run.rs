@@ -12,7 +12,7 @@ use crate::scenario::Scenario;
 use crate::trace::{Kind, Trace};
 use crate::users::{self, User};
 use crate::worker::Worker;
-use crate::{availability, ration};
+use crate::{availability, quotas, ration};
 use fermata_audit::Record;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -39,6 +39,8 @@ pub(crate) const LATENCY_MAX: Duration = Duration::from_millis(4);
 const BREAKS_FROM: Duration = Duration::from_secs(4);
 /// From here on nothing new goes wrong.
 const HEALED: Duration = Duration::from_secs(40);
+/// The same in the `quotas` scenario, whose faults are more frequent.
+const QUOTAS_HEALED: Duration = Duration::from_secs(30);
 /// By then everything has ended.
 const OVER: Duration = Duration::from_secs(120);
 
@@ -173,6 +175,16 @@ impl<'a> Run<'a> {
         }
         let admin = self.user("admin".to_owned(), healed);
         self.sim.client("admin", admin.administer());
+        if self.scenario != Scenario::Quotas {
+            self.start_users(hosts_max, healed);
+        }
+        if self.scenario.has_quotas() {
+            let user = self.user("tenants".to_owned(), healed);
+            self.sim.client("tenants", quotas::run(user));
+        }
+    }
+
+    fn start_users(&mut self, hosts_max: u64, healed: Duration) {
         for number in 1..=USERS.min(hosts_max) {
             let user = self.user(format!("u{number}"), healed);
             self.sim.client(user.name.clone(), user.launch());
@@ -205,15 +217,18 @@ impl<'a> Run<'a> {
     }
 
     fn inject_random_faults(&mut self) -> turmoil::Result {
-        self.start_workload(u64::MAX, HEALED);
+        let (hosts_max, healed) = match self.scenario {
+            Scenario::Quotas => (2, QUOTAS_HEALED),
+            _ => (u64::MAX, HEALED),
+        };
+        self.start_workload(hosts_max, healed);
         let (sender, requests) = mpsc::channel(WISHES_MAX);
         let requests = std::rc::Rc::new(tokio::sync::Mutex::new(requests));
         let (network, seen) = (self.network("faults".to_owned()), self.cluster.seen.clone());
         self.sim.host("faults", move || {
             grant(network.clone(), seen.clone(), requests.clone())
         });
-        let mut faults = Faults::new(self.seed ^ 1, BREAKS_FROM, HEALED, sender);
-        faults.only_lost_transfers = self.scenario == Scenario::StaleLeader;
+        let mut faults = Faults::new(self.scenario, self.seed ^ 1, BREAKS_FROM, healed, sender);
         loop {
             faults.step(&mut self.sim, &self.cluster);
             self.faults = faults.count;
@@ -241,6 +256,9 @@ impl<'a> Run<'a> {
             trace.count(Kind::Write),
             self.sim.elapsed().as_secs_f64(),
         );
+        if self.scenario.has_quotas() {
+            println!("{}", seen.coverage());
+        }
         if passed {
             return ExitCode::SUCCESS;
         }

@@ -10,6 +10,8 @@ pub(crate) enum Scenario {
     Faults,
     /// Safety when leaders repeatedly miss the election of their successor.
     StaleLeader,
+    /// Safety of costs, settlement, backoff and tenants under frequent failovers.
+    Quotas,
     /// Availability of the standard profile at a 50 ms round trip.
     Standard,
     /// Availability of the wan profile at a 200 ms round trip.
@@ -21,6 +23,7 @@ impl Scenario {
         match self {
             Scenario::Faults => "faults",
             Scenario::StaleLeader => "stale-leader",
+            Scenario::Quotas => "quotas",
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
         }
@@ -28,7 +31,7 @@ impl Scenario {
 
     pub(crate) fn timers(self) -> Timers {
         match self {
-            Scenario::Faults | Scenario::StaleLeader => Timers::FAST,
+            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => Timers::FAST,
             Scenario::Standard => Timers::STANDARD,
             Scenario::Wan => Timers::WAN,
         }
@@ -37,10 +40,15 @@ impl Scenario {
     /// The shortest round trip between nodes, in the scenarios that slow the network down.
     pub(crate) fn round_trip(self) -> Option<Duration> {
         match self {
-            Scenario::Faults | Scenario::StaleLeader => None,
+            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => None,
             Scenario::Standard => Some(Duration::from_millis(50)),
             Scenario::Wan => Some(Duration::from_millis(200)),
         }
+    }
+
+    /// Whether it runs the workload of costs, backoffs and tenants.
+    pub(crate) fn has_quotas(self) -> bool {
+        matches!(self, Scenario::Faults | Scenario::Quotas)
     }
 
     /// The command that replays a seed.

@@ -126,6 +126,11 @@ fn limits_of(pool: &str) -> Vec<Limit> {
 }
 
 impl User {
+    /// Whether the time for new faults is over.
+    pub(crate) fn is_healed(&self) -> bool {
+        turmoil::sim_elapsed().unwrap_or_default() >= self.healed
+    }
+
     fn may_launch(&self) -> bool {
         turmoil::sim_elapsed().unwrap_or_default() < self.last_launch
     }
@@ -179,7 +184,7 @@ impl User {
             })
             .await;
         }
-        while turmoil::sim_elapsed().unwrap_or_default() < self.healed {
+        while !self.is_healed() {
             sleep(Duration::from_millis(random.random_range(500..4_000))).await;
             let scope = format!("cap:{STEADY}").into();
             let command = match random.random_range(0..4) {
@@ -207,8 +212,13 @@ impl User {
     }
 
     /// Has a command committed, however long it takes.
-    async fn have(&self, command: Command) {
-        while let Answer::Unknown = self.ask(Question::Propose(command.clone())).await {}
+    pub(crate) async fn have(&self, command: Command) -> Answer {
+        loop {
+            match self.ask(Question::Propose(command.clone())).await {
+                Answer::Unknown => {}
+                answer => return answer,
+            }
+        }
     }
 
     /// Launches jobs over the time in which things go wrong, then waits for all of them to end.
@@ -259,23 +269,29 @@ impl User {
         }
     }
 
-    /// Reads a job until it has ended, and records what was read.
-    async fn wait_for_end(&self, launch: &Launch, sent_us: i64, answered_us: Option<i64>) {
-        let job = launch.id.to_string();
-        let shown = loop {
-            if turmoil::sim_elapsed().unwrap_or_default() > self.over {
-                return;
-            }
-            match self.ask(Question::Show(job.clone())).await {
-                Answer::Job(Some(shown)) if shown.standing.is_final() => break shown,
-                Answer::Job(None) if answered_us.is_none() => return,
+    /// Reads a job until it has ended. Returns `None` if it is missing or the run is over.
+    pub(crate) async fn read_end(&self, job: &str, must_exist: bool) -> Option<Shown> {
+        while turmoil::sim_elapsed().unwrap_or_default() <= self.over {
+            match self.ask(Question::Show(job.to_owned())).await {
+                Answer::Job(Some(shown)) if shown.standing.is_final() => return Some(shown),
                 Answer::Job(None) => {
-                    return self
-                        .seen
-                        .violate(format!("acknowledged job {job} is missing"));
+                    if must_exist {
+                        self.seen
+                            .violate(format!("acknowledged job {job} is missing"));
+                    }
+                    return None;
                 }
                 _ => sleep(Duration::from_millis(500)).await,
             }
+        }
+        None
+    }
+
+    /// Reads a job until it has ended, and records what was read.
+    async fn wait_for_end(&self, launch: &Launch, sent_us: i64, answered_us: Option<i64>) {
+        let job = launch.id.to_string();
+        let Some(shown) = self.read_end(&job, answered_us.is_some()).await else {
+            return;
         };
         let pool = launch.event.as_deref().unwrap_or_default();
         self.seen.record(Record::Launch(LaunchRecord {
@@ -295,7 +311,7 @@ impl User {
         self.record_end(&job, &shown);
     }
 
-    fn record_end(&self, job: &str, shown: &Shown) {
+    pub(crate) fn record_end(&self, job: &str, shown: &Shown) {
         let (code, aborted) = match shown.standing {
             Standing::Complete { code } => (Some(code), None),
             Standing::Aborted { reason } => (None, Some(reason)),

@@ -5,12 +5,14 @@ use crate::clock::true_us;
 use crate::edge::{Answer, Offer, Question, ask};
 use crate::invariants::Seen;
 use crate::network::Network;
+use crate::quotas;
 use fermata_audit::{End, Record};
 use fermata_pool::command::{Command, Holder};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -18,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// How often it polls.
 const POLL_EVERY: Duration = Duration::from_millis(300);
 /// How long it tries to have something committed at a time.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A worker; a clone is the same one.
 #[derive(Clone)]
@@ -61,7 +63,7 @@ impl Worker {
         self.lock().incarnation
     }
 
-    fn holder(&self) -> Holder {
+    pub(crate) fn holder(&self) -> Holder {
         Holder {
             server: self.server.as_str().into(),
             incarnation: format!("{:020}", self.lock().incarnation).into(),
@@ -156,22 +158,13 @@ impl Worker {
                 _ => return,
             }
         }
+        if quotas::is_metered(&offer.job) {
+            let seed = self.lock().random.random();
+            let code = self.work(50..500).await;
+            return quotas::complete(&self, &offer, code, seed).await;
+        }
         self.begin(&offer);
-        let length = Duration::from_millis(self.lock().random.random_range(50..1_500));
-        let ends = Instant::now() + length;
-        let code = loop {
-            let Some(kept_until) = self.lock().kept_until else {
-                break -15;
-            };
-            let now = Instant::now();
-            if now >= kept_until {
-                break -15;
-            }
-            if now >= ends {
-                break 0;
-            }
-            sleep_until(ends.min(kept_until)).await;
-        };
+        let code = self.work(50..1_500).await;
         self.lock()
             .known
             .insert((offer.job.clone(), offer.attempt), false);
@@ -184,6 +177,25 @@ impl Worker {
             from: Some(self.holder()),
         });
         while let Answer::Unknown = ask(&self.network, &self.seen, 1, &completed, PATIENCE).await {}
+    }
+
+    /// Runs for a random time, or until the lease expires. Returns the exit code.
+    async fn work(&self, length_ms: Range<u64>) -> i32 {
+        let length = Duration::from_millis(self.lock().random.random_range(length_ms));
+        let ends = Instant::now() + length;
+        loop {
+            let Some(kept_until) = self.lock().kept_until else {
+                return -15;
+            };
+            let now = Instant::now();
+            if now >= kept_until {
+                return -15;
+            }
+            if now >= ends {
+                return 0;
+            }
+            sleep_until(ends.min(kept_until)).await;
+        }
     }
 
     fn begin(&self, offer: &Offer) {

@@ -8,8 +8,10 @@
 use std::process::Command;
 
 fn passes(scenario: &str, seed: u64) {
+    // A range of seeds also checks that the workload exercised its features.
+    let seeds = format!("{seed}..{}", seed + 1);
     let ran = Command::new(env!("CARGO_BIN_EXE_fermata-sim"))
-        .args(["--scenario", scenario, "--seed", &seed.to_string()])
+        .args(["--scenario", scenario, "--seeds", &seeds])
         .output()
         .expect("the simulation runs");
     let told = String::from_utf8_lossy(&ran.stdout);
@@ -22,6 +24,12 @@ fn passes(scenario: &str, seed: u64) {
 #[test]
 fn f27_a_leader_that_does_not_hear_of_the_next_one_shows_nothing_old() {
     passes("stale-leader", 2);
+}
+
+/// An even seed starts on format 1, so the run also crosses a format change.
+#[test]
+fn costs_settlements_backoffs_and_turns_survive_failovers() {
+    passes("quotas", 2);
 }
 
 #[test]

@@ -91,7 +91,19 @@ impl Told {
 pub(super) fn answered(all: &mut All, sent_us: i64, question: &Question, answer: &Answer) {
     match (question, answer) {
         (Question::Show(job) | Question::Heartbeat(job), Answer::Job(shown)) => {
-            let progress = shown.as_ref().map(Progress::shown);
+            let mut progress = shown.as_ref().map(Progress::shown);
+            // After a throttle or a retry, a job waits again although its attempt was confirmed.
+            if let Some(Shown {
+                standing: Standing::Queued | Standing::Delayed,
+                attempt,
+                ..
+            }) = shown
+            {
+                let confirmed = Some(Progress::started(*attempt, true));
+                if all.told.least(job, sent_us) == confirmed {
+                    progress = confirmed;
+                }
+            }
             read(all, sent_us, job, progress);
         }
         (Question::Heartbeat(job), Answer::Refused(Refusal::UnknownJob)) => {

@@ -8,14 +8,16 @@ mod formats;
 mod fresh;
 mod history;
 mod one_leader;
+mod quotas;
 mod rolling;
 mod same_state;
 mod settled;
 mod stamps;
 
 use crate::clock;
+use crate::coverage::Coverage;
 use crate::edge::{Answer, Question};
-use fermata_audit::{History, Record};
+use fermata_audit::{History, Record, quota};
 use fermata_pool::outcome::{Applied, Standing};
 use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +50,8 @@ pub(crate) struct All {
     format: u32,
     statuses: BTreeMap<u64, Status>,
     history: History,
+    quotas: quota::History,
+    coverage: Coverage,
     stopped: Vec<u64>,
     violations: Vec<String>,
 }
@@ -67,6 +71,30 @@ impl Seen {
     /// The format of a member's state, and the newest one that its program knows.
     pub(crate) fn format(&self, node: u64, format: u32, format_max: u32) {
         formats::seen(&mut self.lock(), node, format, format_max);
+    }
+
+    /// The newest format that any node has applied.
+    pub(crate) fn cluster_format(&self) -> u32 {
+        self.lock().format
+    }
+
+    /// The newest timestamp that any node has applied. It is no earlier than that of any acknowledged
+    /// command, and no later than that of any command sent from now on (S36).
+    pub(crate) fn committed_us(&self) -> i64 {
+        let all = self.lock();
+        all.stamps
+            .last_key_value()
+            .map_or(0, |(_, (at_us, _))| *at_us)
+    }
+
+    /// Reads or extends the history of costs, backoffs and tenants.
+    pub(crate) fn quotas<R>(&self, access: impl FnOnce(&mut quota::History) -> R) -> R {
+        access(&mut self.lock().quotas)
+    }
+
+    /// What that history exercised. Set by [`Seen::judge`].
+    pub(crate) fn coverage(&self) -> Coverage {
+        self.lock().coverage
     }
 
     /// What came of an entry on a member.
@@ -154,6 +182,7 @@ impl Seen {
         rolling::judge(&mut all);
         settled::judge(&mut all);
         history::judge(&mut all);
+        quotas::judge(&mut all);
         all.violations.clone()
     }
 

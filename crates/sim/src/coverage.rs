@@ -1,0 +1,64 @@
+//! Counts how often runs exercised costs, backoff and tenants, so that an idle workload cannot pass.
+
+use fermata_audit::quota::Counts;
+use std::fmt;
+
+const PREFIX: &str = "  quotas:";
+
+/// Each counter's name, and its least average per run. Many runs never reach format 2.
+const COUNTERS: [(&str, u64); 8] = [
+    ("starts", 20),
+    ("refunds", 1),
+    ("takes", 3),
+    ("surpluses", 3),
+    ("overruns", 3),
+    ("backoffs", 2),
+    ("throttles", 1),
+    ("turns", 5),
+];
+
+/// The counters of one or more runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Coverage([u64; COUNTERS.len()]);
+
+impl Coverage {
+    pub(crate) fn of(counts: &Counts) -> Self {
+        Self([
+            counts.starts,
+            counts.refunds,
+            counts.takes,
+            counts.surpluses,
+            counts.overruns,
+            counts.backoffs,
+            counts.throttles,
+            counts.turns,
+        ])
+    }
+
+    /// Adds the counters that a run printed.
+    pub(crate) fn add_output(&mut self, output: &str) {
+        for line in output.lines().filter_map(|line| line.strip_prefix(PREFIX)) {
+            let counts = line.split(' ').filter_map(|word| word.parse::<u64>().ok());
+            for (total, count) in self.0.iter_mut().zip(counts) {
+                *total += count;
+            }
+        }
+    }
+
+    /// Describes each counter that is too low for this many runs.
+    pub(crate) fn shortfalls(self, runs: u64) -> impl Iterator<Item = String> {
+        let counters = COUNTERS.into_iter().zip(self.0);
+        counters.filter_map(move |((name, average), count)| {
+            let least = average * runs;
+            (count < least).then(|| format!("too few {name}: {count}, expected at least {least}"))
+        })
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(PREFIX)?;
+        let mut counters = COUNTERS.iter().zip(self.0);
+        counters.try_for_each(|((name, _), count)| write!(formatter, " {name} {count}"))
+    }
+}

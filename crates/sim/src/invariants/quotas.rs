@@ -1,0 +1,48 @@
+//! Costs, settlements, backoffs and tenants follow their rules (S62 to S72).
+//!
+//! Starts come from the applied entries, so that the checker also sees those that no worker received.
+
+use super::All;
+use crate::coverage::Coverage;
+use crate::quotas::{expected_quotas, is_metered};
+use fermata_audit::LogPlace;
+use fermata_audit::quota::{Start, check};
+use fermata_pool::outcome::Standing;
+use std::collections::BTreeMap;
+
+pub(super) fn judge(all: &mut All) {
+    all.quotas.quotas = expected_quotas();
+    all.quotas.starts = starts(all);
+    let report = check(&all.quotas);
+    all.coverage = Coverage::of(&report.counts);
+    for violation in report.violations {
+        all.violate(violation.to_string());
+    }
+}
+
+fn starts(all: &All) -> Vec<Start> {
+    let mut starts = BTreeMap::new();
+    for (&index, (_, applied)) in &all.entries {
+        // Positions among the moves are in the same order as the ordinals of starts.
+        let moves = (0..).zip(&applied.moves);
+        for (ordinal, moved) in moves.filter(|(_, moved)| is_metered(&moved.job)) {
+            match moved.standing {
+                Standing::Starting { attempt, .. } => {
+                    starts.entry((&moved.job, attempt)).or_insert(Start {
+                        job: moved.job.to_string(),
+                        attempt,
+                        at_us: applied.at.us(),
+                        place: LogPlace { index, ordinal },
+                        is_confirmed: false,
+                    });
+                }
+                Standing::Active { attempt, .. } => {
+                    let start = starts.entry((&moved.job, attempt));
+                    start.and_modify(|start| start.is_confirmed = true);
+                }
+                _ => {}
+            }
+        }
+    }
+    starts.into_values().collect()
+}

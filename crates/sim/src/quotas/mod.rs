@@ -1,0 +1,51 @@
+//! A workload of costs, settlements, backoffs, takes and tenants (S62 to S72).
+//!
+//! Its jobs are recorded only for [`fermata_audit::quota`], because the other invariants expect one
+//! queue per pool and one result per job.
+
+mod completions;
+mod operator;
+mod plan;
+mod tenants;
+
+pub(crate) use completions::complete;
+pub(crate) use plan::{expected_quotas, is_metered};
+
+use crate::users::User;
+use fermata_pool::format::QUOTAS;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// Runs all clients of the workload. They share a host, because every host slows the simulation.
+pub(crate) async fn run(user: User) -> turmoil::Result {
+    sleep(Duration::from_secs(3)).await;
+    while user.seen.cluster_format() < QUOTAS {
+        if user.is_healed() {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    for event in &plan::EVENTS {
+        user.have(event.definition()).await;
+    }
+    let mut random = StdRng::seed_from_u64(user.seed);
+    let mut client = || User {
+        seed: random.random(),
+        ..user.clone()
+    };
+    let mut clients = JoinSet::new();
+    for event in &plan::EVENTS {
+        for tenant in event.tenants {
+            clients.spawn(tenants::launch(client(), event, tenant));
+        }
+    }
+    clients.spawn(operator::back_off(client()));
+    clients.spawn(operator::take(client()));
+    while let Some(result) = clients.join_next().await {
+        result?;
+    }
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Tenants that keep a backlog of jobs with random costs.
+
+use super::plan::{MeteredEvent, RETRIES};
+use crate::edge::Answer;
+use crate::users::User;
+use fermata_audit::LaunchPlace;
+use fermata_audit::quota::{Job, JobEnd};
+use fermata_pool::command::{Command, Launch};
+use fermata_pool::quota::{Cost, LaunchOptions};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use std::collections::VecDeque;
+
+/// Unfinished jobs of one tenant in one pool.
+const BACKLOG: usize = 3;
+
+/// Launches a job whenever the oldest one ends, until the faults stop.
+pub(super) async fn launch(user: User, event: &MeteredEvent, tenant: &str) {
+    let mut random = StdRng::seed_from_u64(user.seed);
+    let mut numbers = 1..;
+    let mut unfinished = VecDeque::new();
+    loop {
+        while unfinished.len() < BACKLOG && !user.is_healed() {
+            let id = format!("{}-{tenant}-{}", event.id, numbers.next().unwrap_or(0));
+            let costs = event.windows.iter();
+            let costs = costs.map(|it| (it.id.to_owned(), it.random_cost(&mut random)));
+            let job = Job {
+                pool: event.pool(),
+                tenant: Some(tenant.to_owned()),
+                costs: costs.collect(),
+                priority: random.random_bool(0.1).into(),
+                retries: RETRIES,
+                ..Job::default()
+            };
+            submit(&user, event, &id, job).await;
+            unfinished.push_back(id);
+        }
+        let Some(id) = unfinished.pop_front() else {
+            return;
+        };
+        record_end(&user, &id).await;
+    }
+}
+
+async fn submit(user: &User, event: &MeteredEvent, id: &str, job: Job) {
+    let costs = job.costs.iter().map(|(window, &amount)| Cost {
+        window: window.as_str().into(),
+        amount,
+    });
+    let command = Command::LaunchWithOptions {
+        launch: Box::new(Launch {
+            id: id.into(),
+            event: Some(event.id.into()),
+            priority: Some(job.priority),
+            ..Launch::default()
+        }),
+        options: Box::new(LaunchOptions {
+            costs: costs.collect(),
+            tenant: job.tenant.as_deref().map(Into::into),
+            ..LaunchOptions::default()
+        }),
+        key: None,
+        trace: None,
+    };
+    user.seen.quotas(|it| it.jobs.insert(id.to_owned(), job));
+    match user.have(command).await {
+        Answer::Done(_) => user.seen.launched(id, true),
+        other => user
+            .seen
+            .violate(format!("launch of {id} returned {other:?}")),
+    }
+}
+
+async fn record_end(user: &User, id: &str) {
+    let Some(shown) = user.read_end(id, true).await else {
+        return;
+    };
+    user.record_end(id, &shown);
+    user.seen.quotas(|history| {
+        let job = history.jobs.get_mut(id)?;
+        job.launched = Some(LaunchPlace {
+            number: shown.number,
+            at_us: shown.launched_us,
+        });
+        job.end.replace(JobEnd {
+            attempts: shown.attempt,
+            at_us: shown.ended_us?,
+        })
+    });
+}
