@@ -152,6 +152,13 @@ fn ordinal(command: &Command) -> usize {
         Command::RevokeKey { .. } => 33,
         Command::RequireKeys(_) => 34,
         Command::ClaimServer { .. } => 35,
+        Command::LaunchWithOptions { .. } => 36,
+        Command::CompletedWithReport { .. } => 37,
+        Command::BackOff { .. } => 38,
+        Command::ClearBackoff { .. } => 39,
+        Command::Take(_) => 40,
+        Command::PutEventWith { .. } => 41,
+        Command::PutLargeOverride { .. } => 42,
     }
 }
 

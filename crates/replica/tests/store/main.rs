@@ -13,6 +13,7 @@ mod data_dir;
 mod durable;
 mod format_2;
 mod format_2_keys;
+mod format_2_quotas;
 mod formats;
 mod full_disk;
 mod inspection;
