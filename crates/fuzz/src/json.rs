@@ -1,9 +1,9 @@
-//! Launches, batches and limits as JSON.
+//! Launches, batches, polls and limits as JSON.
 
 use std::fmt::Debug;
 
 use fermata_api::decode::decode;
-use fermata_api::jobs::Launches;
+use fermata_api::extended::{ExtendedLaunches, ExtendedPollRequest};
 use fermata_api::limits::Limit;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,14 +11,15 @@ use serde_json::{Value, json};
 
 pub(crate) fn run(input: &[u8]) -> bool {
     let limit = decode::<Limit>(input).inspect(round_trip);
-    let launches = Launches::decode(input).inspect(|launches| match launches {
-        Launches::One(launch) => round_trip(launch),
-        Launches::Batch(items) => items
+    let launches = ExtendedLaunches::decode(input).inspect(|launches| match launches {
+        ExtendedLaunches::One(launch) => round_trip(launch),
+        ExtendedLaunches::Batch(items) => items
             .iter()
             .flat_map(|item| &item.request)
             .for_each(round_trip),
     });
-    limit.is_ok() || launches.is_ok()
+    let poll = decode::<ExtendedPollRequest>(input).inspect(round_trip);
+    limit.is_ok() || launches.is_ok() || poll.is_ok()
 }
 
 fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
@@ -33,7 +34,13 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let limits = requests["event"][1]["limits"]
         .as_array()
         .expect("limit samples exist");
-    let combined = [json!({"jobs": launches}), json!({"limits": limits})];
+    let combined = [
+        json!({"jobs": launches}),
+        json!({"limits": limits}),
+        json!({"cost": {"rate:k": 1200}, "tenant": "acme", "inherit_rates": false}),
+        json!({"incarnation": 1, "completed": [{"job": "j", "attempt": 1, "code": 0,
+            "cost": {"rate:k": 0}, "throttled": {"retry_after_s": 30, "window": "rate:k"}}]}),
+    ];
     let seeds = launches.iter().chain(limits).chain(&combined);
     seeds.map(|seed| seed.to_string().into_bytes()).collect()
 }

@@ -44,6 +44,7 @@ pub(crate) fn record(
             Action::Transfer => AuditAction::Transfer,
             // Released clients cannot parse a new action.
             Action::CreateKey | Action::RevokeKey => AuditAction::PutSettings,
+            Action::ClearBackoff => AuditAction::DeleteOverride,
         },
         target: match record.action {
             Action::CreateKey | Action::RevokeKey => Some(format!("key:{}", record.target)),
@@ -73,6 +74,7 @@ pub(crate) fn operation(action: Action) -> Option<String> {
     match action {
         Action::CreateKey => Some("create_key".to_owned()),
         Action::RevokeKey => Some("revoke_key".to_owned()),
+        Action::ClearBackoff => Some("clear_backoff".to_owned()),
         _ => None,
     }
 }
@@ -88,6 +90,10 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
             format!("key created: {}", keys::role(*role))
         }
         (Action::RevokeKey, _) => "key revoked".to_owned(),
+        (Action::ClearBackoff, Some((Value::Instant(until), _))) => {
+            format!("backoff cleared; it was set until {until}")
+        }
+        (Action::ClearBackoff, _) => "no backoff was set".to_owned(),
         (Action::PutOverride, _) => override_summary(values, AFTER),
         (Action::DeleteOverride, None) => "none was set".to_owned(),
         (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE)),
@@ -210,5 +216,6 @@ fn name(field: Field) -> &'static str {
         Field::CapacityKeys => "capacity_keys",
         Field::Server => "server",
         Field::KeysRequired => "required",
+        Field::InheritRates => "inherit_rates",
     }
 }

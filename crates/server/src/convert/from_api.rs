@@ -10,13 +10,14 @@ use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::servers::ServerBody;
 use fermata_api::{limits as api_limits, pools, settings};
 use fermata_pool::command::{
-    Algo, Category, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure, Override,
-    PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
+    Algo, Category, Command, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure,
+    Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
 };
+use fermata_pool::format::QUOTAS;
 use fermata_pool::id::{check_id, check_key, check_scope_name};
 use fermata_pool::limits::{
-    Align, InvalidField, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit,
-    Style, TimeLimit,
+    Align, InvalidField, JobLimit, Limit, LimitKind, Mode, QueueLimit, RATE_MAX, RateLimit,
+    RetryLimit, SLIDING_RATE_MAX, Style, TimeLimit,
 };
 use fermata_pool::query::StateKind;
 use fermata_pool::time::Instant;
@@ -231,10 +232,11 @@ pub(crate) fn server(body: ServerBody, id: &str) -> Result<ServerDefinition, Pro
     Ok(definition)
 }
 
+/// The stored count holds at most `RATE_MAX`. [`put_override`] carries a larger one beside it.
 pub(crate) fn sizes(body: pools::Override, scope: &str) -> Result<Override, Problem> {
     let count = |field, given: Option<u64>| given.map(|given| number(field, given)).transpose();
     let sizes = Override {
-        count: count("count", body.count)?,
+        count: count("count", body.count.map(|it| it.min(RATE_MAX)))?,
         window_s: count("window_s", body.window_s)?,
         amount: count("amount", body.amount)?,
         expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
@@ -242,6 +244,26 @@ pub(crate) fn sizes(body: pools::Override, scope: &str) -> Result<Override, Prob
     };
     sizes.check(scope).map_err(invalid)?;
     Ok(sizes)
+}
+
+/// Format 1 applies at most 100,000 of a count to a sliding window, so a larger one needs the newer
+/// command to take full effect (S68).
+pub(crate) fn put_override(
+    body: pools::Override,
+    scope: Box<str>,
+    format: u32,
+) -> Result<Command, Problem> {
+    let count = body.count.unwrap_or(0);
+    let sizes = sizes(body, &scope)?;
+    let is_large = count > RATE_MAX || (count > SLIDING_RATE_MAX && format >= QUOTAS);
+    Ok(match is_large {
+        true => Command::PutLargeOverride {
+            scope,
+            sizes,
+            count,
+        },
+        false => Command::PutOverride { scope, sizes },
+    })
 }
 
 /// Identifies a worker process. The pool compares incarnations as text, so they are zero-padded.
@@ -321,7 +343,7 @@ fn limit(given: api_limits::Limit) -> Limit {
     Limit { enabled, kind }
 }
 
-fn style(style: api_limits::Style) -> Style {
+pub(super) fn style(style: api_limits::Style) -> Style {
     match style {
         api_limits::Style::Fixed => Style::Fixed,
         api_limits::Style::Sliding => Style::Sliding,

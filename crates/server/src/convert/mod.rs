@@ -7,6 +7,7 @@ pub(crate) mod audit;
 pub(crate) mod from_api;
 pub(crate) mod keys;
 pub mod normalize;
+pub(crate) mod quotas;
 pub(crate) mod rates;
 pub(crate) mod rejections;
 pub(crate) mod to_api;

@@ -1,45 +1,53 @@
 //! Converts pools, windows, overrides and statistics to API responses.
 
+use fermata_api::extended::{ExtendedPool, ExtendedWindow};
 use fermata_api::pools::{
     Gate, LimitsInForce, Override, OverrideView, PoolView, RateInForce, WindowView,
 };
 use fermata_api::stats::{JobCounts, RateOutcomes, StatsView};
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Reason;
-use fermata_pool::terms::RateSettings;
+use fermata_pool::query::WindowUsage;
+use fermata_pool::quota::Rate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::{Pool, command, query, scope};
 
 use super::rejections::reason;
-use super::to_api::{align, style, text, time};
+use super::to_api::{align, millis_until, style, text, time};
 
 /// Converts a pool as of the given time.
 pub(crate) fn pool(
     state: &Pool,
     view: &query::PoolView<'_>,
     seen: (Instant, Calendar<'_>),
-) -> PoolView {
-    let open = view.window.as_ref();
-    let settings = view.rate.or_else(|| open.map(|window| window.settings));
-    PoolView {
-        id: view.name.to_owned(),
+) -> ExtendedPool {
+    let (name, at) = (view.name, seen.0);
+    let in_force = match view.rate.and_then(|_| state.pool_rate(name)) {
+        Some(declared) => Some(state.rate_under_override(name, declared)),
+        None => state.window_usage(name, at).map(|usage| usage.rate),
+    };
+    let mut shown = ExtendedPool::from(PoolView {
+        id: name.to_owned(),
         running: view.running.into(),
         waiting: view.waiting,
         delayed: view.delayed,
         limits: LimitsInForce {
             amount: view.amount.map(u64::from),
             queue: view.queue.map(u64::from),
-            rate: settings.map(|settings| rate(&settings, view.sizes)),
+            rate: in_force.map(rate),
         },
         head: view.head.map(|(id, _)| id.to_owned()),
-        waits_for: view.head.and_then(|(_, it)| gate(state, it, view.name)),
-        r#override: view.sizes.map(overridden),
-        window: view.window.as_ref().map(|shown| window(state, shown, seen)),
-    }
+        waits_for: view.head.and_then(|(_, it)| gate(state, it, name)),
+        r#override: view.sizes.map(|sizes| overridden(state, name, sizes)),
+        window: view.window.as_ref().map(|it| window(state, it, seen).base),
+    });
+    shown.backoff_until = state.backoff_until(name, at).map(time);
+    shown.tenants = state.tenant_count(name);
+    shown
 }
 
-/// Converts the gate that blocks the head of the queue.
-fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
+/// Converts the gate that blocks the head of a queue.
+pub(super) fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
     match gate {
         scope::Gate::Due => None,
         scope::Gate::Slot => Some(Gate::Slot),
@@ -57,14 +65,21 @@ fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
     }
 }
 
-fn rate(settings: &RateSettings, sizes: Option<&command::Override>) -> RateInForce {
-    let in_force = settings.under(sizes);
+fn rate(in_force: Rate) -> RateInForce {
     RateInForce {
-        count: in_force.rate.into(),
+        count: in_force.count,
         window_s: in_force.window_s.into(),
         style: style(in_force.style),
         align: (in_force.style == Style::Fixed).then(|| align(in_force.align)),
-        burst: (in_force.style == Style::TokenBucket).then(|| in_force.burst.into()),
+        burst: (in_force.style == Style::TokenBucket).then_some(in_force.burst),
+    }
+}
+
+/// The units counted by a window, or the tokens missing from a token bucket.
+pub(crate) fn used(usage: &WindowUsage) -> u64 {
+    match usage.rate.style {
+        Style::Fixed | Style::Sliding => usage.count,
+        Style::TokenBucket => usage.max.saturating_sub(usage.count),
     }
 }
 
@@ -73,36 +88,39 @@ pub(crate) fn window(
     pool: &Pool,
     view: &query::WindowView<'_>,
     (at, calendar): (Instant, Calendar<'_>),
-) -> WindowView {
-    let in_force = rate(&view.settings, view.sizes);
-    WindowView {
-        id: view.name.to_owned(),
-        event: view.name.strip_prefix("event:").map(str::to_owned),
-        count: view.count.into(),
-        max: view.max.into(),
-        window_s: in_force.window_s,
-        style: in_force.style,
+) -> ExtendedWindow {
+    let name = view.name;
+    // The view's own counts saturate at 32 bits.
+    let usage = pool.window_usage(name, at);
+    let narrow = (view.count.into(), view.max.into());
+    let (count, max) = usage.map_or(narrow, |it| (it.count, it.max));
+    let mut shown = ExtendedWindow::from(WindowView {
+        id: name.to_owned(),
+        event: name.strip_prefix("event:").map(str::to_owned),
+        count,
+        max,
+        window_s: view.settings.window_s.into(),
+        style: style(view.settings.style),
         expires_at: view.expires_at.map(time),
-        expires_in_ms: view.expires_at.map(|expires| {
-            let left_us = u64::try_from(expires.since_us(at)).unwrap_or(0);
-            left_us.div_ceil(1_000)
-        }),
-        next_at: pool.rate_opens_at(view.name, at, calendar).map(time),
-        r#override: view.sizes.map(overridden),
+        expires_in_ms: view.expires_at.map(|expires| millis_until(expires, at)),
+        next_at: pool.rate_opens_at(name, at, calendar).map(time),
+        r#override: view.sizes.map(|sizes| overridden(pool, name, sizes)),
         settings_differ: view.settings_differ,
-    }
+    });
+    shown.backoff_until = pool.backoff_until(name, at).map(time);
+    shown
 }
 
-pub(crate) fn named_override(name: &str, sizes: &command::Override) -> OverrideView {
+pub(crate) fn named_override(pool: &Pool, name: &str, sizes: &command::Override) -> OverrideView {
     OverrideView {
         id: name.to_owned(),
-        r#override: overridden(sizes),
+        r#override: overridden(pool, name, sizes),
     }
 }
 
-pub(crate) fn overridden(sizes: &command::Override) -> Override {
+pub(crate) fn overridden(pool: &Pool, name: &str, sizes: &command::Override) -> Override {
     Override {
-        count: sizes.count.map(Into::into),
+        count: pool.override_count(name),
         window_s: sizes.window_s.map(Into::into),
         amount: sizes.amount.map(Into::into),
         expires_at: sizes.expires_at.map(time),

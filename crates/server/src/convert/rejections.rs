@@ -1,6 +1,7 @@
 //! Converts the pool's abort reasons and rejections to error codes and problems.
 
 use fermata_api::jobs::{AbortReason, JobView, MetaLine};
+use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_pool::job::State;
 use fermata_pool::limits::Mode;
@@ -45,6 +46,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::UnknownCategory { .. } => ErrorCode::UnknownCategory,
         Refusal::RevisionConflict { .. } => ErrorCode::RevisionConflict,
         Refusal::InUse { .. } => ErrorCode::InUse,
+        Refusal::RateLimited => ErrorCode::RateLimited,
     }
 }
 
@@ -98,6 +100,7 @@ pub(crate) fn refusal(refusal: Refusal) -> Problem {
         | Refusal::StaleAttempt
         | Refusal::NotActive
         | Refusal::Final
+        | Refusal::RateLimited
         | Refusal::Superseded => (None, code.title().to_owned()),
     };
     let problem = Problem::new(code, detail);
@@ -127,7 +130,10 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut JobView) {
     let rates: Vec<_> = own
         .into_iter()
         .chain(buckets.map(|it| (&*it.name, it.settings)))
-        .map(|(name, it)| format!("{name} ({} per {} s)", it.rate, it.window_s))
+        .map(|(name, it)| {
+            let count = declared_count(shown, name).unwrap_or(it.rate.into());
+            format!("{name} ({count} per {} s)", it.window_s)
+        })
         .collect();
     let text = if rates.is_empty() {
         "skipped: a rate blocks the jobs ahead, and this job cannot queue".to_owned()
@@ -141,4 +147,14 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut JobView) {
         let at = ended.at;
         shown.meta.extend([MetaLine { at, text }, ended]);
     }
+}
+
+/// The count of one of the job's windows in 64 bits, which its resolved rules do not have.
+fn declared_count(job: &JobView, window: &str) -> Option<u64> {
+    let key = window.strip_prefix("rate:");
+    job.limits.iter().find_map(|it| match (&it.limit, key) {
+        (Limit::Job(job), None) if job.enabled => Some(job.rate),
+        (Limit::Rate(rate), Some(key)) if rate.enabled && rate.key == key => Some(rate.count),
+        _ => None,
+    })
 }

@@ -8,7 +8,7 @@ use fermata_api::settings::Settings;
 use fermata_pool::query::Stored;
 use serde_json::{Value, json};
 
-use super::{from_api, rates, to_api};
+use super::{from_api, to_api};
 
 fn launch(body: Value) -> Result<fermata_pool::command::Launch, fermata_api::problem::Problem> {
     let request: LaunchRequest = serde_json::from_value(body).expect("a well-formed launch");
@@ -47,7 +47,7 @@ fn an_event_is_shown_as_it_was_put() {
 }
 
 #[test]
-fn settings_and_overrides_are_shown_as_they_were_put() {
+fn settings_are_shown_as_they_were_put() {
     let body = Settings {
         start_timeout_s: 31,
         lease_s: 7,
@@ -63,13 +63,6 @@ fn settings_and_overrides_are_shown_as_they_were_put() {
         ..body
     };
     assert_eq!(to_api::settings(&stored), shown);
-
-    let whole = json!({"count": 0, "window_s": 60, "amount": 3,
-                       "expires_at": "2026-03-02T12:00:17.000Z", "note": "until the fair"});
-    let body = serde_json::from_value(whole.clone()).expect("a well-formed override");
-    let sizes = from_api::sizes(body, "cap:k").expect("an override in range");
-    let shown = serde_json::to_value(rates::overridden(&sizes)).expect("JSON");
-    assert_eq!(shown, whole);
 }
 
 #[test]
@@ -176,7 +169,9 @@ fn the_bounds_of_the_contract_are_those_of_the_rules() {
     use fermata_api::bounds;
     use fermata_pool::limits as rules;
     assert_eq!(bounds::AMOUNT_MAX, rules::AMOUNT_MAX);
-    assert_eq!(bounds::RATE_MAX, rules::RATE_MAX);
+    assert_eq!(bounds::RATE_MAX, rules::COUNT_MAX);
+    assert_eq!(bounds::COSTS_MAX, fermata_pool::quota::COSTS_MAX);
+    assert_eq!(bounds::BACKOFF_S_MAX, fermata_pool::quota::BACKOFF_S_MAX);
     assert_eq!(bounds::WINDOW_S_MAX, rules::WINDOW_S_MAX);
     assert_eq!(bounds::WEIGHT_MAX, rules::WEIGHT_MAX);
     assert_eq!(bounds::DURATION_S_MAX, rules::DURATION_S_MAX);

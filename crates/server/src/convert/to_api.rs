@@ -1,6 +1,7 @@
 //! Converts pool state and outcomes to API responses.
 
 use fermata_api::events::{self, Algorithm, EventType};
+use fermata_api::extended::{ExtendedEvent, ExtendedJob, ExtendedOffer};
 use fermata_api::jobs::{self, JobState, LogPlace, Priority};
 use fermata_api::params::Params;
 use fermata_api::servers::{Offer, ServerView, StopReason};
@@ -19,11 +20,17 @@ use fermata_pool::server::Server;
 use fermata_pool::terms::{Source, SourcedLimit};
 use fermata_pool::time::Instant;
 
+use super::quotas::costs_by_window;
 use super::rejections::reason;
 
 /// Rounds up to milliseconds (S30).
 pub(crate) fn time(at: Instant) -> Timestamp {
     Timestamp::from_unix_us_rounded_up(at.us())
+}
+
+/// Milliseconds from `at` until `end`, rounded up; 0 if it has passed.
+pub(crate) fn millis_until(end: Instant, at: Instant) -> u64 {
+    u64::try_from(end.since_us(at)).unwrap_or(0).div_ceil(1_000)
 }
 
 /// How much of a job is shown.
@@ -34,7 +41,17 @@ pub(crate) enum Detail {
     Brief,
 }
 
-pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobView {
+pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> ExtendedJob {
+    let mut shown = ExtendedJob::from(base_job(pool, view, detail));
+    let options = pool.launch_options(view.number);
+    shown.cost = costs_by_window(options);
+    shown.tenant = options.tenant.as_deref().map(Into::into);
+    shown.inherit_rates = options.drops_inherited_rates.then_some(false);
+    shown.throttles = pool.throttles(view.number);
+    shown
+}
+
+fn base_job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobView {
     let job = view.job;
     let mut shown = jobs::JobView {
         id: String::from(&*job.id),
@@ -101,8 +118,8 @@ fn show_attempt(shown: &mut jobs::JobView, attempt: &Attempt) {
 }
 
 /// Builds the offer of a `starting` attempt.
-pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> Offer {
-    Offer {
+pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> ExtendedOffer {
+    let mut offer = ExtendedOffer::from(Offer {
         job: view.job.id.to_string(),
         attempt: view.job.attempt,
         start_at: time(attempt.at),
@@ -113,7 +130,11 @@ pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> Offer
         pool: pool.pool_name(view).unwrap_or_default(),
         priority: priority(view.job.priority),
         params: view.params.and_then(params),
-    }
+    });
+    let options = pool.launch_options(view.number);
+    offer.cost = costs_by_window(options);
+    offer.tenant = options.tenant.as_deref().map(Into::into);
+    offer
 }
 
 /// Why an active attempt must stop.
@@ -154,6 +175,13 @@ pub(crate) fn standing(standing: &Standing) -> JobState {
         Standing::Complete { .. } => JobState::Complete,
         Standing::Aborted { .. } => JobState::Aborted,
     }
+}
+
+pub(crate) fn extended_event(pool: &Pool, stored: &Stored<'_, Event>) -> ExtendedEvent {
+    let mut shown = ExtendedEvent::from(event(stored));
+    // Released clients reject the field, so it appears only while it is in use.
+    shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
+    shown
 }
 
 pub(crate) fn event(stored: &Stored<'_, Event>) -> events::Event {
@@ -418,6 +446,7 @@ fn note(note: &Note) -> String {
                 PutBackCause::Takeover => "a new leader took over",
                 PutBackCause::ServerOffline => "its server went offline",
                 PutBackCause::ServerDraining => "its server is draining",
+                PutBackCause::Throttled => "it was throttled",
             };
             format!("attempt {attempt} requeued: {cause}")
         }
@@ -428,6 +457,14 @@ fn note(note: &Note) -> String {
         Note::Ended => "ended".to_owned(),
         Note::LinesLeftOut => "lines omitted".to_owned(),
         Note::Failed(failure) => failed(failure),
+        Note::Settled(it) => format!(
+            "settled {}: charged {}, used {}",
+            it.window, it.charged, it.actual
+        ),
+        Note::UnknownWindow(window) => {
+            format!("warning: the completion names {window}, which this job does not use")
+        }
+        Note::Throttled { retry_after_s } => format!("throttled: retry after {retry_after_s} s"),
     }
 }
 

@@ -1,19 +1,73 @@
 //! Converts the explanation of why a job waits to an API response.
 
+use fermata_api::extended::{ExtendedGate, ExtendedWhy};
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{GateKind, GateView, ServerRoom, WhyView};
 use fermata_pool::Pool;
 use fermata_pool::outcome::Standing;
+use fermata_pool::query::{JobRate, JobView};
+use fermata_pool::quota::LaunchOptions;
 use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
+use super::quotas::NewJob;
 use super::rates::{overridden, window};
 use super::rejections::reason;
 use super::to_api::{mode, standing, time};
 
-/// Converts the explanation of an existing job or a dry run.
-pub(crate) fn why(pool: &Pool, id: &str, why: &Why<'_>, seen: (Instant, Calendar<'_>)) -> WhyView {
+pub(crate) fn of_job(
+    pool: &Pool,
+    view: &JobView<'_>,
+    why: &Why<'_>,
+    seen: (Instant, Calendar<'_>),
+) -> ExtendedWhy {
+    let (options, rates) = (
+        pool.launch_options(view.number),
+        pool.job_rates(view, seen.0),
+    );
+    explain(pool, &view.job.id, options, &rates, why, seen)
+}
+
+pub(crate) fn of_dry_run(
+    pool: &Pool,
+    job: &NewJob,
+    why: &Why<'_>,
+    seen: (Instant, Calendar<'_>),
+) -> ExtendedWhy {
+    let rates = pool.launch_rates(&job.launch, &job.options, seen.0);
+    explain(pool, &job.launch.id, &job.options, &rates, why, seen)
+}
+
+fn explain(
+    pool: &Pool,
+    id: &str,
+    options: &LaunchOptions,
+    rates: &[JobRate],
+    why: &Why<'_>,
+    seen: (Instant, Calendar<'_>),
+) -> ExtendedWhy {
+    let gates = why.gates.iter().map(|view| {
+        let mut shown = ExtendedGate::from(gate(pool, why, view, seen));
+        if let GateKind::Rate { id, max, .. } = &mut shown.base.what {
+            shown.cost = Some(options.cost_of(id)).filter(|cost| *cost != 1);
+            shown.backoff_until = pool.backoff_until(id, seen.0).map(time);
+            if let Some(rate) = rates.iter().find(|rate| rate.window == *id) {
+                // The gate's own maximum saturates at 32 bits.
+                *max = rate.rate.capacity();
+                shown.reserved_by = rate.reserved_by.as_deref().map(Into::into);
+            }
+        }
+        shown
+    });
+    let mut shown = ExtendedWhy::from(outcome(id, why));
+    shown.tenant = options.tenant.as_deref().map(Into::into);
+    shown.gates = gates.collect();
+    shown
+}
+
+/// Converts everything but the gates.
+fn outcome(id: &str, why: &Why<'_>) -> WhyView {
     let mut shown = WhyView {
         id: id.to_owned(),
         state: standing(&why.standing),
@@ -24,18 +78,7 @@ pub(crate) fn why(pool: &Pool, id: &str, why: &Why<'_>, seen: (Instant, Calendar
         pool: why.pool.clone(),
         position: why.position,
         behind: why.behind.map(str::to_owned),
-        gates: why
-            .gates
-            .iter()
-            .map(|view| {
-                gate(
-                    pool,
-                    view,
-                    is_waited_for(pool, why.waits_for, &view.what),
-                    seen,
-                )
-            })
-            .collect(),
+        gates: Vec::new(),
         earliest_at: why.earliest.map(time),
         earliest_is_exact: why.earliest.map(|_| why.is_exact),
         aborts_at: why.aborts.map(|(at, _)| time(at)),
@@ -70,10 +113,11 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
 
 fn gate(
     pool: &Pool,
+    why: &Why<'_>,
     view: &why::GateView<'_>,
-    waited_for: bool,
     seen: (Instant, Calendar<'_>),
 ) -> GateView {
+    let pool_name = why.pool.as_deref().unwrap_or_default();
     GateView {
         what: match &view.what {
             What::Slot {
@@ -85,7 +129,7 @@ fn gate(
                 running: (*running).into(),
                 amount: amount.map(u64::from),
                 holders: holders.iter().map(ToString::to_string).collect(),
-                r#override: sizes.map(overridden),
+                r#override: sizes.map(|sizes| overridden(pool, pool_name, sizes)),
             },
             What::Rate {
                 name,
@@ -100,8 +144,8 @@ fn gate(
                 max: (*max).into(),
                 window: open
                     .as_deref()
-                    .map(|view| Box::new(window(pool, view, seen))),
-                r#override: sizes.map(overridden),
+                    .map(|view| Box::new(window(pool, view, seen).base)),
+                r#override: sizes.map(|sizes| overridden(pool, name, sizes)),
                 ahead: ahead.iter().map(ToString::to_string).collect(),
             },
             What::Server { weight, servers } => GateKind::Server {
@@ -110,7 +154,7 @@ fn gate(
             },
         },
         open: view.is_open,
-        waited_for,
+        waited_for: is_waited_for(pool, why.waits_for, &view.what),
         opens_at: view.opens_at.map(time),
     }
 }

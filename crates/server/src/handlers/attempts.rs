@@ -7,20 +7,22 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
-use fermata_api::jobs::{
-    AttemptAnswer, CompletedRequest, Executor, HeartbeatRequest, JobView, StartedRequest,
-};
+use fermata_api::extended::ExtendedCompletedRequest;
+use fermata_api::jobs::{AttemptAnswer, Executor, HeartbeatRequest, JobView, StartedRequest};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command};
+use fermata_pool::command::{Claim, Command, Holder};
+use fermata_pool::format::QUOTAS;
 use fermata_pool::outcome::Refusal;
+use fermata_pool::quota::Report;
 use fermata_replica::{HeardError, Leadership};
 use http::StatusCode;
 use serde::Deserialize;
 use tokio::time::timeout_at;
 
-use crate::convert::rejections;
+use crate::convert::from_api::invalid;
+use crate::convert::{quotas, rejections};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, OptionalJson, Query};
 use crate::protocol::principal::Principal;
@@ -71,7 +73,7 @@ pub(crate) async fn started(
     };
     let confirmed = confirmed.await;
     confirmed.map_err(|error| with_attempt_detail(error, attempt))?;
-    Ok(json(StatusCode::OK, &respond(&app.job(&job)?)))
+    Ok(json(StatusCode::OK, &respond(&app.job(&job)?.base)))
 }
 
 pub(crate) async fn completed(
@@ -80,21 +82,58 @@ pub(crate) async fn completed(
     Extension(deadline): Extension<Deadline>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<CompletedRequest>,
+    Json(body): Json<ExtendedCompletedRequest>,
 ) -> Result<Response, ApiError> {
-    app.authorize_attempt(&principal, deadline, &job, Some(body.attempt))
+    let attempt = body.attempt;
+    app.authorize_attempt(&principal, deadline, &job, Some(attempt))
         .await?;
-    let description = description("description", body.description)?;
-    let command = Command::Completed {
-        job: job.clone(),
-        attempt: body.attempt,
-        code: body.code,
+    let description = description("description", body.base.description)?;
+    let report = quotas::report(body.cost, body.throttled);
+    if !report.is_empty() {
+        report.check().map_err(invalid)?;
+        app.require_format(QUOTAS).await?;
+        let checked = app.replica.read(|pool| pool.check_report(&job, &report));
+        checked.map_err(invalid)?;
+    }
+    let command = completion(
+        job.clone(),
+        attempt,
+        body.base.code,
         description,
-        from: None,
-    };
+        None,
+        report,
+    );
     let proposed = app.propose_for_job(deadline, &job, command).await;
-    proposed.map_err(|error| with_attempt_detail(error, body.attempt))?;
+    proposed.map_err(|error| with_attempt_detail(error, attempt))?;
     Ok(json(StatusCode::OK, &app.job(&job)?))
+}
+
+/// Returns the oldest command that can express a completion.
+pub(crate) fn completion(
+    job: Box<str>,
+    attempt: u32,
+    code: i32,
+    description: Box<str>,
+    from: Option<Holder>,
+    report: Report,
+) -> Command {
+    match report.is_empty() {
+        true => Command::Completed {
+            job,
+            attempt,
+            code,
+            description,
+            from,
+        },
+        false => Command::CompletedWithReport {
+            job,
+            attempt,
+            code,
+            description,
+            from,
+            report: Box::new(report),
+        },
+    }
 }
 
 pub(crate) async fn heartbeat(
@@ -128,7 +167,7 @@ pub(crate) async fn heartbeat(
     match heartbeat_rejection(&view, body.attempt) {
         None => Ok(json(StatusCode::OK, &respond(&view))),
         Some(mut problem) => {
-            problem.job = Some(Box::new(view));
+            problem.job = Some(Box::new(view.base));
             Err(problem.into())
         }
     }

@@ -3,7 +3,8 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::events::{Category, Event};
+use fermata_api::events::Category;
+use fermata_api::extended::ExtendedEvent;
 use fermata_api::headers::ETAG;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::settings::Settings;
@@ -31,16 +32,23 @@ pub(crate) async fn put_event(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
-    Json(body): Json<Event>,
+    Json(body): Json<ExtendedEvent>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
-    let event = Box::new(from_api::event(body, &id)?);
+    let event = Box::new(from_api::event(body.base, &id)?);
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
-    let command = Command::PutEvent { event, if_revision };
+    let command = match body.inherit_rates {
+        Some(false) => Command::PutEventWith {
+            event,
+            if_revision,
+            inherit_rates: false,
+        },
+        Some(true) | None => Command::PutEvent { event, if_revision },
+    };
     app.edit(actor, deadline, expected, command).await?;
     event_response(&app, &principal, &id)
 }
@@ -77,7 +85,7 @@ pub(crate) async fn list_events(
     let events = |pool: &Pool, after: &str, most| {
         let events = pool.events(after).take(most);
         events
-            .map(|stored| principal.redact(to_api::event(&stored)))
+            .map(|stored| principal.redact(to_api::extended_event(pool, &stored)))
             .collect()
     };
     let page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
@@ -188,7 +196,7 @@ impl AppState {
 fn event_response(app: &AppState, principal: &Principal, id: &str) -> Result<Response, ApiError> {
     let event = app.replica.read(|pool| {
         pool.event(id)
-            .map(|stored| principal.redact(to_api::event(&stored)))
+            .map(|stored| principal.redact(to_api::extended_event(pool, &stored)))
     });
     let Some(event) = event else {
         let missing = Refusal::EventMissing { event: id.into() };

@@ -11,6 +11,7 @@ use fermata_replica::Replica;
 use http::StatusCode;
 use tokio::task::yield_now;
 
+use crate::convert::rates;
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::json;
 use crate::state::AppState;
@@ -52,7 +53,7 @@ fn current_use(replica: &Replica, id: &str) -> ImpactView {
         if let Some(view) = pool.scope_view(id, at) {
             impact.jobs = jobs(&view.pool);
             impact.running = Some(view.pool.running.into());
-            impact.used = view.used().map(u64::from);
+            impact.used = pool.window_usage(id, at).as_ref().map(rates::used);
             impact.in_use = is_in_use(&view.pool);
             impact.has_rate = view.pool.rate.is_some() || view.pool.window.is_some();
         }

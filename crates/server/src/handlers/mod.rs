@@ -2,6 +2,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod audit;
+pub(crate) mod backoffs;
 pub(crate) mod backup;
 pub(crate) mod bulk_cancel;
 pub(crate) mod cluster;
@@ -20,5 +21,6 @@ pub(crate) mod pools;
 pub(crate) mod rate_headers;
 pub(crate) mod request_checks;
 pub(crate) mod servers;
+pub(crate) mod take;
 pub(crate) mod upgrade;
 pub(crate) mod why;

@@ -6,12 +6,13 @@ use fermata_api::auth::Denial;
 use fermata_api::problem::Problem;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Role};
-use fermata_pool::command::{Command, Executor, Holder, Launch};
+use fermata_pool::command::{Command, Executor, Holder};
 use fermata_pool::format::API_KEYS;
 use fermata_pool::job::State;
 use fermata_pool::outcome::Refusal;
 use fermata_pool::trace::TraceContext;
 
+use crate::convert::quotas::NewJob;
 use crate::convert::rejections::{self, unknown_job};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
@@ -19,15 +20,23 @@ use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 /// What a launch records about its sender.
+#[derive(Default)]
 pub(crate) struct Launcher {
     pub(crate) key: Option<Arc<str>>,
     pub(crate) trace: Option<TraceContext>,
 }
 
 impl Launcher {
-    pub(crate) fn command(&self, launch: Launch) -> Command {
+    /// Returns the oldest command that can express the launch.
+    pub(crate) fn command(&self, NewJob { launch, options }: NewJob) -> Command {
         let launch = Box::new(launch);
         match (self.key.clone(), self.trace) {
+            (key, trace) if !options.is_default() => Command::LaunchWithOptions {
+                launch,
+                options: Box::new(options),
+                key,
+                trace,
+            },
             (None, None) => Command::Launch(launch),
             (key, trace) => Command::LaunchWith { launch, key, trace },
         }
@@ -72,10 +81,10 @@ impl AppState {
         &self,
         principal: &Principal,
         deadline: Deadline,
-        launch: &Launch,
+        job: &NewJob,
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
-            pool.authorize_launches(key, &[(0, launch)])
+            pool.authorize_launches(key, &[(0, &job.launch, &job.options)])
                 .map_err(|(_, fault)| ApiError::forbidden_field(key, fault))
         };
         self.authorize(principal, deadline, check).await
@@ -86,12 +95,13 @@ impl AppState {
         &self,
         principal: &Principal,
         deadline: Deadline,
-        items: &[Result<Launch, Problem>],
+        items: &[Result<NewJob, Problem>],
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
             let items = items.iter().enumerate();
             let valid: Vec<_> = items
                 .filter_map(|(at, it)| Some((at, it.as_ref().ok()?)))
+                .map(|(at, job)| (at, &job.launch, &job.options))
                 .collect();
             pool.authorize_launches(key, &valid).map_err(|(at, fault)| {
                 ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))

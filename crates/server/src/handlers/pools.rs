@@ -1,18 +1,21 @@
-//! Pools, windows, overrides and counters.
+//! Pools and their tenants, windows, overrides and counters.
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::pools::{Override, OverrideView, PoolView, WindowView};
+use fermata_api::extended::{ExtendedPool, ExtendedWindow};
+use fermata_api::pools::{Override, OverrideView};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::quotas::TenantView;
 use fermata_api::routes;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
+use fermata_pool::format::QUOTAS;
 use fermata_pool::id::is_bucket_name;
 use http::StatusCode;
 
-use crate::convert::{from_api, rates};
+use crate::convert::{from_api, quotas, rates};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Query, Scope};
@@ -64,8 +67,28 @@ pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQu
             .map(|view| rates::pool(pool, &view, (at, &calendar)))
             .collect()
     };
-    let page = app.page(&query, pools, |pool: &PoolView| pool.id.clone());
+    let page = app.page(&query, pools, |pool: &ExtendedPool| pool.id.clone());
     json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn list_tenants(
+    State(app): State<AppState>,
+    Scope(id): Scope,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(QUOTAS).await?;
+    let at = app.replica.now();
+    if app.replica.read(|pool| pool.pool(&id, at).is_none()) {
+        return Err(unknown_pool(&app, &id).into());
+    }
+    let tenants = |pool: &Pool, after: &str, most| {
+        let tenants = pool.tenants(&id, after).take(most);
+        tenants
+            .map(|view| quotas::tenant(pool, &id, &view))
+            .collect()
+    };
+    let page = app.page(&query, tenants, |view: &TenantView| view.tenant.clone());
+    Ok(json(StatusCode::OK, &page))
 }
 
 pub(crate) async fn list_windows(
@@ -80,7 +103,7 @@ pub(crate) async fn list_windows(
             .map(|view| rates::window(pool, &view, (at, &calendar)))
             .collect()
     };
-    let page = app.page(&query, windows, |window: &WindowView| window.id.clone());
+    let page = app.page(&query, windows, |window: &ExtendedWindow| window.id.clone());
     json(StatusCode::OK, &page)
 }
 
@@ -131,10 +154,15 @@ pub(crate) async fn put_override(
     Query(CallQuery { .. }): Query<CallQuery>,
     PutBody(body): PutBody<Override>,
 ) -> Result<Response, ApiError> {
-    let sizes = from_api::sizes(body, &scope)?;
-    let answer = rates::named_override(&scope, &sizes);
-    app.propose_by(actor, deadline, Command::PutOverride { scope, sizes })
-        .await?;
+    let answer = OverrideView {
+        id: scope.to_string(),
+        r#override: Override {
+            note: body.note.clone().filter(|note| !note.is_empty()),
+            ..body
+        },
+    };
+    let command = from_api::put_override(body, scope, app.replica.read(Pool::format))?;
+    app.propose_by(actor, deadline, command).await?;
     Ok(json(StatusCode::OK, &answer))
 }
 
@@ -145,7 +173,7 @@ pub(crate) async fn get_override(
 ) -> Result<Response, ApiError> {
     let view = app.replica.read(|pool| {
         let sizes = pool.override_of(&id)?;
-        Some(rates::named_override(&id, sizes))
+        Some(rates::named_override(pool, &id, sizes))
     });
     let view = view.ok_or_else(|| {
         let detail = format!("override \"{id}\" not found");
@@ -173,7 +201,7 @@ pub(crate) async fn list_overrides(
     let overrides = |pool: &Pool, after: &str, most| {
         let overrides = pool.overrides(after).take(most);
         overrides
-            .map(|(name, sizes)| rates::named_override(name, sizes))
+            .map(|(name, sizes)| rates::named_override(pool, name, sizes))
             .collect()
     };
     let page = app.page(&query, overrides, |view: &OverrideView| view.id.clone());

@@ -1,9 +1,9 @@
-//! The IETF draft `RateLimit` and `RateLimit-Policy` headers of launch responses. They describe the
-//! tightest rate limit of the job or batch.
+//! The IETF draft `RateLimit` and `RateLimit-Policy` headers of launches and takes. They describe
+//! the tightest rate limit of the job or batch.
 //!
 //! # Caveats
 //!
-//! - The values are a snapshot; other clients may use the remaining starts.
+//! - The values are a snapshot; other clients may use the remaining units.
 //! - Pool and bucket names are percent-encoded, because header strings cannot hold arbitrary UTF-8.
 
 use std::cmp::Reverse;
@@ -12,27 +12,31 @@ use std::collections::HashSet;
 use fermata_api::routes::encode;
 use fermata_pool::Pool;
 use fermata_pool::limits::Style;
-use fermata_pool::query::{JobView, WindowView};
-use fermata_pool::terms::{RateSettings, Rules};
-use fermata_pool::time::{Calendar, Instant, SECOND_US};
+use fermata_pool::query::{JobRate, JobView};
+use fermata_pool::quota;
+use fermata_pool::time::{Calendar, Instant};
 use http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::convert::to_api::{millis_until, time};
 
 const POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 const LIMIT: HeaderName = HeaderName::from_static("ratelimit");
+/// The largest integer in a structured header (RFC 9651).
+const INTEGER_MAX: u64 = 999_999_999_999_999;
 
 /// The current state of one rate limit.
-#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Rate {
     name: String,
-    settings: RateSettings,
-    /// Starts that are left.
-    remaining: u32,
-    /// Time until the full quota is available. If no starts are left, the time until the next one,
+    settings: quota::Rate,
+    /// Units that are left; 0 during a backoff.
+    remaining: u64,
+    backoff_until: Option<Instant>,
+    /// Time until the full quota is available. If no units are left, the time until the next one,
     /// as in `Retry-After`. Both take override expiry into account.
     resets_in_s: Option<u64>,
 }
 
-/// Returns the rate limit with the fewest remaining starts. The latest reset breaks ties.
+/// Returns the rate limit with the fewest remaining units. The latest reset breaks ties.
 pub(crate) fn tightest<'a>(
     pool: &Pool,
     jobs: impl Iterator<Item = JobView<'a>>,
@@ -46,98 +50,132 @@ pub(crate) fn tightest<'a>(
         std::mem::replace(&mut previous, key) != key || key.is_none()
     };
     jobs.filter(is_new)
-        .flat_map(|view| named_rates(pool, &view))
-        .filter(|named| seen.insert(named.clone()))
-        .map(|(name, settings)| {
-            let (settings, remaining) = match pool.window(&name, at) {
-                Some(window) => (window.settings, left(&window)),
-                None => {
-                    let settings = settings.under(pool.override_of(&name));
-                    (settings, at_once(&settings))
-                }
-            };
-            let resets_at = match remaining {
-                0 => pool.rate_opens_at(&name, at, calendar),
-                _ => pool.rate_resets_at(&name, at, calendar),
-            };
-            Rate {
-                name,
-                settings,
-                remaining,
-                resets_in_s: resets_at.map(|resets_at| {
-                    let left_us = u64::try_from(resets_at.since_us(at)).unwrap_or(0);
-                    left_us.div_ceil(SECOND_US as u64)
-                }),
-            }
-        })
-        .min_by_key(|rate| {
-            (
-                rate.remaining,
-                Reverse(rate.resets_in_s.unwrap_or(u64::MAX)),
-            )
-        })
+        .flat_map(|view| pool.job_rates(&view, at))
+        .filter(|rate| seen.insert((rate.window.clone(), rate.remaining)))
+        .map(|rate| Rate::of_job(pool, rate, at, calendar))
+        .min_by_key(Rate::slack)
 }
 
-/// Returns the rate limits of the job's pool and buckets, by name.
-fn named_rates(
+/// Describes the rate limit, backoff or reservation that blocks a job.
+pub(crate) fn blocking(
     pool: &Pool,
     view: &JobView<'_>,
-) -> impl Iterator<Item = (String, RateSettings)> + use<> {
-    let rules = Rules::of(&view.terms.limits);
-    let own = rules
-        .rate
-        .and_then(|rate| Some((pool.pool_name(view)?, rate)));
-    let buckets = rules.buckets.into_iter();
-    own.into_iter()
-        .chain(buckets.map(|bucket| (bucket.name.into(), bucket.settings)))
+    at: Instant,
+    calendar: Calendar<'_>,
+) -> Option<String> {
+    let rates = pool.job_rates(view, at);
+    let reserved = rates.iter().find_map(|rate| {
+        let holder = rate.reserved_by.as_ref()?;
+        Some(format!("{} is reserved for job \"{holder}\"", rate.window))
+    });
+    let short = rates.into_iter().filter_map(|rate| {
+        let cost = rate.cost;
+        let rate = Rate::of_job(pool, rate, at, calendar);
+        Some((rate.slack(), rate.shortfall(cost)?))
+    });
+    // A pool can back off without having a rate.
+    let pool_backoff = || {
+        let name = pool.pool_name(view)?;
+        Some(backing_off(&name, pool.backoff_until(&name, at)?))
+    };
+    let short = short.min_by_key(|(slack, _)| *slack).map(|(_, text)| text);
+    short.or_else(pool_backoff).or(reserved)
 }
 
-/// Starts that are left in an open window.
-fn left(window: &WindowView<'_>) -> u32 {
-    match window.settings.style {
-        Style::Fixed | Style::Sliding => window.max.saturating_sub(window.count),
-        Style::TokenBucket => window.count,
-    }
-}
-
-fn at_once(settings: &RateSettings) -> u32 {
-    match settings.style {
-        Style::Fixed | Style::Sliding => settings.rate,
-        Style::TokenBucket => settings.burst,
-    }
+fn backing_off(name: &str, until: Instant) -> String {
+    format!("{name} is backing off until {}", time(until))
 }
 
 impl Rate {
-    /// Returns the quota and its period in seconds. For a token bucket the period is the refill
-    /// time, which differs from the window if the burst differs from the rate.
-    fn pace(&self) -> (u32, u64) {
-        let RateSettings { rate, window_s, .. } = self.settings;
-        let (quota, window_s) = (at_once(&self.settings), u64::from(window_s));
-        let fills_in_s = match self.settings.style {
-            Style::TokenBucket if rate > 0 => {
-                (u64::from(quota) * window_s).div_ceil(u64::from(rate))
-            }
-            Style::Fixed | Style::Sliding | Style::TokenBucket => window_s,
-        };
-        (quota, fills_in_s)
+    fn of_job(pool: &Pool, rate: JobRate, at: Instant, calendar: Calendar<'_>) -> Self {
+        Self::new(pool, rate.window, rate.rate, rate.remaining, at, calendar)
     }
 
-    /// Describes the limit if no starts remain.
-    pub(crate) fn exhausted(&self) -> Option<String> {
-        let RateSettings {
-            rate,
+    /// The state of a bucket, which has the `declared` settings unless a window is open.
+    pub(crate) fn of_bucket(
+        pool: &Pool,
+        name: String,
+        declared: quota::Rate,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Self {
+        let (settings, remaining) = match pool.window_usage(&name, at) {
+            Some(usage) => (usage.rate, usage.remaining),
+            None => {
+                let settings = pool.rate_under_override(&name, declared);
+                (settings, settings.capacity())
+            }
+        };
+        Self::new(pool, name, settings, remaining, at, calendar)
+    }
+
+    fn new(
+        pool: &Pool,
+        name: String,
+        settings: quota::Rate,
+        remaining: u64,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Self {
+        let backoff_until = pool.backoff_until(&name, at);
+        let remaining = backoff_until.map_or(remaining, |_| 0);
+        let resets_at = match remaining {
+            0 => pool.rate_opens_at(&name, at, calendar),
+            _ => pool.rate_resets_at(&name, at, calendar),
+        };
+        Self {
+            name,
+            settings,
+            remaining,
+            backoff_until,
+            resets_in_s: resets_at.map(|end| millis_until(end, at).div_ceil(1_000)),
+        }
+    }
+
+    pub(crate) fn remaining(&self) -> u64 {
+        self.remaining
+    }
+
+    /// Sorts the tightest rate limit first.
+    fn slack(&self) -> (u64, Reverse<u64>) {
+        let resets_in_s = self.resets_in_s.unwrap_or(u64::MAX);
+        (self.remaining, Reverse(resets_in_s))
+    }
+
+    /// Returns the quota and its period in seconds. For a token bucket the period is the refill
+    /// time, which differs from the window if the burst differs from the rate.
+    fn pace(&self) -> (u64, u64) {
+        let quota::Rate {
+            count, window_s, ..
+        } = self.settings;
+        let (quota, window_s) = (self.settings.capacity(), u64::from(window_s));
+        let fills_in_s = match self.settings.style {
+            Style::TokenBucket if count > 0 => (quota * window_s).div_ceil(count),
+            Style::Fixed | Style::Sliding | Style::TokenBucket => window_s,
+        };
+        (quota, fills_in_s.min(INTEGER_MAX))
+    }
+
+    /// Describes the limit if it does not allow `cost` units.
+    pub(crate) fn shortfall(&self, cost: u64) -> Option<String> {
+        let (name, remaining) = (&self.name, self.remaining);
+        if let Some(until) = self.backoff_until {
+            return Some(backing_off(name, until));
+        }
+        let quota::Rate {
+            count,
             window_s,
             burst,
             style,
             ..
         } = self.settings;
-        let at_once = match style {
-            Style::Fixed | Style::Sliding => String::new(),
-            Style::TokenBucket => format!(", burst {burst}"),
+        let per = match style {
+            Style::Fixed | Style::Sliding => format!("per {window_s} s"),
+            Style::TokenBucket => format!("per {window_s} s, burst {burst}"),
         };
-        (self.remaining == 0).then(|| {
-            let name = &self.name;
-            format!("{name} has used all {rate} starts per {window_s} s{at_once}")
+        (remaining < cost).then(|| match cost {
+            1 => format!("{name} has used all {count} starts {per}"),
+            _ => format!("the cost is {cost}, but {name} has {remaining} left of {count} {per}"),
         })
     }
 

@@ -19,8 +19,8 @@ pub(crate) async fn get(
     let at = app.replica.now();
     let view = app.replica.read(|pool| {
         let calendar = app.calendar();
-        pool.why(&id, at, &calendar)
-            .map(|found| why::why(pool, &id, &found, (at, &calendar)))
+        let found = pool.why(&id, at, &calendar)?;
+        Some(why::of_job(pool, &pool.job(&id)?, &found, (at, &calendar)))
     });
     let view = view.ok_or_else(|| unknown_job(&id))?;
     Ok(json(StatusCode::OK, &view))

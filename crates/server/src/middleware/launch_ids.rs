@@ -5,8 +5,8 @@
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use fermata_api::extended::ExtendedLaunches;
 use fermata_api::headers::IDEMPOTENCY_KEY;
-use fermata_api::jobs::Launches;
 use fermata_pool::Pool;
 use fermata_pool::format::FORMAT_FIRST;
 use http::StatusCode;
@@ -55,11 +55,14 @@ fn with_ids(problem: &[u8], launches: &[u8], seed: Option<IdSeed>) -> Option<Str
     if problem["code"] != "unknown_outcome" {
         return None;
     }
-    let (is_batch, given) = match Launches::decode(launches).ok()? {
-        Launches::One(request) => (false, vec![request.id]),
-        Launches::Batch(items) => (
+    let (is_batch, given) = match ExtendedLaunches::decode(launches).ok()? {
+        ExtendedLaunches::One(request) => (false, vec![request.base.id]),
+        ExtendedLaunches::Batch(items) => (
             true,
-            items.into_iter().map(|it| it.request.ok()?.id).collect(),
+            items
+                .into_iter()
+                .map(|it| it.request.ok()?.base.id)
+                .collect(),
         ),
     };
     if given.iter().all(Option::is_some) {

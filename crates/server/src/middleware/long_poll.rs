@@ -16,8 +16,9 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use fermata_api::extended::{ExtendedBatchAnswer, ExtendedJob};
 use fermata_api::headers::APPLIED_INDEX;
-use fermata_api::jobs::{BatchAnswer, JobQuery, JobView, LaunchQuery, LaunchResult, Wait};
+use fermata_api::jobs::{JobQuery, LaunchQuery, Wait};
 use fermata_api::problem::Problem;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt;
@@ -26,7 +27,6 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
-use crate::handlers::launch;
 use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
@@ -47,11 +47,11 @@ struct JobWait {
 /// The result of a wait, with the last known state of the job.
 enum WaitOutcome {
     /// The job reached the requested state.
-    Reached(JobView),
+    Reached(ExtendedJob),
     /// The wait ended first.
-    TimedOut(JobView),
+    TimedOut(ExtendedJob),
     /// The job ended and is no longer retained.
-    Expired(JobView),
+    Expired(ExtendedJob),
 }
 
 /// Delays the response to a launch or job read until the job reaches the requested state.
@@ -137,7 +137,7 @@ impl AppState {
         headers: &HeaderMap,
         body: &Bytes,
     ) -> Response {
-        let view: JobView = match parse_response(body) {
+        let view: ExtendedJob = match parse_response(body) {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
@@ -151,7 +151,7 @@ impl AppState {
     }
 
     async fn wait_after_get(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
-        let view: JobView = match parse_response(body) {
+        let view: ExtendedJob = match parse_response(body) {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
@@ -163,34 +163,28 @@ impl AppState {
     }
 
     async fn wait_after_batch(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
-        let batch: BatchAnswer = match parse_response(body) {
+        let mut batch: ExtendedBatchAnswer = match parse_response(body) {
             Ok(batch) => batch,
             Err(error) => return error.into_response(),
         };
-        let mut results = Vec::with_capacity(batch.results.len());
         // The jobs share one timeout, so waiting for them in sequence is enough.
-        for result in batch.results {
-            let LaunchResult {
-                job: Some(view), ..
-            } = result
-            else {
-                results.push(result);
+        for result in &mut batch.results {
+            let Some(view) = result.job.take() else {
                 continue;
             };
-            results.push(match self.watch(hold, headers, *view).await {
-                WaitOutcome::Reached(view) => launch::response::result(self.launched(view)),
-                WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => LaunchResult {
-                    status: StatusCode::ACCEPTED.as_u16(),
-                    job: Some(Box::new(view)),
-                    problem: None,
-                },
-            });
+            match self.watch(hold, headers, *view).await {
+                WaitOutcome::Reached(view) => *result = self.launched(view).into(),
+                WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => {
+                    result.status = StatusCode::ACCEPTED.as_u16();
+                    result.job = Some(Box::new(view));
+                }
+            }
         }
-        self.batch_response(&BatchAnswer { results })
+        self.batch_response(&batch)
     }
 
     /// Waits until the job reaches the requested state or the wait ends.
-    async fn watch(&self, hold: JobWait, headers: &HeaderMap, known: JobView) -> WaitOutcome {
+    async fn watch(&self, hold: JobWait, headers: &HeaderMap, known: ExtendedJob) -> WaitOutcome {
         if known.state.has_come(hold.wait) {
             return WaitOutcome::Reached(known);
         }

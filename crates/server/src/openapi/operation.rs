@@ -169,7 +169,12 @@ fn path_parameter(route: &str) -> Value {
     let text = |pattern: &str| json!({"type": "string", "pattern": pattern});
     let (schema, example) = match route {
         routes::MEMBER => (json!({"type": "integer", "minimum": 0}), json!(3)),
-        routes::POOL | routes::WINDOW | routes::OVERRIDE => (
+        routes::RATE_TAKE => (text("^.+$"), json!("llm-tokens")),
+        routes::POOL
+        | routes::POOL_TENANTS
+        | routes::WINDOW
+        | routes::WINDOW_BACKOFF
+        | routes::OVERRIDE => (
             text("^(cap|event|node|job|rate):.+$"),
             json!("cap:salesforce"),
         ),

@@ -12,6 +12,7 @@ use fermata_api::jobs::{
 use fermata_api::leader::{LeaderQuery, LeaderView};
 use fermata_api::pools::{Override, OverrideView, PoolView, WindowView};
 use fermata_api::query::PageQuery;
+use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
 use fermata_api::routes;
 use fermata_api::servers::{LeaveRequest, PollAnswer, PollRequest, ServerBody, ServerView};
 use fermata_api::settings::{MemoryBudget, MemoryView, Settings};
@@ -34,6 +35,7 @@ pub(super) fn all() -> Vec<Op> {
         definitions(),
         servers(),
         pools(),
+        quotas(),
         cluster(),
         access(),
         node(),
@@ -305,6 +307,57 @@ fn pools() -> Vec<Op> {
         Op::new("GET", routes::STREAM, "stream", "Follow live updates")
             .query(stream_query)
             .ok_as("text/event-stream"),
+    ]
+}
+
+fn quotas() -> Vec<Op> {
+    vec![
+        Op::new(
+            "POST",
+            routes::RATE_TAKE,
+            "take_rate",
+            "Take units from a rate bucket",
+        )
+        .body(
+            &[of::<TakeRequest>],
+            r#"{"count": 100, "per_seconds": 60, "style": "sliding"}"#,
+        )
+        .ok(&[of::<TakeView>])
+        .headers(&[], &["RateLimit", "RateLimit-Policy"])
+        .errors(&[429]),
+        Op::new(
+            "POST",
+            routes::WINDOW_BACKOFF,
+            "back_off",
+            "Start or extend a backoff",
+        )
+        .body(&[of::<BackoffRequest>], r#"{"for_s": 30}"#)
+        .ok(&[of::<BackoffView>]),
+        Op::new(
+            "DELETE",
+            routes::WINDOW_BACKOFF,
+            "clear_backoff",
+            "Clear a backoff",
+        )
+        .no_content(),
+        Op::new(
+            "GET",
+            routes::BACKOFFS,
+            "list_backoffs",
+            "List active backoffs",
+        )
+        .query(inline::<PageQuery>)
+        .ok(&[page::<BackoffView>])
+        .errors(&[409]),
+        Op::new(
+            "GET",
+            routes::POOL_TENANTS,
+            "list_tenants",
+            "List a pool's waiting tenants",
+        )
+        .query(inline::<PageQuery>)
+        .ok(&[page::<TenantView>])
+        .errors(&[409]),
     ]
 }
 

@@ -2,9 +2,14 @@
 
 use fermata_api::auth::Denial;
 use fermata_api::bounds;
+use fermata_api::extended::{
+    ExtendedCompletedRequest, ExtendedCompletion, ExtendedEvent, ExtendedGate, ExtendedJob,
+    ExtendedLaunch, ExtendedOffer, ExtendedPool, ExtendedWhy, ExtendedWindow,
+};
+use fermata_api::quotas::Throttled;
 use serde_json::{Map, Value, json};
-use utoipa::ToSchema;
 use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 /// Registers a schema and returns a reference to it.
 pub(super) type Source = fn(&mut Schemas) -> Value;
@@ -37,6 +42,12 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ("Override", "amount", 0, bounds::AMOUNT_MAX),
     ("Override", "count", 0, bounds::RATE_MAX),
     ("Override", "window_s", 1, bounds::WINDOW_S_MAX),
+    ("BackoffRequest", "for_s", 1, bounds::BACKOFF_S_MAX),
+    ("Throttled", "retry_after_s", 1, bounds::BACKOFF_S_MAX),
+    ("TakeRequest", "burst", 1, bounds::RATE_MAX),
+    ("TakeRequest", "cost", 1, bounds::RATE_MAX),
+    ("TakeRequest", "count", 1, bounds::RATE_MAX),
+    ("TakeRequest", "per_seconds", 1, bounds::WINDOW_S_MAX),
     ("ServerBody", "max_jobs", 1, bounds::WEIGHT_MAX),
     (
         "MemoryBudget",
@@ -44,6 +55,29 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
         bounds::BUDGET_BYTES_MIN,
         bounds::BUDGET_BYTES_MAX,
     ),
+];
+
+type Derived = fn() -> RefOr<Schema>;
+
+/// Released schemas and the types that extend them. The document keeps the released names, so that
+/// generated clients keep theirs.
+const EXTENSIONS: [(&str, Derived); 9] = [
+    ("CompletedRequest", ExtendedCompletedRequest::schema),
+    ("Completion", ExtendedCompletion::schema),
+    ("Event", ExtendedEvent::schema),
+    ("JobView", ExtendedJob::schema),
+    ("LaunchRequest", ExtendedLaunch::schema),
+    ("Offer", ExtendedOffer::schema),
+    ("PoolView", ExtendedPool::schema),
+    ("WhyView", ExtendedWhy::schema),
+    ("WindowView", ExtendedWindow::schema),
+];
+
+/// Requests with a `cost`, and its minimum.
+const COSTS: [(&str, u64); 3] = [
+    ("LaunchRequest", 1),
+    ("CompletedRequest", 0),
+    ("Completion", 0),
 ];
 
 #[derive(Default)]
@@ -99,13 +133,23 @@ impl Schemas {
 
     pub(super) fn finish(mut self) -> Value {
         let denial = of::<Denial>(&mut self);
+        of::<Throttled>(&mut self);
         let gates = self.0.remove("GateKind").unwrap_or_default();
         let mut all = Value::Object(self.0);
         // Client generators cannot merge an object with a union, so merge it with each variant.
-        let common = all["GateView"]["allOf"][1].take();
+        let mut common = all["GateView"]["allOf"][1].take();
+        add_fields(&mut common, &to_json(&ExtendedGate::schema())["allOf"][1]);
         let gates = gates["oneOf"].as_array().into_iter().flatten();
         let gates = Vec::from_iter(gates.map(|gate| json!({"allOf": [gate, common]})));
         all["GateView"] = json!({"oneOf": gates});
+        for (name, extended) in EXTENSIONS {
+            add_fields(&mut all[name], &to_json(&extended()));
+        }
+        for (name, minimum) in COSTS {
+            let cost = &mut all[name]["properties"]["cost"];
+            cost["maxProperties"] = json!(bounds::COSTS_MAX);
+            set_range(&mut cost["additionalProperties"], minimum, bounds::RATE_MAX);
+        }
         for (name, tag, required) in LIMITS {
             all[name]["properties"]["type"] = json!({"type": "string", "enum": [tag]});
             all[name]["required"] = json!(required);
@@ -138,6 +182,15 @@ impl Schemas {
         problem["properties"]["job_ids"] = json!({"type": "array", "items": {"type": "string"}});
         problem["required"] = json!(["type", "title", "status", "code", "detail"]);
         all
+    }
+}
+
+/// Copies the added fields of an extended type, all of which are optional.
+fn add_fields(base: &mut Value, extended: &Value) {
+    for (name, field) in extended["properties"].as_object().into_iter().flatten() {
+        if name != "base" && base["properties"].get(name).is_none() {
+            base["properties"][name] = field.clone();
+        }
     }
 }
 

@@ -25,6 +25,9 @@ pub(crate) struct Id(pub(crate) Box<str>);
 /// The name of a pool or bucket in the path, percent-decoded and checked.
 pub(crate) struct Scope(pub(crate) Box<str>);
 
+/// The key of a bucket in the path, percent-decoded and checked.
+pub(crate) struct RateKey(pub(crate) Box<str>);
+
 pub(crate) struct Query<T>(pub(crate) T);
 
 /// A required JSON body.
@@ -48,6 +51,15 @@ impl<S: Send + Sync> FromRequestParts<S> for Scope {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let segment = segment(parts, state).await?;
         Ok(Self(from_api::scope("id", &segment)?))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for RateKey {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts, state).await?;
+        Ok(Self(from_api::key("id", &segment)?.into()))
     }
 }
 

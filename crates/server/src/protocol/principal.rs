@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use axum::extract::FromRequestParts;
 use fermata_api::auth::Denial;
-use fermata_api::events::Event;
+use fermata_api::extended::ExtendedEvent;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
 use fermata_pool::limits::InvalidField;
@@ -81,8 +81,16 @@ impl Principal {
         of_key.into_iter().chain(self.session_ends_at).min()
     }
 
+    /// Checks that the sender may take from a bucket, or make a pool or bucket back off.
+    pub(crate) fn authorize_scope(&self, scope: &str) -> Result<(), ApiError> {
+        self.restricted_key().map_or(Ok(()), |key| {
+            let checked = key.authorize_scope(scope);
+            checked.map_err(|fault| ApiError::forbidden_field(key, fault))
+        })
+    }
+
     /// Hides a start action's query and header values from everyone but admins.
-    pub(crate) fn redact(&self, mut event: Event) -> Event {
+    pub(crate) fn redact(&self, mut event: ExtendedEvent) -> ExtendedEvent {
         if let Some(action) = event.on_start.as_mut().filter(|_| !self.is_admin()) {
             if let Some((base, _)) = action.url.split_once('?') {
                 action.url = format!("{base}?{REDACTED}");

@@ -9,15 +9,15 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use fermata_api::routes;
-use fermata_pool::format::{API_KEYS, FORMAT_LATEST, MEMORY_BUDGET};
+use fermata_pool::format::{API_KEYS, FORMAT_LATEST, MEMORY_BUDGET, QUOTAS};
 use futures_util::FutureExt;
 use http::StatusCode;
 use tokio::time::Instant;
 use tower::Service;
 
 use crate::handlers::{
-    attempts, audit, backup, bulk_cancel, cluster, definitions, impact, jobs, keys, launch, leader,
-    memory, poll, pools, servers, upgrade, why,
+    attempts, audit, backoffs, backup, bulk_cancel, cluster, definitions, impact, jobs, keys,
+    launch, leader, memory, poll, pools, servers, take, upgrade, why,
 };
 use crate::middleware::auth::{guard, session};
 use crate::middleware::format_gate::{FormatNeeded, reject_if_unsupported};
@@ -35,6 +35,7 @@ pub(crate) fn router(app: &AppState) -> Router {
         .merge(definitions(app))
         .merge(jobs_and_servers(app))
         .merge(rates(app))
+        .merge(quotas(app))
         .merge(members(app))
         .merge(access(app))
         .route(routes::STREAM, crate::stream::start(app))
@@ -215,6 +216,16 @@ fn rates(app: &AppState) -> Router<AppState> {
             routes::AUDIT,
             gated(app, audit::format_needed, get(audit::list)),
         )
+}
+
+fn quotas(app: &AppState) -> Router<AppState> {
+    let with_quotas = |handlers| gated(app, |_| QUOTAS, handlers);
+    let backoff = post(backoffs::extend).delete(backoffs::clear);
+    Router::new()
+        .route(routes::RATE_TAKE, with_quotas(post(take::take)))
+        .route(routes::WINDOW_BACKOFF, with_quotas(backoff))
+        .route(routes::BACKOFFS, with_quotas(get(backoffs::list)))
+        .route(routes::POOL_TENANTS, with_quotas(get(pools::list_tenants)))
 }
 
 fn access(app: &AppState) -> Router<AppState> {

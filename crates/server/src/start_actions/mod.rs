@@ -26,7 +26,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::servers::StartNotice;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, OnFailure, StartAction};
 use fermata_pool::job::State;
@@ -37,7 +36,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use self::sender::{Failure, Http, endpoint, send};
+use self::sender::{Failure, Http, StartNotice, endpoint, send};
 use crate::convert::to_api;
 use crate::state::AppState;
 use crate::state::start_actions::{Progress, Tracked};

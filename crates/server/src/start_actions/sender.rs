@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
+use fermata_api::extended::ExtendedOffer;
 use fermata_api::headers;
-use fermata_api::servers::StartNotice;
 use fermata_pool::command::StartAction;
 use fermata_tls::{Connector, handshake_failure};
 use http::header::CONTENT_TYPE;
@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::config::{AllowedHosts, Options};
@@ -102,6 +103,15 @@ impl Http {
 /// Strips the query, which may contain secrets.
 pub(super) fn endpoint(url: &str) -> &str {
     url.split('?').next().unwrap_or_default()
+}
+
+/// The JSON of [`fermata_api::servers::StartNotice`], with the offer's added fields.
+#[derive(Serialize)]
+pub(super) struct StartNotice {
+    #[serde(flatten)]
+    pub(super) offer: ExtendedOffer,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) server: Option<String>,
 }
 
 pub(super) async fn send(

@@ -12,8 +12,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use fermata_api::excerpt::excerpt;
+use fermata_api::extended::ExtendedJob;
 use fermata_api::headers::{AGE_MS, APPLIED_INDEX, CLUSTER, MEMBERS};
-use fermata_api::jobs::JobView;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
@@ -89,7 +89,7 @@ impl AppState {
     }
 
     /// Reads a job from the local replica.
-    pub(crate) fn job(&self, id: &str) -> Result<JobView, Problem> {
+    pub(crate) fn job(&self, id: &str) -> Result<ExtendedJob, Problem> {
         let view = self.replica.read(|pool| {
             pool.job(id)
                 .map(|view| to_api::job(pool, &view, Detail::Full))
@@ -192,10 +192,10 @@ impl AppState {
             ErrorCode::UnknownJob => error.problem = Box::new(unknown_job(job)),
             ErrorCode::Final => {
                 error.problem.detail = format!("job \"{job}\" has ended");
-                error.problem.job = self.job(job).ok().map(Box::new);
+                error.problem.job = self.job(job).ok().map(|job| Box::new(job.base));
             }
             ErrorCode::StaleAttempt | ErrorCode::NotActive => {
-                error.problem.job = self.job(job).ok().map(Box::new);
+                error.problem.job = self.job(job).ok().map(|job| Box::new(job.base));
             }
             _ => {}
         }

@@ -1,7 +1,11 @@
 //! The `pool` topic: one row with its queue, running jobs and history.
 
+use std::collections::BTreeMap;
+
 use fermata_api::jobs::JobState;
+use fermata_api::quotas::TenantView;
 use fermata_api::time::Timestamp;
+use fermata_pool::Pool;
 use fermata_pool::query::JobView;
 use fermata_replica::Replica;
 use serde::Serialize;
@@ -9,7 +13,9 @@ use serde::Serialize;
 use super::history::Columns;
 use super::row::Row;
 use super::table::Table;
-use crate::convert::to_api;
+use crate::convert::{quotas, to_api};
+
+const TENANTS_MAX: usize = 50;
 
 #[derive(Default, Serialize)]
 pub(super) struct PoolEvent<'a> {
@@ -18,6 +24,8 @@ pub(super) struct PoolEvent<'a> {
     queue: Vec<Job>,
     running: Vec<Job>,
     blocked_pools: Vec<&'a str>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tenant_queues: Vec<TenantView>,
     pub(super) history: Columns,
 }
 
@@ -31,6 +39,10 @@ struct Job {
     server: Option<String>,
     launched_at: Timestamp,
     started_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    cost: BTreeMap<String, u64>,
 }
 
 impl<'a> PoolEvent<'a> {
@@ -38,13 +50,16 @@ impl<'a> PoolEvent<'a> {
         let at = replica.now();
         replica.read(|pool| {
             let queue = pool.queue(id).take(limit).filter_map(|job| pool.job(job));
+            let running = pool.running_jobs(id).take(limit);
+            let tenants = pool.tenants(id, "").take(TENANTS_MAX);
             Self {
                 id,
                 row: pool
                     .scope_view(id, at)
                     .and_then(|it| Row::new(pool, it, at)),
-                queue: queue.map(job).collect(),
-                running: pool.running_jobs(id).take(limit).map(job).collect(),
+                queue: queue.map(|view| job(pool, &view)).collect(),
+                running: running.map(|view| job(pool, &view)).collect(),
+                tenant_queues: tenants.map(|it| quotas::tenant(pool, id, &it)).collect(),
                 ..Self::default()
             }
         })
@@ -60,8 +75,8 @@ impl<'a> PoolEvent<'a> {
     }
 }
 
-fn job(view: JobView<'_>) -> Job {
-    let job = view.job;
+fn job(pool: &Pool, view: &JobView<'_>) -> Job {
+    let (job, options) = (view.job, pool.launch_options(view.number));
     Job {
         id: job.id.to_string(),
         event: view.terms.event.as_deref().map(str::to_owned),
@@ -71,5 +86,7 @@ fn job(view: JobView<'_>) -> Job {
         server: view.server.map(str::to_owned),
         launched_at: to_api::time(job.launched_at),
         started_at: job.current().map(|attempt| to_api::time(attempt.at)),
+        tenant: options.tenant.as_deref().map(str::to_owned),
+        cost: quotas::costs_by_window(options),
     }
 }

@@ -33,7 +33,7 @@ struct Series {
 #[derive(Clone, Copy, Default)]
 struct Point {
     starts: u32,
-    used: Option<u32>,
+    used: Option<u64>,
     max: Option<u64>,
     running: Option<u64>,
     queued: Option<u64>,
@@ -44,7 +44,7 @@ struct Point {
 pub(super) struct Columns {
     at_s: Vec<i64>,
     starts: Vec<u32>,
-    used: Vec<Option<u32>>,
+    used: Vec<Option<u64>>,
     max: Vec<Option<u64>>,
     running: Vec<Option<u64>>,
     queued: Vec<Option<u64>>,
@@ -149,7 +149,7 @@ impl Series {
 impl Point {
     fn sample_window(&mut self, row: Option<&Row>) {
         let window = row.and_then(|row| row.window);
-        let max = window.map(|window| u64::from(window.max));
+        let max = window.map(|window| window.max);
         self.max = max.or_else(|| row?.full_allowance());
         self.used = self.max.map(|_| window.map_or(0, |window| window.used));
     }

@@ -1,5 +1,7 @@
 //! One pool or bucket as the stream shows it. Times are absolute, so an idle row does not change.
 
+use std::num::NonZeroU64;
+
 use fermata_api::limits::Style;
 use fermata_api::pools::{Gate, LimitsInForce, Override};
 use fermata_api::time::Timestamp;
@@ -22,8 +24,12 @@ pub(super) struct Row {
     pub(super) window: Option<Window>,
     waits_for: Option<Gate>,
     r#override: Option<Override>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) backoff_until: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenants: Option<NonZeroU64>,
     mismatches: Vec<String>,
-    /// Assumes that servers have room, and that queued jobs have the limits of their queue's head.
+    /// Assumes that servers have room, and that queued jobs cost 1 and have the limits of the head.
     pub(super) starts_after_reset: u64,
     /// The starts allowed by a new window of the rate that blocks the head.
     #[serde(skip)]
@@ -32,23 +38,23 @@ pub(super) struct Row {
 
 #[derive(Clone, Copy, Serialize)]
 pub(super) struct Window {
-    pub(super) used: u32,
-    pub(super) max: u32,
+    pub(super) used: u64,
+    pub(super) max: u64,
     pub(super) window_s: u32,
     style: Style,
     pub(super) expires_at: Option<Timestamp>,
 }
 
 impl Row {
-    /// Returns `None` if there is no open window, unfinished job or override.
+    /// Returns `None` if there is no open window, unfinished job, override or backoff.
     pub(super) fn new(state: &Pool, mut view: ScopeView<'_>, at: Instant) -> Option<Self> {
-        let used = view.used().unwrap_or(0);
+        let name = view.pool.name;
         // Without a window, the conversion makes no forecast and never uses the calendar.
         let window = view.pool.window.take();
-        view.pool.rate = view.pool.rate.or(window.as_ref().map(|it| it.settings));
-        let pool = rates::pool(state, &view.pool, (at, &Boundaries::utc));
+        let extended = rates::pool(state, &view.pool, (at, &Boundaries::utc));
+        let (pool, backoff_until) = (extended.base, extended.backoff_until);
         let jobs = pool.running + pool.waiting + pool.delayed;
-        if jobs == 0 && window.is_none() && pool.r#override.is_none() {
+        if jobs == 0 && window.is_none() && pool.r#override.is_none() && backoff_until.is_none() {
             return None;
         }
         let differences = view.differences.iter();
@@ -63,6 +69,7 @@ impl Row {
         if window.as_ref().is_some_and(|it| it.settings_differ) {
             mismatches.push("some jobs have a different rate than the open window".to_owned());
         }
+        let usage = state.window_usage(name, at);
         let mut row = Self {
             id: pool.id,
             event: view.event.map(str::to_owned),
@@ -70,20 +77,22 @@ impl Row {
             queued: pool.waiting,
             delayed: pool.delayed,
             limits: pool.limits,
-            window: window.map(|window| Window {
-                used,
-                max: window.max,
+            window: window.zip(usage).map(|(window, usage)| Window {
+                used: rates::used(&usage),
+                max: usage.max,
                 window_s: window.settings.window_s,
                 style: to_api::style(window.settings.style),
                 expires_at: window.expires_at.map(to_api::time),
             }),
             waits_for: pool.waits_for,
             r#override: pool.r#override,
+            backoff_until,
+            tenants: NonZeroU64::new(extended.tenants),
             mismatches,
             starts_after_reset: 0,
-            allowance_after_reset: view.allowance_after_reset.unwrap_or(0).into(),
+            allowance_after_reset: state.allowance_after_reset(name).unwrap_or(0),
         };
-        // A reset wakes only the heads that wait for that window (S32).
+        // A reset wakes only the heads that wait for that window (S32), and ends no backoff (S66).
         if row.waits_for == Some(Gate::Window) {
             row.starts_after_reset = row.startable(row.allowance_after_reset);
         }
@@ -102,7 +111,10 @@ impl Row {
     pub(super) fn startable(&self, allowance: u64) -> u64 {
         let amount = self.limits.amount.unwrap_or(u64::MAX);
         let free_slots = amount.saturating_sub(self.running);
-        self.queued.min(free_slots).min(allowance)
+        match self.backoff_until {
+            Some(_) => 0,
+            None => self.queued.min(free_slots).min(allowance),
+        }
     }
 
     /// The starts that a new window of the row's own rate allows.
@@ -113,6 +125,6 @@ impl Row {
     /// The starts that the row's own rate allows now.
     pub(super) fn allowance(&self) -> Option<u64> {
         let left = self.window.map(|it| it.max.saturating_sub(it.used));
-        left.map(u64::from).or_else(|| self.full_allowance())
+        left.or_else(|| self.full_allowance())
     }
 }

@@ -133,6 +133,9 @@ impl Table {
         for (bucket, blocked) in buckets {
             let row = &mut self.rows[bucket];
             row.queued = blocked.queued;
+            if row.backoff_until.is_some() {
+                continue;
+            }
             row.starts_after_reset = blocked.startable.min(blocked.allowance);
             self.starts_after_reset += blocked.startable_after_reset_all.min(blocked.allowance);
         }
@@ -226,7 +229,7 @@ impl Order {
 fn usage_ppm(row: &Row) -> Option<u64> {
     const FULL: u64 = 1_000_000;
     let window = row.window?;
-    let usage = (u64::from(window.used) * FULL).checked_div(window.max.into());
+    let usage = window.used.saturating_mul(FULL).checked_div(window.max);
     Some(usage.unwrap_or(FULL))
 }
 

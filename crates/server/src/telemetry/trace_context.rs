@@ -1,7 +1,7 @@
 //! Carries W3C trace context from a launch to the worker that runs the job (S61).
 
 use axum::extract::Request;
-use fermata_api::servers::PollAnswer;
+use fermata_api::extended::ExtendedPollAnswer;
 use fermata_api::trace::{PollTraces, TRACEPARENT};
 use fermata_pool::Pool;
 use fermata_pool::format::TRACE_CONTEXT;
@@ -28,13 +28,13 @@ pub(crate) fn of_launch(app: &AppState, request: &Request) -> Option<TraceContex
 #[derive(Serialize)]
 pub(crate) struct TracedPoll {
     #[serde(flatten)]
-    answer: PollAnswer,
+    answer: ExtendedPollAnswer,
     #[serde(flatten)]
     traces: PollTraces,
 }
 
 impl TracedPoll {
-    pub(crate) fn new(app: &AppState, answer: PollAnswer) -> Self {
+    pub(crate) fn new(app: &AppState, answer: ExtendedPollAnswer) -> Self {
         let mut traces = PollTraces::default();
         if !answer.started.is_empty() {
             let confirmed = answer

@@ -22,6 +22,7 @@ mod network;
 mod openapi;
 mod peer_tls;
 mod poll;
+mod quotas;
 mod retries;
 mod start_actions;
 mod stream;

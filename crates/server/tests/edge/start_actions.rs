@@ -427,3 +427,25 @@ async fn a_receiver_may_close_its_connections() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_throttled_job_gets_a_new_notice_with_its_tenant_and_cost() {
+    let mut receiver = Receiver::start().await;
+    let limits = json!([{"type": "job", "rate": 100, "window": 60}]);
+    let node = node(json!({"url": receiver.url}), json!({"limits": limits})).await;
+    let cost = json!({"event:e": 7});
+    launch(
+        &node,
+        json!({"id": "j", "event": "e", "tenant": "a", "cost": cost}),
+    )
+    .await;
+    let call = receiver.call().await;
+    call.answer.send(StatusCode::OK).expect("it waits");
+    node.poll(json!({"wait_ms": 20_000})).await;
+    node.poll(json!({"holds": held(), "started": held()})).await;
+    let ended = json!({"job": "j", "attempt": 1, "code": 1, "throttled": {"retry_after_s": 1}});
+    node.poll(json!({"completed": [ended]})).await;
+    let notice = receiver.call().await.body;
+    assert_eq!(notice["attempt"], 2);
+    assert_eq!((&notice["tenant"], &notice["cost"]), (&json!("a"), &cost));
+}

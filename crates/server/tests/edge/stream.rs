@@ -76,7 +76,7 @@ impl Stream {
     }
 }
 
-async fn first(node: &Node, topic: &str, query: &str) -> Value {
+pub(crate) async fn first(node: &Node, topic: &str, query: &str) -> Value {
     let mut stream = Stream::open(node, &format!("topics={topic}&{query}")).await;
     stream.until(topic, |_| true).await
 }

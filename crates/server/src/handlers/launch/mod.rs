@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
+use fermata_api::extended::{ExtendedBatchItem, ExtendedLaunches};
 use fermata_api::headers;
-use fermata_api::jobs::{BatchItem, LaunchQuery, Launches};
+use fermata_api::jobs::LaunchQuery;
 use fermata_api::problem::{ErrorCode, Problem};
-use fermata_pool::command::Launch;
 use fermata_pool::outcome::{Outcome, Refusal};
 use tokio::time::Instant;
 
 use self::response::Form;
-use crate::convert::{from_api, rejections};
+use crate::convert::quotas::{NewJob, new_job};
+use crate::convert::rejections;
 use crate::handlers::ownership::Launcher;
 use crate::idempotency::fingerprint;
 use crate::idempotency::job_id::{self, IdSeed};
@@ -51,30 +52,30 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
     // Reading the body drops the request, but the body must stay counted while it is in memory.
     let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
     let body = extract::body(request).await?;
-    match Launches::decode(&body)? {
-        Launches::One(request) => {
+    match ExtendedLaunches::decode(&body)? {
+        ExtendedLaunches::One(request) => {
             app.check_params(request.params.as_ref())?;
             let key = key.map(|key| app.canonical_key(key, 1));
             let own = request.id.clone().or_else(|| Some(seed?.id(0)));
             let id = job_id::choose(own, key.as_deref(), 0);
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(&body).unwrap_or_default();
-            let launch = from_api::launch(*request, &id, fingerprint::of_launch(json))?;
+            let launch = new_job(*request, &id, fingerprint::of_launch(json))?;
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
-                return app.dry_run_one(&launch);
+                return Box::pin(app.dry_run_one(&launch)).await;
             }
             match app.propose(deadline, launcher.command(launch)).await? {
                 Outcome::Job(outcome) => Ok(app.respond_to_launch(&outcome, form)?),
                 outcome => Err(unexpected(&outcome)),
             }
         }
-        Launches::Batch(items) => {
+        ExtendedLaunches::Batch(items) => {
             let key = key.map(|key| app.canonical_key(key, items.len()));
             let checked = app.check_batch(items, key.as_deref(), seed)?;
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
-                Ok(app.dry_run_all(checked)?)
+                Box::pin(app.dry_run_all(checked)).await
             } else {
                 Box::pin(app.launch_all(deadline, &launcher, checked, form)).await
             }
@@ -87,10 +88,10 @@ impl AppState {
     /// different request (S40).
     fn check_batch(
         &self,
-        items: Vec<BatchItem<'_>>,
+        items: Vec<ExtendedBatchItem<'_>>,
         key: Option<&str>,
         seed: Option<IdSeed>,
-    ) -> Result<Vec<Result<Launch, Problem>>, Problem> {
+    ) -> Result<Vec<Result<NewJob, Problem>>, Problem> {
         let batch = key.map(|_| fingerprint::of_batch(items.iter().map(|item| item.json)));
         let mut keyed = 0;
         let mut launches = Vec::with_capacity(items.len());
@@ -110,10 +111,10 @@ impl AppState {
                     None => fingerprint::of_launch(item.json),
                 };
                 self.check_params(request.params.as_ref())
-                    .and_then(|()| from_api::launch(request, &id, hash))
+                    .and_then(|()| new_job(request, &id, hash))
                     .map_err(|problem| in_batch(problem, place))
             });
-            if let (Ok(launch), true) = (&launch, of_key.is_some())
+            if let (Ok(NewJob { launch, .. }), true) = (&launch, of_key.is_some())
                 && self.replica.read(|pool| pool.is_id_conflict(launch))
             {
                 let mut problem = rejections::refusal(Refusal::IdConflict);
@@ -129,7 +130,7 @@ impl AppState {
         &self,
         deadline: Deadline,
         launcher: &Launcher,
-        launches: Vec<Result<Launch, Problem>>,
+        launches: Vec<Result<NewJob, Problem>>,
         form: Form,
     ) -> Result<Response, ApiError> {
         // The response repeats each job's parameters, so it can be far larger than the request.
@@ -138,7 +139,7 @@ impl AppState {
             launches
                 .iter()
                 .flatten()
-                .map(|launch| pool.params_len(launch))
+                .map(|job| pool.params_len(&job.launch))
                 .sum()
         });
         // Leave half of the time for the commit.

@@ -1,10 +1,9 @@
 //! Builds the responses to launches, in full or minimal form.
 
 use axum::response::Response;
+use fermata_api::extended::{ExtendedBatchAnswer, ExtendedJob, ExtendedLaunchResult};
 use fermata_api::headers::{PREFERENCE_APPLIED, RETURN_MINIMAL};
-use fermata_api::jobs::{
-    AbortReason, BatchAnswer, JobView, LaunchResult, MinimalBatch, MinimalJob,
-};
+use fermata_api::jobs::{AbortReason, JobView, MinimalBatch, MinimalJob};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_pool::outcome::{JobOutcome, Standing};
 use http::{HeaderValue, StatusCode};
@@ -44,26 +43,14 @@ fn describe_each<T>(
     items.map(move |(index, item)| describe(&item?).map_err(|problem| in_batch(problem, index)))
 }
 
-/// Builds the result of one batch item.
-pub(crate) fn result(launched: Result<JobView, Problem>) -> LaunchResult {
-    match launched {
-        Ok(job) => LaunchResult {
-            status: StatusCode::CREATED.as_u16(),
-            job: Some(Box::new(job)),
-            problem: None,
-        },
-        Err(problem) => LaunchResult {
-            status: problem.code.status(),
-            job: None,
-            problem: Some(Box::new(problem)),
-        },
-    }
-}
-
 /// Returns the job's id, even if it was aborted, or `None` if no job was created.
-fn launched_id(result: &LaunchResult) -> Option<&str> {
+fn launched_id(result: &ExtendedLaunchResult) -> Option<&str> {
     let aborted = || result.problem.as_ref()?.job.as_deref();
-    let job = result.job.as_deref().or_else(aborted)?;
+    let job = result
+        .job
+        .as_deref()
+        .map(|job| &job.base)
+        .or_else(aborted)?;
     Some(&job.id)
 }
 
@@ -92,8 +79,7 @@ impl AppState {
         match form {
             Form::Full => {
                 let full = |it: &JobOutcome| self.launched(self.job(&it.job)?);
-                let results = describe_each(items, full).map(result).collect();
-                self.batch_response(&BatchAnswer { results })
+                self.batch_response(&describe_each(items, full).collect())
             }
             Form::Minimal => {
                 let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
@@ -113,20 +99,20 @@ impl AppState {
     }
 
     /// Like [`JobView::launched`], with details of the limit that rejected the job.
-    pub(crate) fn launched(&self, job: JobView) -> Result<JobView, Problem> {
-        job.launched()
-            .map_err(|problem| self.explain_rejection(*problem))
+    pub(crate) fn launched(&self, mut job: ExtendedJob) -> Result<ExtendedJob, Problem> {
+        let launched = job.base.launched();
+        job.base = launched.map_err(|problem| self.explain_rejection(*problem))?;
+        Ok(job)
     }
 
     fn explain_rejection(&self, mut problem: Problem) -> Problem {
         let Some(job) = problem.job.take() else {
             return problem;
         };
-        let exhausted = self
-            .tightest_rate(&[&job.id])
-            .and_then(|rate| rate.exhausted());
-        if let (ErrorCode::RateLimited, Some(exhausted)) = (problem.code, exhausted) {
-            problem.detail = format!("{}; {exhausted}", problem.detail);
+        if problem.code == ErrorCode::RateLimited
+            && let Some(cause) = self.blocking_rate(&job.id)
+        {
+            problem.detail = format!("{}; {cause}", problem.detail);
         }
         problem.detail.extend(self.blocking_limit(&job));
         problem.detail.extend(self.overridden(&job.id));
@@ -135,11 +121,16 @@ impl AppState {
             // leader's time.
             let at = pool.stamp().at;
             let admits = pool.admits_at(&job.id, at, &self.calendar())?;
-            let admits_us = u64::try_from(admits.since_us(at)).unwrap_or(0);
-            Some(admits_us.div_ceil(1_000))
+            Some(to_api::millis_until(admits, at))
         });
         problem.job = Some(job);
         problem
+    }
+
+    fn blocking_rate(&self, job: &str) -> Option<String> {
+        self.replica.read(|pool| {
+            rate_headers::blocking(pool, &pool.job(job)?, pool.stamp().at, &self.calendar())
+        })
     }
 
     /// Describes the non-rate limit that rejected the job.
@@ -166,12 +157,12 @@ impl AppState {
     fn overridden(&self, job: &str) -> Option<String> {
         self.replica.read(|pool| {
             let name = pool.pool_name(&pool.job(job)?)?;
-            let sizes = rates::overridden(pool.override_of(&name)?);
+            let sizes = rates::overridden(pool, &name, pool.override_of(&name)?);
             Some(format!("; {name} is overridden: {sizes}"))
         })
     }
 
-    pub(crate) fn launch_response(&self, job: JobView) -> Response {
+    pub(crate) fn launch_response(&self, job: ExtendedJob) -> Response {
         let id = job.id.clone();
         let answer = match self.launched(job) {
             Ok(job) => json(StatusCode::CREATED, &job),
@@ -185,7 +176,7 @@ impl AppState {
         with_rate(self.tightest_rate(ids), answer)
     }
 
-    pub(crate) fn batch_response(&self, answer: &BatchAnswer) -> Response {
+    pub(crate) fn batch_response(&self, answer: &ExtendedBatchAnswer) -> Response {
         let ids: Vec<&str> = answer.results.iter().filter_map(launched_id).collect();
         self.with_rate_headers(&ids, json(StatusCode::OK, answer))
     }

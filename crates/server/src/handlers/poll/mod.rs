@@ -33,9 +33,11 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_api::extended::{ExtendedCompletion, ExtendedPollAnswer, ExtendedPollRequest};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::query::CallQuery;
-use fermata_api::servers::{AttemptRef, Completion, PollAnswer, PollRequest};
+use fermata_api::servers::{AttemptRef, PollAnswer};
+use fermata_pool::Pool;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Claim, Command};
 use fermata_replica::Leadership;
 use http::StatusCode;
@@ -61,12 +63,16 @@ pub(crate) async fn poll(
     Extension(slot): Extension<Arc<RequestSlot>>,
     Id(server): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<PollRequest>,
+    Json(ExtendedPollRequest {
+        base: body,
+        completed,
+        ..
+    }): Json<ExtendedPollRequest>,
 ) -> Result<Deferred, ApiError> {
     let mut leadership = app.replica.leadership();
     let claim = claim(&leadership.borrow_and_update())
         .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
-    let ended = body.completed.iter().map(attempt_of).collect();
+    let ended = completed.iter().map(attempt_of).collect();
     let holder = from_api::holder(&server, body.incarnation);
     app.claim_server(&principal, deadline, &holder).await?;
     let poll = Poll {
@@ -82,7 +88,8 @@ pub(crate) async fn poll(
         draining: body.draining,
         server,
     };
-    let reports = Reports::read(&poll, body.started, body.completed)?;
+    let format = app.replica.read(Pool::format);
+    let reports = Reports::read(&poll, body.started, completed, format)?;
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {
@@ -116,16 +123,18 @@ pub(crate) async fn poll(
 }
 
 impl Renewal {
-    fn into_body(self, updates: Updates) -> PollAnswer {
-        PollAnswer {
+    fn into_body(self, updates: Updates) -> ExtendedPollAnswer {
+        let mut body = ExtendedPollAnswer::from(PollAnswer {
             lease_ms: millis(self.lease.whole()),
             server_timeout_ms: millis(self.lease.server_timeout),
             started: self.started,
             completed: self.completed,
-            launches: updates.launches,
+            launches: Vec::new(),
             stop: updates.stop,
             drain: updates.drain,
-        }
+        });
+        body.launches = updates.launches;
+        body
     }
 }
 
@@ -254,7 +263,7 @@ fn claim(leadership: &Leadership) -> Option<Claim> {
     }
 }
 
-fn attempt_of(ended: &Completion) -> AttemptRef {
+fn attempt_of(ended: &ExtendedCompletion) -> AttemptRef {
     attempt_ref(&ended.job, ended.attempt)
 }
 

@@ -3,17 +3,21 @@
 //! They form one proposal, in that order. The commit confirms the leader, so it also renews the
 //! lease. Reports are idempotent (S40), so a worker resends a failed poll in full.
 
+use fermata_api::extended::ExtendedCompletion;
 use fermata_api::jobs::JobState;
 use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::servers::{AttemptRef, AttemptResult, Completion};
+use fermata_api::servers::{AttemptRef, AttemptResult};
 use fermata_pool::command::Command;
+use fermata_pool::format::QUOTAS;
+use fermata_pool::id::check_scope_name;
 use fermata_pool::outcome::Outcome;
+use fermata_pool::quota::{CODE_THROTTLED, Report};
 use fermata_replica::ServerLease;
 use tokio::time::timeout_at;
 
 use super::attempt_of;
-use crate::convert::{from_api, rejections, to_api};
-use crate::handlers::attempts::{NotReady, description};
+use crate::convert::{from_api, quotas, rejections, to_api};
+use crate::handlers::attempts::{NotReady, completion, description};
 use crate::protocol::response::ApiError;
 use crate::state::polls::Poll;
 use crate::state::{AppState, unexpected};
@@ -51,7 +55,8 @@ impl Reports {
     pub(super) fn read(
         poll: &Poll,
         started: Vec<AttemptRef>,
-        completed: Vec<Completion>,
+        completed: Vec<ExtendedCompletion>,
+        format: u32,
     ) -> Result<Self, Problem> {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
@@ -68,13 +73,16 @@ impl Reports {
         for (position, ended) in completed.into_iter().enumerate() {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
-            let command = Command::Completed {
-                job: from_api::id(&format!("{field}.job"), &ended.job)?,
-                attempt: ended.attempt,
-                code: ended.code,
-                description: description(&format!("{field}.description"), ended.description)?,
-                from: Some(poll.holder.clone()),
-            };
+            let report = quotas::report(ended.cost, ended.throttled);
+            let (report, code) = storable(report, ended.base.code, format);
+            let command = completion(
+                from_api::id(&format!("{field}.job"), &ended.base.job)?,
+                attempt.attempt,
+                code,
+                description(&format!("{field}.description"), ended.base.description)?,
+                Some(poll.holder.clone()),
+                report,
+            );
             reports.completed.push((attempt, command));
         }
         Ok(reports)
@@ -167,6 +175,26 @@ impl AppState {
             error,
         })
     }
+}
+
+/// Reduces a report to what the cluster can store, and returns it with the exit code. Rejecting it
+/// would make the worker repeat the poll until its lease expires.
+fn storable(mut report: Report, code: i32, format: u32) -> (Report, i32) {
+    if format < QUOTAS {
+        // As when a throttled job cannot be requeued (S67), it must not count as a success.
+        let is_throttled = report.throttle.is_some() && code == 0;
+        return (
+            Report::default(),
+            if is_throttled { CODE_THROTTLED } else { code },
+        );
+    }
+    // No job uses a malformed window id, so dropping it has the same effect (S65, S67).
+    let is_valid = |window: &str| check_scope_name("window", window).is_ok();
+    report.costs.retain(|cost| is_valid(&cost.window));
+    if let Some(throttle) = &mut report.throttle {
+        throttle.window.take_if(|window| !is_valid(window));
+    }
+    (report, code)
 }
 
 /// The result of a confirmation that arrived before the start action finished.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use fermata_api::extended::ExtendedOffer;
 use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::servers::{AttemptRef, Offer, StopOrder, StopReason};
+use fermata_api::servers::{AttemptRef, StopOrder, StopReason};
 use fermata_pool::job::State as JobState;
 use fermata_pool::{Pool, time as pool_time};
 
@@ -58,7 +59,7 @@ impl Poll {
         })
     }
 
-    fn launches(&self, pool: &Pool, actions: &StartActions) -> Vec<Offer> {
+    fn launches(&self, pool: &Pool, actions: &StartActions) -> Vec<ExtendedOffer> {
         let mut launches = Vec::new();
         let mut params_bytes = 0;
         for view in pool.held_by(&self.server) {

@@ -26,6 +26,13 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     );
     let workers = replica.read(count_workers);
     scrape.gauges("workers", "Workers, by state.", "state", workers);
+    let now = replica.now();
+    let backoffs = replica.read(|pool| pool.backoffs("", now).count());
+    scrape.gauge(
+        "backoffs",
+        "Pools and rate buckets that are backing off.",
+        backoffs as f64,
+    );
     totals(&replica.read(|pool| pool.stats().clone()), scrape);
     memory(replica.read(Pool::memory), scrape);
 }

@@ -1,11 +1,11 @@
 //! Usage of single pools and rate buckets. It is opt-in, because keys may be personal data.
 
 use fermata_pool::Pool;
-use fermata_pool::limits::Style;
 use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 
 use super::scrape::Scrape;
+use crate::convert::rates;
 
 /// A value is `None` where it does not apply, such as the queue of a bucket.
 struct Usage {
@@ -19,20 +19,15 @@ struct Usage {
 
 impl Usage {
     fn read(state: &Pool, name: &str, now: Instant) -> Self {
-        let (pool, window) = (state.pool(name, now), state.window(name, now));
+        let (pool, window) = (state.pool(name, now), state.window_usage(name, now));
         let (pool, window) = (pool.as_ref(), window.as_ref());
-        let rate_used = window.map(|window| match window.settings.style {
-            // A token bucket counts what is left.
-            Style::TokenBucket => window.max.saturating_sub(window.count),
-            Style::Fixed | Style::Sliding => window.count,
-        });
         Self {
             name: name.to_owned(),
             running: pool.map(|pool| pool.running.into()),
             queued: pool.map(|pool| pool.waiting as f64),
             concurrency_limit: pool.and_then(|pool| pool.amount).map(f64::from),
-            rate_used: rate_used.map(f64::from),
-            rate_limit: window.map(|window| window.max.into()),
+            rate_used: window.map(|window| rates::used(window) as f64),
+            rate_limit: window.map(|window| window.max as f64),
         }
     }
 }

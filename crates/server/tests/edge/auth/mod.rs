@@ -4,6 +4,7 @@ mod bindings;
 mod browsers;
 mod keys;
 mod ownership;
+mod quotas;
 mod roles;
 mod rollout;
 

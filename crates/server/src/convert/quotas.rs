@@ -1,0 +1,84 @@
+//! Converts costs, reports, takes, backoffs and tenants (S62-S73).
+
+use std::collections::BTreeMap;
+
+use fermata_api::extended::ExtendedLaunch;
+use fermata_api::problem::Problem;
+use fermata_api::quotas::{BackoffView, TakeRequest, TenantView, Throttled};
+use fermata_pool::Pool;
+use fermata_pool::command::Launch;
+use fermata_pool::limits::RateLimit;
+use fermata_pool::query;
+use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
+use fermata_pool::time::Instant;
+
+use super::from_api::{self, invalid};
+use super::rates::gate;
+use super::to_api::{millis_until, time};
+
+/// A validated launch.
+#[derive(Clone)]
+pub(crate) struct NewJob {
+    pub(crate) launch: Launch,
+    pub(crate) options: LaunchOptions,
+}
+
+pub(crate) fn new_job(request: ExtendedLaunch, id: &str, hash: u64) -> Result<NewJob, Problem> {
+    let launch = from_api::launch(request.base, id, hash)?;
+    let options = LaunchOptions {
+        costs: costs(request.cost),
+        tenant: request.tenant.map(Into::into),
+        drops_inherited_rates: request.inherit_rates == Some(false),
+    };
+    options.check().map_err(invalid)?;
+    Ok(NewJob { launch, options })
+}
+
+fn costs(given: BTreeMap<String, u64>) -> Vec<Cost> {
+    let costs = given.into_iter().map(|(window, amount)| Cost {
+        window: window.into(),
+        amount,
+    });
+    costs.collect()
+}
+
+pub(crate) fn costs_by_window(options: &LaunchOptions) -> BTreeMap<String, u64> {
+    let costs = options.costs.iter();
+    costs.map(|it| (it.window.to_string(), it.amount)).collect()
+}
+
+/// Builds a report without validating its window ids.
+pub(crate) fn report(cost: BTreeMap<String, u64>, throttled: Option<Throttled>) -> Report {
+    Report {
+        costs: costs(cost),
+        throttle: throttled.map(|it| Throttle {
+            retry_after_s: it.retry_after_s,
+            window: it.window.map(Into::into),
+        }),
+    }
+}
+
+pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, Problem> {
+    let take = Take {
+        limit: RateLimit {
+            key,
+            count: body.count,
+            per_seconds: body.per_seconds,
+            style: body.style.map(from_api::style),
+            burst: body.burst,
+            mode: None,
+        },
+        cost: body.cost.unwrap_or(1),
+    };
+    take.check().map_err(invalid)?;
+    Ok(take)
+}
+
+pub(crate) fn backoff(id: &str, until: Instant, at: Instant) -> BackoffView {
+    BackoffView::new(id.to_owned(), time(until), millis_until(until, at))
+}
+
+pub(crate) fn tenant(state: &Pool, pool: &str, view: &query::TenantView<'_>) -> TenantView {
+    let (tenant, head) = (view.tenant.to_owned(), view.head.to_owned());
+    TenantView::new(tenant, view.waiting, head, gate(state, view.gate, pool))
+}

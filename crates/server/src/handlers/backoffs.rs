@@ -1,0 +1,70 @@
+//! Starting, clearing and listing backoffs (S66).
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::quotas::{BackoffRequest, BackoffView};
+use fermata_pool::Pool;
+use fermata_pool::command::Command;
+use fermata_pool::format::QUOTAS;
+use fermata_pool::quota::check_backoff;
+use http::StatusCode;
+
+use crate::convert::from_api::invalid;
+use crate::convert::quotas;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Json, Query, Scope};
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+/// Not audited, because clients send this after every 429 from a vendor.
+pub(crate) async fn extend(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Scope(id): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(BackoffRequest { for_s, .. }): Json<BackoffRequest>,
+) -> Result<Response, ApiError> {
+    check_backoff(&id, for_s).map_err(invalid)?;
+    principal.authorize_scope(&id)?;
+    let scope = id.clone();
+    app.propose(deadline, Command::BackOff { scope, for_s })
+        .await?;
+    let at = app.replica.now();
+    // It may have been cleared since.
+    let until = app.replica.read(|pool| pool.backoff_until(&id, at));
+    let view = quotas::backoff(&id, until.unwrap_or(at), at);
+    Ok(json(StatusCode::OK, &view))
+}
+
+pub(crate) async fn clear(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Scope(scope): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::ClearBackoff { scope })
+        .await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn list(
+    State(app): State<AppState>,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(QUOTAS).await?;
+    let at = app.replica.now();
+    let backoffs = |pool: &Pool, after: &str, most| {
+        let backoffs = pool.backoffs(after, at).take(most);
+        backoffs
+            .map(|(id, until)| quotas::backoff(id, until, at))
+            .collect()
+    };
+    let page = app.page(&query, backoffs, |view: &BackoffView| view.id.clone());
+    Ok(json(StatusCode::OK, &page))
+}
