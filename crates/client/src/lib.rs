@@ -40,6 +40,13 @@
 //!
 //! Numbers such as S40 refer to the rules in the repository's `crates/pool/SEMANTICS.md`.
 //!
+//! # Costs, backoff and tenants
+//!
+//! The methods named `*_extended` use the types of [`api::extended`], which add `cost`, `tenant`
+//! and `inherit_rates` to the released ones. A [`Report`] gives an attempt's actual cost, or says
+//! that it was throttled. [`Client::back_off`] pauses a key, and [`Client::take`] checks a rate
+//! without a job. All need cluster format 2; see `docs/quotas.md` in the repository.
+//!
 //! # API keys and TLS
 //!
 //! [`Client::builder`] takes an API key and the CA for `https://` URLs. The library reads no
@@ -73,10 +80,14 @@ mod size;
 mod transport;
 pub mod worker;
 
-pub use batches::batches;
+pub use batches::{batches, batches_extended};
+pub use endpoints::quotas::Take;
+pub use endpoints::report::Report;
 pub use error::{Cause, ClientError};
 pub use fermata_tls::{TlsError, Trust};
-pub use permit::{Permit, PermitError, PermitLease, PermitOptions, PermitStop};
+pub use permit::{
+    Permit, PermitError, PermitLease, PermitOptions, PermitOutcome, PermitStop, RequeuedPermit,
+};
 pub use transport::Client;
 pub use transport::builder::ClientBuilder;
 pub use transport::download::Download;

@@ -1,9 +1,12 @@
 //! Dry runs and explanations of why a job waits. These are read-only and safe to retry.
 
-use fermata_api::jobs::{LaunchBatch, LaunchQuery, LaunchRequest};
+use fermata_api::extended::{ExtendedBatch, ExtendedDryRunAnswer, ExtendedLaunch, ExtendedWhy};
+use fermata_api::jobs::{LaunchQuery, LaunchRequest};
 use fermata_api::routes;
 use fermata_api::why::{DryRunAnswer, WhyView};
 use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::query_string;
 use crate::batches::with_id;
@@ -18,10 +21,18 @@ impl Client {
     /// The error that would reject the launch, such as `event_missing`. A predicted abort is a
     /// successful result.
     pub async fn dry_run(&self, launch: LaunchRequest) -> Result<WhyView, ClientError> {
-        let call = ApiRequest::new(Method::POST, dry_run()?)
-            .read_only()
-            .json(&with_id(launch))?;
-        self.send(&call).await?.value()
+        self.predict(&with_id(launch)).await
+    }
+
+    /// Like [`Client::dry_run`], with costs and a tenant.
+    ///
+    /// # Errors
+    /// As [`Client::dry_run`].
+    pub async fn dry_run_extended(
+        &self,
+        launch: ExtendedLaunch,
+    ) -> Result<ExtendedWhy, ClientError> {
+        self.predict(&with_id(launch)).await
     }
 
     /// Predicts the outcome of a batch of up to [`fermata_api::bounds::BATCH_JOBS_MAX`] launches.
@@ -33,13 +44,20 @@ impl Client {
         &self,
         launches: Vec<LaunchRequest>,
     ) -> Result<DryRunAnswer, ClientError> {
-        let batch = LaunchBatch {
-            jobs: launches.into_iter().map(with_id).collect(),
-        };
-        let call = ApiRequest::new(Method::POST, dry_run()?)
-            .read_only()
-            .json(&batch)?;
-        self.send(&call).await?.value()
+        let batch: ExtendedBatch = launches.into_iter().map(with_id).collect();
+        self.predict(&batch).await
+    }
+
+    /// Like [`Client::dry_run_batch`], with costs and tenants.
+    ///
+    /// # Errors
+    /// As [`Client::dry_run_batch`].
+    pub async fn dry_run_batch_extended(
+        &self,
+        launches: Vec<ExtendedLaunch>,
+    ) -> Result<ExtendedDryRunAnswer, ClientError> {
+        let batch: ExtendedBatch = launches.into_iter().map(with_id).collect();
+        self.predict(&batch).await
     }
 
     /// Explains why a job is waiting, with the state of each gate.
@@ -48,6 +66,21 @@ impl Client {
     /// Codes include `unknown_job`.
     pub async fn why(&self, id: &str) -> Result<WhyView, ClientError> {
         self.get(routes::path(routes::JOB_WHY, id)).await
+    }
+
+    /// Like [`Client::why`], with the tenant and each rate's cost, backoff and reservation.
+    ///
+    /// # Errors
+    /// As [`Client::why`].
+    pub async fn why_extended(&self, id: &str) -> Result<ExtendedWhy, ClientError> {
+        self.get(routes::path(routes::JOB_WHY, id)).await
+    }
+
+    async fn predict<T: DeserializeOwned>(&self, body: &impl Serialize) -> Result<T, ClientError> {
+        let call = ApiRequest::new(Method::POST, dry_run()?)
+            .read_only()
+            .json(body)?;
+        self.send(&call).await?.value()
     }
 }
 

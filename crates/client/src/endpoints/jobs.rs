@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use fermata_api::extended::{
+    ExtendedBatch, ExtendedBatchAnswer, ExtendedCompletedRequest, ExtendedJob, ExtendedLaunch,
+};
 use fermata_api::jobs::{
     AbortReason, AttemptAnswer, BatchAnswer, CompletedRequest, HeartbeatRequest, JobView,
-    JobsQuery, LaunchBatch, LaunchRequest, StartedRequest,
+    JobsQuery, LaunchRequest, StartedRequest,
 };
 use fermata_api::query::Page;
 use fermata_api::routes;
 use http::Method;
+use serde::de::DeserializeOwned;
 
 use crate::batches::with_id;
 use crate::error::ClientError;
@@ -23,10 +27,23 @@ impl Client {
     /// Codes include `rate_limited`, `concurrency_limited`, `queue_full` and `no_server` if the job
     /// was aborted immediately. The problem then contains the job.
     pub async fn launch(&self, launch: LaunchRequest) -> Result<JobView, ClientError> {
+        let job = self.launch_extended(launch.into()).await?;
+        Ok(job.into_base())
+    }
+
+    /// Like [`Client::launch`], with costs and a tenant.
+    ///
+    /// # Errors
+    /// As [`Client::launch`].
+    pub async fn launch_extended(
+        &self,
+        launch: ExtendedLaunch,
+    ) -> Result<ExtendedJob, ClientError> {
         let launch = with_id(launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
         let sent = self.send(&call).await;
-        sent.map_err(|error| error.of_launch(launch.id))?.value()
+        sent.map_err(|error| error.of_launch(launch.base.id))?
+            .value()
     }
 
     /// Launches jobs in order, assigning an `id` to those without one.
@@ -41,12 +58,30 @@ impl Client {
         &self,
         launches: Vec<LaunchRequest>,
     ) -> Result<BatchAnswer, ClientError> {
-        let batch = LaunchBatch {
-            jobs: launches.into_iter().map(with_id).collect(),
-        };
+        self.send_batch(launches.into_iter().map(with_id).collect())
+            .await
+    }
+
+    /// Like [`Client::launch_batch`], with costs and tenants. Use [`crate::batches_extended`] to
+    /// split larger batches.
+    ///
+    /// # Errors
+    /// As [`Client::launch_batch`].
+    pub async fn launch_batch_extended(
+        &self,
+        launches: Vec<ExtendedLaunch>,
+    ) -> Result<ExtendedBatchAnswer, ClientError> {
+        self.send_batch(launches.into_iter().map(with_id).collect())
+            .await
+    }
+
+    async fn send_batch<T: DeserializeOwned>(
+        &self,
+        batch: ExtendedBatch,
+    ) -> Result<T, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&batch)?;
         let sent = self.send(&call).await;
-        let ids = batch.jobs.into_iter().filter_map(|launch| launch.id);
+        let ids = batch.jobs.into_iter().filter_map(|launch| launch.base.id);
         sent.map_err(|error| error.of_launch(ids))?.value()
     }
 
@@ -58,11 +93,27 @@ impl Client {
         self.get(routes::path(routes::JOB, id)).await
     }
 
+    /// Like [`Client::job`], with the job's costs and tenant.
+    ///
+    /// # Errors
+    /// As [`Client::job`].
+    pub async fn job_extended(&self, id: &str) -> Result<ExtendedJob, ClientError> {
+        self.get(routes::path(routes::JOB, id)).await
+    }
+
     /// Returns a page of matching jobs.
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn jobs(&self, query: &JobsQuery) -> Result<Page<JobView>, ClientError> {
+        self.page(routes::JOBS, query).await
+    }
+
+    /// Like [`Client::jobs`], with each job's costs and tenant.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn jobs_extended(&self, query: &JobsQuery) -> Result<Page<ExtendedJob>, ClientError> {
         self.page(routes::JOBS, query).await
     }
 
@@ -129,6 +180,21 @@ impl Client {
         id: &str,
         completed: &CompletedRequest,
     ) -> Result<JobView, ClientError> {
+        self.post(routes::path(routes::JOB_COMPLETED, id), completed)
+            .await
+    }
+
+    /// Like [`Client::completed`], with the actual cost or a throttle (S65, S67).
+    ///
+    /// # Errors
+    /// As [`Client::completed`]. After `invalid_request`, for example for a window that the job
+    /// does not use, the attempt is still active. A throttled completion that is retried after a
+    /// lost response gets `stale_attempt`.
+    pub async fn completed_extended(
+        &self,
+        id: &str,
+        completed: &ExtendedCompletedRequest,
+    ) -> Result<ExtendedJob, ClientError> {
         self.post(routes::path(routes::JOB_COMPLETED, id), completed)
             .await
     }

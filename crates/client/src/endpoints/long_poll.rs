@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, WAIT_S_MAX};
+use fermata_api::extended::{ExtendedJob, ExtendedLaunch};
 use fermata_api::jobs::{JobView, LaunchRequest, Wait};
 use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
@@ -44,6 +45,20 @@ impl Client {
         wait: Wait,
         hold: Duration,
     ) -> Result<JobView, ClientError> {
+        let job = self.launch_and_wait_extended(launch.into(), wait, hold);
+        job.await.map(ExtendedJob::into_base)
+    }
+
+    /// Like [`Client::launch_and_wait`], with costs and a tenant.
+    ///
+    /// # Errors
+    /// As [`Client::launch_and_wait`].
+    pub async fn launch_and_wait_extended(
+        &self,
+        launch: ExtendedLaunch,
+        wait: Wait,
+        hold: Duration,
+    ) -> Result<ExtendedJob, ClientError> {
         let ends = end_of(hold);
         let launch = with_id(launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
@@ -62,8 +77,11 @@ impl Client {
         };
         match waited.await {
             // Report a job that was rejected after waiting like one that was rejected immediately.
-            Ok(job) => job.launched().map_err(ClientError::Refused),
-            Err(error) => Err(error.of_launch(launch.id)),
+            Ok(mut job) => {
+                job.base = job.base.launched().map_err(ClientError::Refused)?;
+                Ok(job)
+            }
+            Err(error) => Err(error.of_launch(launch.base.id)),
         }
     }
 
@@ -78,6 +96,20 @@ impl Client {
         wait: Wait,
         hold: Duration,
     ) -> Result<JobView, ClientError> {
+        let job = self.job_and_wait_extended(id, wait, hold);
+        job.await.map(ExtendedJob::into_base)
+    }
+
+    /// Like [`Client::job_and_wait`], with the job's costs and tenant.
+    ///
+    /// # Errors
+    /// As [`Client::job_and_wait`].
+    pub async fn job_and_wait_extended(
+        &self,
+        id: &str,
+        wait: Wait,
+        hold: Duration,
+    ) -> Result<ExtendedJob, ClientError> {
         let ends = end_of(hold);
         let job = self.slice(get_job(id), wait, ends).await?;
         self.wait_on(job, wait, ends).await
@@ -85,10 +117,10 @@ impl Client {
 
     async fn wait_on(
         &self,
-        mut job: JobView,
+        mut job: ExtendedJob,
         wait: Wait,
         ends: Instant,
-    ) -> Result<JobView, ClientError> {
+    ) -> Result<ExtendedJob, ClientError> {
         while !job.state.has_come(wait) && rounded_seconds(left(ends)) > 0 {
             sleep(PAUSE).await;
             job = self.slice(get_job(&job.id), wait, ends).await?;
@@ -102,7 +134,7 @@ impl Client {
         mut call: ApiRequest,
         wait: Wait,
         ends: Instant,
-    ) -> Result<JobView, ClientError> {
+    ) -> Result<ExtendedJob, ClientError> {
         #[derive(Serialize)]
         struct WaitsFor {
             wait: Wait,

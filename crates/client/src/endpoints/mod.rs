@@ -8,7 +8,9 @@ mod jobs;
 mod keys;
 mod long_poll;
 mod pools;
+pub(crate) mod quotas;
 mod replace;
+pub(crate) mod report;
 mod servers;
 mod upgrade;
 

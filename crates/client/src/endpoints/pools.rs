@@ -1,5 +1,6 @@
 //! Pools, windows, overrides and statistics.
 
+use fermata_api::extended::{ExtendedPool, ExtendedWindow};
 use fermata_api::pools::{Override, OverrideView, PoolView, WindowView};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -20,11 +21,30 @@ impl Client {
         self.get(routes::path(routes::POOL, id)).await
     }
 
+    /// Like [`Client::pool`], with the pool's backoff and its number of tenants.
+    ///
+    /// # Errors
+    /// As [`Client::pool`].
+    pub async fn pool_extended(&self, id: &str) -> Result<ExtendedPool, ClientError> {
+        self.get(routes::path(routes::POOL, id)).await
+    }
+
     /// Returns a page of pools, by id.
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn pools(&self, query: &PageQuery) -> Result<Page<PoolView>, ClientError> {
+        self.page(routes::POOLS, query).await
+    }
+
+    /// Like [`Client::pools`], with each pool's backoff and number of tenants.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn pools_extended(
+        &self,
+        query: &PageQuery,
+    ) -> Result<Page<ExtendedPool>, ClientError> {
         self.page(routes::POOLS, query).await
     }
 
@@ -36,11 +56,30 @@ impl Client {
         self.page(routes::WINDOWS, query).await
     }
 
+    /// Like [`Client::windows`], with each window's backoff.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn windows_extended(
+        &self,
+        query: &PageQuery,
+    ) -> Result<Page<ExtendedWindow>, ClientError> {
+        self.page(routes::WINDOWS, query).await
+    }
+
     /// Returns the open window of a pool or bucket.
     ///
     /// # Errors
     /// Codes include `unknown_window`.
     pub async fn window(&self, id: &str) -> Result<WindowView, ClientError> {
+        self.get(routes::path(routes::WINDOW, id)).await
+    }
+
+    /// Like [`Client::window`], with the window's backoff.
+    ///
+    /// # Errors
+    /// As [`Client::window`].
+    pub async fn window_extended(&self, id: &str) -> Result<ExtendedWindow, ClientError> {
         self.get(routes::path(routes::WINDOW, id)).await
     }
 

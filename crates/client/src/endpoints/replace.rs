@@ -8,7 +8,8 @@ use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
 impl Client {
-    /// Fails if the strict type `T` cannot hold the whole definition at `target`.
+    /// Fails if the strict type `T` cannot hold the whole definition at `target`. Returns that
+    /// definition if it was read.
     ///
     /// A `revision` marks a write as based on a read, possibly by another process. It also makes
     /// the server refuse the write if the definition changes after this check.
@@ -16,9 +17,9 @@ impl Client {
         &self,
         target: &str,
         revision: Option<u64>,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Option<T>, ClientError> {
         if matches!(revision, None | Some(0)) {
-            return Ok(());
+            return Ok(None);
         }
         let stored = match self.send(&ApiRequest::new(Method::GET, target)).await {
             // Only a read was sent, so the write certainly did not happen.
@@ -30,11 +31,11 @@ impl Client {
         match stored.value::<T>() {
             Ok(_) => {}
             // There is nothing to erase, and the server reports the conflict.
-            Err(ClientError::Refused(problem)) if problem.code.status() == 404 => return Ok(()),
+            Err(ClientError::Refused(problem)) if problem.code.status() == 404 => return Ok(None),
             Err(error) => return Err(error),
         }
         match serde_json::from_slice::<T>(&stored.body) {
-            Ok(_) => Ok(()),
+            Ok(stored) => Ok(Some(stored)),
             Err(error) => Err(ClientError::InvalidRequest(format!(
                 "it would erase data in {target} that this client does not understand; upgrade \
                  the client, or omit `revision` to replace it anyway ({error})"

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use fermata_api::extended::{ExtendedPollAnswer, ExtendedPollRequest};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::servers::{LeaveRequest, PollAnswer, PollRequest, ServerBody, ServerView};
 use fermata_api::trace::PollTraces;
 use http::Method;
 
+use super::report::has_report;
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
@@ -63,25 +65,31 @@ impl Client {
         poll: &PollRequest,
         answer_timeout: Duration,
     ) -> Result<PollAnswer, ClientError> {
+        let poll = poll.clone().into();
         let (answer, _) = self.poll_with_traces(server, poll, answer_timeout).await?;
-        Ok(answer)
+        Ok(answer.into_base())
     }
 
-    /// Like [`Client::poll_once`], with the trace contexts of the confirmed jobs.
+    /// Like [`Client::poll_once`], with reports and the trace contexts of the confirmed jobs.
     pub(crate) async fn poll_with_traces(
         &self,
         server: &str,
-        poll: &PollRequest,
+        poll: ExtendedPollRequest,
         answer_timeout: Duration,
-    ) -> Result<(PollAnswer, PollTraces), ClientError> {
+    ) -> Result<(ExtendedPollAnswer, PollTraces), ClientError> {
         let hold = Duration::from_millis(poll.wait_ms.unwrap_or(0));
+        let confirms_nothing = poll.started.is_empty();
         let call = ApiRequest::new(Method::POST, routes::path(routes::SERVER_POLL, server))
-            .json(poll)?
             .long_poll(hold)
             .unlimited();
+        // The extended type writes its fields in another order than released clients do.
+        let call = match poll.completed.iter().any(has_report) {
+            true => call.json(&poll)?,
+            false => call.json(&poll.into_base())?,
+        };
         let response = self.send_once(&call, answer_timeout).await?;
         // Decoded separately, because `flatten` cannot keep the raw bytes of job parameters.
-        let traces = match poll.started.is_empty() {
+        let traces = match confirms_nothing {
             true => PollTraces::default(),
             false => response.value().unwrap_or_default(),
         };

@@ -82,6 +82,13 @@ fn waits_for(it_waits: &str, why: Option<&WhyView>) -> String {
             let overridden = overridden(r#override.as_ref());
             format!("for a slot in {pool} ({running}{amount} running){overridden}")
         }
+        // Only a backoff gives a rate gate to a job without a rate.
+        GateKind::Rate {
+            id,
+            max: 0,
+            r#override: None,
+            ..
+        } => format!("for the backoff of {id}"),
         GateKind::Rate {
             id,
             max,

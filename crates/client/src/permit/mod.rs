@@ -29,6 +29,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! To report an actual cost or a throttle, use [`Permit::complete_with_report`].
+//!
 //! # Guarantees
 //!
 //! - A permit is a confirmed attempt: its start is counted, it has a slot, and no one else executes
@@ -49,25 +51,30 @@
 //! - A dropped permit is released in the background. If the runtime shuts down first, the slot
 //!   stays taken until the lease expires. [`Permit::complete`] waits for the release.
 
+mod completion;
 mod error;
 mod renewal;
+mod requeued;
 mod task;
 
 use std::future::Future;
 use std::time::Duration;
 
-use fermata_api::jobs::{CompletedRequest, JobState, JobView, LaunchRequest};
+use fermata_api::extended::{ExtendedCompletedRequest, ExtendedLaunch};
+use fermata_api::jobs::{JobView, LaunchRequest};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use crate::description::tail;
+use crate::endpoints::report::Report;
 use crate::error::ClientError;
 use crate::notify;
+use crate::permit::completion::{completion, end};
 use crate::permit::renewal::LeaseStatus;
-use crate::permit::task::PermitTask;
+use crate::permit::task::{PendingPermit, PermitTask};
 use crate::transport::Client;
 
 pub use error::PermitError;
+pub use requeued::{PermitOutcome, RequeuedPermit};
 
 /// The exit code of a permit that was dropped during a panic.
 pub const CODE_PANICKED: i32 = 101;
@@ -129,13 +136,15 @@ pub enum PermitStop {
 pub struct Permit {
     client: Client,
     job: JobView,
+    /// Kept for the wait after a throttle.
+    options: PermitOptions,
     lease: Duration,
     status: watch::Receiver<LeaseStatus>,
     stop: watch::Receiver<Option<PermitStop>>,
     /// The result to report on drop, instead of the default.
-    ending: Option<CompletedRequest>,
+    ending: Option<ExtendedCompletedRequest>,
     /// `None` once the completion was reported or abandoned.
-    release: Option<oneshot::Sender<CompletedRequest>>,
+    release: Option<oneshot::Sender<ExtendedCompletedRequest>>,
 }
 
 impl Client {
@@ -177,21 +186,35 @@ impl Client {
         options: PermitOptions,
         given_up: impl Future<Output = ()>,
     ) -> Result<Permit, PermitError> {
-        let (grant, mut granted) = oneshot::channel();
-        let (give_up, told) = oneshot::channel();
-        tokio::spawn(PermitTask::new(self.clone(), launch, options).run(grant, told));
-        let got = tokio::select! {
-            got = &mut granted => got,
-            () = given_up => {
-                // A permit that was just granted is still returned.
-                let _ = give_up.send(());
-                granted.await
-            }
-        };
-        let mut permit = got.unwrap_or(Err(PermitError::ShutDown))?;
-        // The caller owns the permit now, so a drop no longer means that it never ran.
-        permit.ending = None;
-        Ok(permit)
+        self.permit_until_extended(launch.into(), options, given_up)
+            .await
+    }
+
+    /// Like [`Client::permit_with`], with costs and a tenant.
+    ///
+    /// # Errors
+    /// See [`PermitError`].
+    pub async fn permit_extended(
+        &self,
+        launch: ExtendedLaunch,
+        options: PermitOptions,
+    ) -> Result<Permit, PermitError> {
+        self.permit_until_extended(launch, options, std::future::pending())
+            .await
+    }
+
+    /// Like [`Client::permit_until`], with costs and a tenant.
+    ///
+    /// # Errors
+    /// See [`PermitError`].
+    pub async fn permit_until_extended(
+        &self,
+        launch: ExtendedLaunch,
+        options: PermitOptions,
+        given_up: impl Future<Output = ()>,
+    ) -> Result<Permit, PermitError> {
+        let task = PermitTask::new(self.clone(), launch, options);
+        PendingPermit::spawn(task).wait(given_up).await
     }
 }
 
@@ -254,14 +277,10 @@ impl Permit {
         code: i32,
         description: Option<String>,
     ) -> Result<JobView, ClientError> {
-        let completed = CompletedRequest {
-            attempt: self.job.attempt,
-            code,
-            description: description.map(tail),
-        };
+        let completed = completion(&self.job, code, description, Report::default());
         // If this future is dropped, the background task reports the result.
         self.ending = Some(completed.clone());
-        let ended = end(&self.client, &self.job.id, &completed).await;
+        let ended = end(&self.client, &self.job, completed).await;
         self.release = None;
         ended
     }
@@ -303,36 +322,14 @@ impl Drop for Permit {
                     "its permit was dropped before it was completed",
                 ),
             };
-            CompletedRequest {
-                attempt: self.job.attempt,
+            completion(
+                &self.job,
                 code,
-                description: Some(description.to_owned()),
-            }
+                Some(description.to_owned()),
+                Report::default(),
+            )
         });
         // The background task may be gone.
         let _ = release.send(ending);
     }
-}
-
-/// The result of an attempt that was confirmed but never ran.
-fn withdrawn(attempt: u32) -> CompletedRequest {
-    CompletedRequest {
-        attempt,
-        code: CODE_WITHDRAWN,
-        description: Some("withdrawn before it ran".to_owned()),
-    }
-}
-
-/// Completes an attempt. Cancels the job if it would be retried (S49), since no one would execute
-/// the retry.
-async fn end(
-    client: &Client,
-    job: &str,
-    completed: &CompletedRequest,
-) -> Result<JobView, ClientError> {
-    let ended = client.completed(job, completed).await?;
-    if ended.state == JobState::Delayed || ended.state == JobState::Queued {
-        return client.cancel(job).await;
-    }
-    Ok(ended)
 }

@@ -5,13 +5,15 @@
 //!    ▲         │ the lease lapsed   │ lost
 //!    └─────────┘                    └──► stop renewing, report the completion
 //! ```
+//!
+//! After a throttle, a new task takes the job over and begins at `wait`.
 
+use std::future::Future;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, LIMITS_MAX};
-use fermata_api::jobs::{
-    AbortReason, CompletedRequest, Executor, JobState, JobView, LaunchRequest, Wait,
-};
+use fermata_api::extended::{ExtendedCompletedRequest, ExtendedJob, ExtendedLaunch};
+use fermata_api::jobs::{AbortReason, Executor, JobState, JobView, Wait};
 use fermata_api::limits::{Limit, RetryLimit};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::why::WhyView;
@@ -21,8 +23,9 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
+use super::completion::{end, withdrawn};
 use super::renewal::Renewal;
-use super::{Permit, PermitError, PermitOptions, PermitStop, end, withdrawn};
+use super::{Permit, PermitError, PermitOptions, PermitStop};
 use crate::error::{Cause, ClientError};
 use crate::notify;
 use crate::transport::Client;
@@ -41,12 +44,21 @@ const LEASE_MAX: Duration = Duration::from_secs(DURATION_S_MAX);
 /// The stop margin is at most the lease divided by this.
 const STOP_SHARE: u32 = 3;
 
-pub(super) type Grant = oneshot::Sender<Result<Permit, PermitError>>;
+type Grant = oneshot::Sender<Result<Permit, PermitError>>;
+
+/// The caller's end of a running [`PermitTask`]. Dropping it withdraws the job.
+#[derive(Debug)]
+pub(super) struct PendingPermit {
+    granted: oneshot::Receiver<Result<Permit, PermitError>>,
+    give_up: oneshot::Sender<()>,
+}
 
 /// Acquires a permit.
 pub(super) struct PermitTask {
     client: Client,
-    launch: LaunchRequest,
+    launch: ExtendedLaunch,
+    /// A job to wait for instead of launching one, and when its last renewal was sent.
+    requeued: Option<(JobView, Instant)>,
     /// Whether the caller chose the id, in which case it must not be replaced.
     has_own_id: bool,
     options: PermitOptions,
@@ -55,7 +67,7 @@ pub(super) struct PermitTask {
     /// The id of a job that may exist in the cluster.
     pending: Option<String>,
     /// The launch in flight, if any. A cancellation must wait for it, or it would find no job.
-    launching: JoinSet<Result<JobView, ClientError>>,
+    launching: JoinSet<Result<ExtendedJob, ClientError>>,
     /// Whether any node has responded.
     has_responded: bool,
     /// The error of the last request, if it failed.
@@ -67,6 +79,7 @@ struct HeldPermit {
     client: Client,
     job: JobView,
     renewal: Renewal,
+    options: PermitOptions,
     lease: Duration,
     stop_margin: Duration,
 }
@@ -79,25 +92,50 @@ enum WaitOutcome {
     Forgotten,
 }
 
+impl PendingPermit {
+    pub(super) fn spawn(task: PermitTask) -> Self {
+        let (grant, granted) = oneshot::channel();
+        let (give_up, told) = oneshot::channel();
+        tokio::spawn(task.run(grant, told));
+        Self { granted, give_up }
+    }
+
+    pub(super) async fn wait(
+        mut self,
+        given_up: impl Future<Output = ()>,
+    ) -> Result<Permit, PermitError> {
+        let got = tokio::select! {
+            got = &mut self.granted => got,
+            () = given_up => {
+                // A permit that was just granted is still returned.
+                let _ = self.give_up.send(());
+                self.granted.await
+            }
+        };
+        let mut permit = got.unwrap_or(Err(PermitError::ShutDown))?;
+        // The caller owns the permit now, so a drop no longer means that it never ran.
+        permit.ending = None;
+        Ok(permit)
+    }
+}
+
 impl PermitTask {
-    pub(super) fn new(client: Client, launch: LaunchRequest, options: PermitOptions) -> Self {
+    pub(super) fn new(client: Client, mut launch: ExtendedLaunch, options: PermitOptions) -> Self {
         let lease = options.lease.clamp(LEASE_MIN, LEASE_MAX);
         let lease_s = lease.as_secs() + u64::from(lease.subsec_nanos() != 0);
         // Disable inherited retries: no one would execute another attempt.
-        let mut limits = launch.limits;
+        let limits = &mut launch.limits;
         limits.retain(|limit| !matches!(limit, Limit::Retry(_)));
         if limits.len() < LIMITS_MAX {
             limits.push(RetryLimit::new(0, 0).into());
         }
+        launch.executor = Some(Executor::Caller);
+        launch.lease_s = Some(lease_s);
         Self {
             client,
             has_own_id: launch.id.is_some(),
-            launch: LaunchRequest {
-                executor: Some(Executor::Caller),
-                lease_s: Some(lease_s),
-                limits,
-                ..launch
-            },
+            launch,
+            requeued: None,
             options,
             lease: Duration::from_secs(lease_s),
             begun: Instant::now(),
@@ -108,7 +146,24 @@ impl PermitTask {
         }
     }
 
-    pub(super) async fn run(mut self, mut grant: Grant, given_up: oneshot::Receiver<()>) {
+    /// Waits for the next attempt of a requeued job, whose last renewal was sent at `renewed`.
+    pub(super) fn resume(
+        client: Client,
+        job: JobView,
+        renewed: Instant,
+        options: PermitOptions,
+    ) -> Self {
+        Self {
+            // A relaunch would restart the count of throttles.
+            has_own_id: true,
+            has_responded: true,
+            pending: Some(job.id.clone()),
+            requeued: Some((job, renewed)),
+            ..Self::new(client, ExtendedLaunch::default(), options)
+        }
+    }
+
+    async fn run(mut self, mut grant: Grant, given_up: oneshot::Receiver<()>) {
         let got = tokio::select! {
             got = self.get() => got,
             Ok(()) = given_up => Err(PermitError::GivenUp),
@@ -164,7 +219,10 @@ impl PermitTask {
 
     async fn acquire(&mut self) -> Result<HeldPermit, PermitError> {
         loop {
-            let (job, sent) = self.launched().await?;
+            let (job, sent) = match self.requeued.take() {
+                Some(requeued) => requeued,
+                None => self.launched().await?,
+            };
             let renewal = Renewal::new(self.client.clone(), job.id.clone(), self.lease, sent);
             let waited = tokio::select! {
                 waited = self.confirmed(job, &renewal) => waited?,
@@ -182,6 +240,7 @@ impl PermitTask {
                         client: self.client.clone(),
                         job,
                         renewal,
+                        options: self.options,
                         lease: self.lease,
                         stop_margin: self.stop_margin(),
                     });
@@ -203,14 +262,14 @@ impl PermitTask {
             self.pending = Some(id.clone());
             let (client, launch) = (self.client.clone(), self.launch.clone());
             self.launching
-                .spawn(async move { client.launch(launch).await });
+                .spawn(async move { client.launch_extended(launch).await });
             let Some(Ok(launched)) = self.launching.join_next().await else {
                 return Err(PermitError::ShutDown);
             };
             match launched {
                 Ok(job) => {
                     self.on_response();
-                    return Ok((job, sent));
+                    return Ok((job.into_base(), sent));
                 }
                 Err(error) => {
                     is_unknown |= matches!(error, ClientError::Unknown { .. });
@@ -399,10 +458,11 @@ impl HeldPermit {
         let permit = Permit {
             client: self.client.clone(),
             job: self.job.clone(),
+            options: self.options,
             lease: self.lease,
             status: self.renewal.status(),
             stop: told,
-            ending: Some(withdrawn(self.job.attempt)),
+            ending: Some(withdrawn(self.job.attempt).into()),
             release: Some(release),
         };
         // If the caller is gone, the permit is dropped and thereby released.
@@ -411,16 +471,16 @@ impl HeldPermit {
         let Ok(completed) = self.keep(released, &stop).await else {
             return;
         };
-        if let Err(error) = end(&self.client, &self.job.id, &completed).await {
+        if let Err(error) = end(&self.client, &self.job, completed).await {
             warn!(%error, job = self.job.id, "cannot report the permit's completion");
         }
     }
 
     async fn keep(
         &self,
-        mut released: oneshot::Receiver<CompletedRequest>,
+        mut released: oneshot::Receiver<ExtendedCompletedRequest>,
         stop: &watch::Sender<Option<PermitStop>>,
-    ) -> Result<CompletedRequest, oneshot::error::RecvError> {
+    ) -> Result<ExtendedCompletedRequest, oneshot::error::RecvError> {
         let mut status = self.renewal.status();
         let mut renewing = std::pin::pin!(self.renewal.run(Some(self.job.attempt)));
         let mut is_denied = false;
@@ -463,6 +523,10 @@ impl HeldPermit {
 /// Whether a renewal failed because the holder completed the job. Only the holder can complete it,
 /// and a job that is asked to stop stays active until then.
 fn is_own_end(refused: &Problem) -> bool {
+    // The holder's throttle requeued the job.
+    if refused.code == ErrorCode::StaleAttempt {
+        return true;
+    }
     let job = refused.job.as_ref().filter(|job| job.state.is_final());
     job.is_some_and(|job| {
         job.state == JobState::Complete

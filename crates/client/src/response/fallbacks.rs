@@ -7,13 +7,13 @@
 
 use fermata_api::cluster::{Role, Warning, WarningCode};
 use fermata_api::events::{Algorithm, EventType, Node, OnFailure, ResolveLimits};
+use fermata_api::extended::ExtendedGate;
 use fermata_api::jobs::{AbortReason, Executor, JobState};
 use fermata_api::limits::{Align, Limit, Mode, SourcedLimit};
 use fermata_api::pools::{Gate, Override, RateInForce, WindowView};
 use fermata_api::problem::{ErrorCode, RetryWith};
 use fermata_api::servers::StopReason;
 use fermata_api::settings::UniversalLimits;
-use fermata_api::why::GateView;
 use serde_json::Result;
 use serde_json::value::RawValue;
 
@@ -50,6 +50,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.optional::<Gate>("waits_for")?;
             object.optional::<WindowView>("window")?;
         }
+        "TenantView" => object.optional::<Gate>("waits_for")?,
         "LimitsInForce" => object.optional::<RateInForce>("rate")?,
         "RateInForce" => object.optional::<Align>("align")?,
         "WhyView" => {
@@ -125,7 +126,7 @@ fn limit(limit: &mut Object) {
         .retain(|key, _| key == "type" || key == "enabled" || known.contains(&key.as_str()));
 }
 
-fn gate(json: &RawValue) -> Result<GateView> {
+fn gate(json: &RawValue) -> Result<ExtendedGate> {
     let mut gate = Object::parse("GateView", json)?;
     // Other gates may use the same field names for something else.
     match gate.get::<String>("gate").as_deref() {

@@ -12,11 +12,13 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use fermata_api::bounds::{BODY_BYTES_MAX, POLL_ENTRIES_MAX};
+use fermata_api::extended::{ExtendedCompletion, ExtendedOffer};
 use fermata_api::jobs::LogPlace;
-use fermata_api::servers::{AttemptRef, Completion, Offer};
+use fermata_api::servers::{AttemptRef, Completion};
 
 use super::run::Ending;
 use crate::description::tail;
+use crate::endpoints::report::{Report, reduce};
 use crate::size::{json_bytes, take_batch};
 
 /// Maximum jobs whose latest start is remembered.
@@ -37,7 +39,7 @@ pub(super) struct Ledger {
 
 enum AttemptState {
     Offered {
-        offer: Box<Offer>,
+        offer: Box<ExtendedOffer>,
         /// Whether the confirmation was sent, and so may have been accepted.
         is_sent: bool,
     },
@@ -45,13 +47,13 @@ enum AttemptState {
         /// Whether the completion still needs to be reported.
         is_reported: bool,
     },
-    Ended(Completion),
+    Ended(ExtendedCompletion),
 }
 
 impl Ledger {
     /// Records offers and returns whether any was new. Drops duplicates and those that would not
     /// fit in a poll.
-    pub(super) fn offered(&mut self, offers: Vec<Offer>) -> bool {
+    pub(super) fn offered(&mut self, offers: Vec<ExtendedOffer>) -> bool {
         let mut room = HOLDS_BYTES_MAX.saturating_sub(self.attempts.keys().map(json_bytes).sum());
         let mut is_new = false;
         for offer in offers {
@@ -70,7 +72,7 @@ impl Ledger {
         is_new
     }
 
-    fn take(&mut self, attempt: AttemptRef, offer: Offer) -> bool {
+    fn take(&mut self, attempt: AttemptRef, offer: ExtendedOffer) -> bool {
         let latest = self.latest.get(&offer.job);
         let is_old = latest.is_some_and(|latest| offer.start_index <= *latest);
         // An earlier job with the same id and attempt number may still be unreported.
@@ -87,7 +89,7 @@ impl Ledger {
     }
 
     /// Marks the attempt as running and returns its offer, at most once.
-    pub(super) fn confirmed(&mut self, attempt: &AttemptRef) -> Option<Offer> {
+    pub(super) fn confirmed(&mut self, attempt: &AttemptRef) -> Option<ExtendedOffer> {
         let state = self.attempts.get_mut(attempt)?;
         let running = AttemptState::Running { is_reported: true };
         match std::mem::replace(state, running) {
@@ -99,20 +101,34 @@ impl Ledger {
         }
     }
 
-    pub(super) fn ended(&mut self, attempt: &AttemptRef, ending: Ending) {
+    pub(super) fn ended(&mut self, attempt: &AttemptRef, ending: Ending, report: Report) {
         match self.attempts.get_mut(attempt) {
             Some(state @ AttemptState::Running { is_reported: true }) => {
-                *state = AttemptState::Ended(Completion {
+                let mut completion = ExtendedCompletion::from(Completion {
                     job: attempt.job.clone(),
                     attempt: attempt.attempt,
                     code: ending.code,
                     description: ending.description.map(tail),
                 });
+                let report = report.sanitized(&attempt.job);
+                completion.cost = report.cost;
+                completion.throttled = report.throttled;
+                *state = AttemptState::Ended(completion);
             }
             Some(AttemptState::Running { .. }) => {
                 self.attempts.remove(attempt);
             }
             Some(AttemptState::Offered { .. } | AttemptState::Ended(_)) | None => {}
+        }
+    }
+
+    /// Reduces a report that the cluster rejected. Returns false if there was none.
+    pub(super) fn reduce_report(&mut self, attempt: &AttemptRef) -> bool {
+        match self.attempts.get_mut(attempt) {
+            Some(AttemptState::Ended(it)) => {
+                reduce(&mut it.cost, &mut it.throttled, &mut it.base.code)
+            }
+            _ => false,
         }
     }
 
@@ -184,7 +200,7 @@ impl Ledger {
     }
 
     /// Returns the completions to report next.
-    pub(super) fn completions(&self) -> Vec<Completion> {
+    pub(super) fn completions(&self) -> Vec<ExtendedCompletion> {
         let ends = self.attempts.values().filter_map(|state| match state {
             AttemptState::Ended(completion) => Some(completion.clone()),
             AttemptState::Offered { .. } | AttemptState::Running { .. } => None,

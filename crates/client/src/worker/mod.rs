@@ -5,7 +5,8 @@
 //!
 //! - An attempt runs at most once, and only after the cluster has accepted its confirmation.
 //!   Duplicate offers are recognized by job and log position (S13, S14).
-//! - A completion is reported until it is acknowledged.
+//! - A completion is reported until it is acknowledged. If the cluster rejects its
+//!   [report](Run::report), it is sent without.
 //! - The lease counts from when the last successful poll was *sent* (S41). Executors are asked to
 //!   stop shortly before it expires, and dropped when it does.
 //! - An executor that ignores an urgent stop for [`STOP_TIME_MAX`] is dropped, so it cannot block a

@@ -1,5 +1,7 @@
 //! The input and output of an executor.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fermata_api::jobs::{LogPlace, Priority};
@@ -10,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::lease::LeaseEnd;
+use crate::endpoints::report::Report;
 use crate::notify;
 
 /// The exit code of an attempt whose executor panicked or was dropped.
@@ -26,14 +29,29 @@ const TEST_LEASE: Duration = Duration::from_secs(150);
 pub struct Run {
     /// The attempt, with its committed start and its parameters.
     pub offer: Offer,
+    /// The job's tenant (S69).
+    pub tenant: Option<String>,
+    /// The costs given at launch, by window id. Other windows were charged 1 (S62).
+    pub cost: BTreeMap<String, u64>,
     /// The worker's incarnation.
     pub incarnation: u64,
     /// Signals when to stop. An executor that ignores it is dropped when the lease expires, or
     /// [`STOP_TIME_MAX`] after a stop without grace.
     pub stop: StopSignal,
     pub(super) traceparent: Option<String>,
+    pub(super) report: SharedReport,
     /// The worker's lease, which is set before any attempt is confirmed.
     pub(super) lease: watch::Receiver<Option<LeaseEnd>>,
+}
+
+/// An attempt's report. It outlives the executor, which may panic or be dropped.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SharedReport(Arc<Mutex<Report>>);
+
+impl SharedReport {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Report> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Controls a [`Run`] created by [`Run::for_test`]. Dropping it sends no signal.
@@ -41,11 +59,12 @@ pub struct Run {
 pub struct RunControl {
     stop: watch::Sender<Option<Stop>>,
     lease: watch::Sender<Option<LeaseEnd>>,
+    report: SharedReport,
 }
 
 impl Run {
     /// Creates a run for testing an executor without a cluster. It is attempt 1 of job `test`, with
-    /// a 150 s lease. Edit `offer` to change other properties.
+    /// a 150 s lease. Edit its fields to change other properties.
     ///
     /// ```
     /// use fermata_client::worker::{Ending, Run, Stop};
@@ -81,14 +100,38 @@ impl Run {
                 priority: Priority::default(),
                 params,
             },
+            tenant: None,
+            cost: BTreeMap::new(),
             incarnation: 1,
             stop: StopSignal::new(signal),
             traceparent: None,
+            report: SharedReport::default(),
             lease: leased,
         };
-        let control = RunControl { stop, lease };
+        let report = run.report.clone();
+        let control = RunControl {
+            stop,
+            lease,
+            report,
+        };
         control.set_lease_end(Instant::now() + TEST_LEASE);
         (run, control)
+    }
+
+    /// Records the attempt's actual cost or a throttle, to be sent with its completion. Several
+    /// reports are [merged](Report::merge).
+    ///
+    /// ```
+    /// use fermata_client::Report;
+    /// use fermata_client::worker::{Ending, Run};
+    ///
+    /// async fn execute(run: Run) -> Ending {
+    ///     run.report(Report::default().with_cost("rate:llm-tokens", 900));
+    ///     Ending::default()
+    /// }
+    /// ```
+    pub fn report(&self, report: Report) {
+        self.report.lock().merge(report);
     }
 
     /// Returns the W3C `traceparent` of the job's launch, if it had one (S61).
@@ -132,6 +175,12 @@ impl RunControl {
     /// Sends a stop request to [`Run::stop`].
     pub fn stop(&self, stop: Stop) {
         request_stop(&self.stop, stop);
+    }
+
+    /// Returns what was passed to [`Run::report`].
+    #[must_use]
+    pub fn report(&self) -> Report {
+        self.report.lock().clone()
     }
 
     /// Sets the time that [`Run::lease_ends`] returns.

@@ -7,7 +7,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::servers::{AttemptRef, PollAnswer, StopReason};
+use fermata_api::extended::ExtendedPollAnswer;
+use fermata_api::servers::{AttemptRef, StopReason};
 use fermata_api::trace::PollTraces;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
@@ -20,7 +21,7 @@ use crate::transport::denial::Denials;
 use crate::worker::handle::{Departure, WorkerError, WorkerOptions};
 use crate::worker::lease::{Lease, LeaseEnd, Stage};
 use crate::worker::ledger::Ledger;
-use crate::worker::run::{self, Ending, Run, Stop, StopSignal};
+use crate::worker::run::{self, Ending, Run, SharedReport, Stop, StopSignal};
 use crate::worker::shutdown::{self, Phase, Shutdown};
 
 /// The timeout of the leave request.
@@ -43,6 +44,8 @@ pub(super) struct EventLoop<F> {
     answer_timeout: Duration,
     long_poll: Slot,
     report: Slot,
+    /// The attempts whose completions in the last report poll had a cost or a throttle.
+    sent_reports: Vec<AttemptRef>,
     /// The number of the last poll.
     polls: u64,
     /// When polls started failing; `None` if the last one succeeded.
@@ -73,7 +76,7 @@ enum TaskOutput {
         /// Whether the poll reported a drain.
         draining: bool,
         sent: Instant,
-        result: Result<(PollAnswer, PollTraces), ClientError>,
+        result: Result<(ExtendedPollAnswer, PollTraces), ClientError>,
     },
     Ended(AttemptRef, Ending),
 }
@@ -81,6 +84,7 @@ enum TaskOutput {
 struct Executor {
     stop: watch::Sender<Option<Stop>>,
     task: AbortHandle,
+    report: SharedReport,
 }
 
 impl<F, E> EventLoop<F>
@@ -108,6 +112,7 @@ where
             wait: Duration::ZERO,
             long_poll: Slot::default(),
             report: Slot::default(),
+            sent_reports: Vec::new(),
             polls: 0,
             failing_since: None,
             has_warned: false,
@@ -228,8 +233,10 @@ where
     }
 
     fn ended(&mut self, attempt: &AttemptRef, ending: Ending) {
-        self.executors.remove(attempt);
-        self.ledger.ended(attempt, ending);
+        let executor = self.executors.remove(attempt);
+        let report = executor.map(|it| std::mem::take(&mut *it.report.lock()));
+        self.ledger
+            .ended(attempt, ending, report.unwrap_or_default());
         self.shutdown.ends_after(self.executors.is_empty());
         if self.executors.is_empty() && self.shutdown.is_draining() && self.failing_since.is_some()
         {
@@ -248,8 +255,12 @@ where
         self.shutdown.stopped += usize::from(told.is_some());
         let (stop, signal) = watch::channel(told);
         let overdue = run::overdue(signal.clone());
+        let report = SharedReport::default();
         let run = Run {
-            offer,
+            offer: offer.base,
+            tenant: offer.tenant,
+            cost: offer.cost,
+            report: report.clone(),
             incarnation: self.options.incarnation,
             stop: StopSignal::new(signal),
             traceparent: traces.traceparents.get(&attempt.job).cloned(),
@@ -274,7 +285,7 @@ where
             TaskOutput::Ended(key, ending)
         });
         self.attempts.insert(task.id(), attempt.clone());
-        let executor = Executor { stop, task };
+        let executor = Executor { stop, task, report };
         self.executors.insert(attempt.clone(), executor);
         self.shutdown.ends_after(false);
         true

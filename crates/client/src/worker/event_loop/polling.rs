@@ -5,14 +5,16 @@ use std::future::Future;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, POLL_WAIT_MS_MAX};
+use fermata_api::extended::{ExtendedPollAnswer, ExtendedPollRequest};
 use fermata_api::jobs::JobState;
 use fermata_api::problem::ErrorCode;
-use fermata_api::servers::{AttemptRef, AttemptResult, PollAnswer, PollRequest};
+use fermata_api::servers::{AttemptRef, AttemptResult, PollRequest};
 use fermata_api::trace::PollTraces;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::{EventLoop, PollKind, TaskOutput};
+use crate::endpoints::report::{has_report, may_reject_report};
 use crate::error::ClientError;
 use crate::transport::RESPONSE_TIMEOUT_MIN;
 use crate::transport::backoff::{BACKOFF_MIN, jitter};
@@ -53,17 +55,24 @@ where
                 lease_ms: lease.map(|lease| millis(lease.ends - lease.sent)),
                 ..self.poll(draining)
             };
-            self.send_poll(PollKind::LongPoll, poll, self.long_poll.pause);
+            self.send_poll(PollKind::LongPoll, poll.into(), self.long_poll.pause);
         }
         let must_report_drain = draining && !self.shutdown.is_drain_reported;
         if !self.report.is_taken && (self.ledger.has_reports() || must_report_drain) {
             self.report.is_taken = true;
-            let poll = PollRequest {
+            let mut poll = ExtendedPollRequest::from(PollRequest {
                 started: self.ledger.confirm(),
-                completed: self.ledger.completions(),
                 wait_ms: Some(0),
                 ..self.poll(draining)
-            };
+            });
+            poll.completed = self.ledger.completions();
+            let reports = poll.completed.iter().filter(|it| has_report(it));
+            self.sent_reports = reports
+                .map(|it| AttemptRef {
+                    job: it.job.clone(),
+                    attempt: it.attempt,
+                })
+                .collect();
             self.send_poll(PollKind::Report, poll, self.report.pause);
         }
     }
@@ -80,7 +89,7 @@ where
         }
     }
 
-    fn send_poll(&mut self, kind: PollKind, poll: PollRequest, pause: Duration) {
+    fn send_poll(&mut self, kind: PollKind, poll: ExtendedPollRequest, pause: Duration) {
         let client = self.client.clone();
         let server = self.options.server.clone();
         let answer_timeout = self.answer_timeout;
@@ -89,10 +98,8 @@ where
                 sleep(jitter(pause)).await;
             }
             let sent = Instant::now();
-            let result = client
-                .poll_with_traces(&server, &poll, answer_timeout)
-                .await;
             let draining = poll.draining;
+            let result = client.poll_with_traces(&server, poll, answer_timeout).await;
             TaskOutput::Polled {
                 kind,
                 draining,
@@ -106,7 +113,7 @@ where
         &mut self,
         kind: PollKind,
         sent: Instant,
-        result: Result<(PollAnswer, PollTraces), ClientError>,
+        result: Result<(ExtendedPollAnswer, PollTraces), ClientError>,
     ) -> Result<(), WorkerError> {
         let made_progress = match result {
             Ok((answer, traces)) => {
@@ -120,6 +127,16 @@ where
             }
             Err(ClientError::Refused(problem)) if problem.code == ErrorCode::Superseded => {
                 return Err(WorkerError::Superseded(problem));
+            }
+            Err(ClientError::Refused(problem))
+                if kind == PollKind::Report
+                    && may_reject_report(problem.code)
+                    && !self.sent_reports.is_empty() =>
+            {
+                for attempt in std::mem::take(&mut self.sent_reports) {
+                    self.reduce_report(&attempt, &problem);
+                }
+                true
             }
             Err(ClientError::Refused(problem)) if !self.is_recoverable(problem.code) => {
                 return Err(WorkerError::Refused(problem));
@@ -165,6 +182,16 @@ where
         }
     }
 
+    /// Prepares a completion to be sent again with less of its report. Returns false if it had none.
+    fn reduce_report(&mut self, attempt: &AttemptRef, error: &dyn Display) -> bool {
+        let is_reduced = self.ledger.reduce_report(attempt);
+        if is_reduced {
+            let what = "the cluster rejected a report; resending the completion";
+            warn!(job = attempt.job, attempt = attempt.attempt, %error, "{what}");
+        }
+        is_reduced
+    }
+
     /// Records a failed poll, and warns once if failures persist.
     fn failed(&mut self, error: &ClientError) {
         let cause = error.cause().map_or(error as &dyn Display, |cause| cause);
@@ -178,7 +205,13 @@ where
     }
 
     /// Applies a poll response. Returns whether it made progress.
-    fn on_response(&mut self, sent: Instant, answer: PollAnswer, traces: &PollTraces) -> bool {
+    fn on_response(
+        &mut self,
+        sent: Instant,
+        answer: ExtendedPollAnswer,
+        traces: &PollTraces,
+    ) -> bool {
+        let (answer, offers) = (answer.base, answer.launches);
         let length = Duration::from_millis(answer.lease_ms).min(LEASE_MAX);
         let lease = Lease::new(sent, length, self.options.kill_margin);
         if Instant::now() >= lease.kills {
@@ -215,7 +248,7 @@ where
             made_progress = true;
         }
         if !self.shutdown.is_draining() {
-            made_progress |= self.ledger.offered(answer.launches);
+            made_progress |= self.ledger.offered(offers);
         }
         made_progress
     }
@@ -233,6 +266,9 @@ where
             ) => {
                 let what = "completion rejected or already recorded";
                 warn!(job = result.job, attempt = result.attempt, %code, "{what}");
+            }
+            Some(code) if may_reject_report(code) => {
+                return self.reduce_report(&attempt_of(result), &code);
             }
             Some(_) => return false,
         }
