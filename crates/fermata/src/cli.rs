@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 
 use crate::commands::{
-    apply, audit, backup, category, certs, cluster, completions, demo, dev, event, exec, export,
-    inspect, internal, job, key, man, overrides, pool, restore, serve, server, settings, stats,
-    worker,
+    apply, audit, backoff, backup, category, certs, cluster, completions, demo, dev, event, exec,
+    export, inspect, internal, job, key, man, overrides, pool, report, restore, serve, server,
+    settings, stats, take, worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -49,6 +49,10 @@ enum Command {
     Worker(worker::WorkerArgs),
     /// Run a command under a concurrency or rate limit
     Exec(exec::ExecArgs),
+    /// Report the actual cost or a throttle from inside a job's command
+    Report(report::ReportArgs),
+    /// Take units from a rate bucket without launching a job
+    Take(take::TakeArgs),
     /// Manage events, the templates that jobs are launched from
     Event(event::EventArgs),
     /// Create or update events, categories and settings from files
@@ -61,6 +65,8 @@ enum Command {
     Pool(pool::PoolArgs),
     /// Override limits, for example during an incident
     Override(overrides::OverrideArgs),
+    /// Pause a pool or rate bucket that a vendor has throttled
+    Backoff(backoff::BackoffArgs),
     /// Manage the servers that execute jobs
     Server(server::ServerArgs),
     /// Show cluster status and manage membership
@@ -172,6 +178,8 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Job(_)
         | Command::Pool(_)
         | Command::Override(_)
+        | Command::Backoff(_)
+        | Command::Take(_)
         | Command::Server(_)
         | Command::Cluster(_)
         | Command::Category(_)
@@ -193,6 +201,9 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Job(args) => job::run(&args, printer),
         Command::Pool(args) => pool::run(&args, printer),
         Command::Override(args) => overrides::run(&args, printer),
+        Command::Backoff(args) => backoff::run(&args, printer),
+        Command::Take(args) => take::run(&args, printer),
+        Command::Report(args) => report::run(args),
         Command::Server(args) => server::run(&args, printer),
         Command::Cluster(args) => cluster::run(&args, printer),
         Command::Certs(args) => certs::run(&args, printer),

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use fermata_api::events::{Event, StartAction};
+use fermata_api::events::StartAction;
+use fermata_api::extended::ExtendedEvent;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_client::{Client, ClientError};
 
@@ -101,7 +102,7 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
             EventAction::Import(args) => import::run(args, printer),
             EventAction::List(list) => show_list(&client, list, printer).await,
             EventAction::Show { id } => {
-                let event = client.event(id).await?;
+                let event = client.event_extended(id).await?;
                 printer.show(&event, |printer| details(&event, printer))
             }
             EventAction::Enable { id } => set_enabled(&client, id, true, printer).await,
@@ -142,11 +143,15 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
 }
 
 /// Creates a missing event even if it has a revision, which then comes from another cluster.
-async fn put(client: &Client, id: &str, mut event: Event) -> Result<Event, ClientError> {
+async fn put(
+    client: &Client,
+    id: &str,
+    mut event: ExtendedEvent,
+) -> Result<ExtendedEvent, ClientError> {
     if event.revision.is_some() && found(client.event(id).await)?.is_none() {
         event.revision = Some(0);
     }
-    client.put_event(id, &event).await
+    client.put_event_extended(id, &event).await
 }
 
 async fn set_enabled(
@@ -158,11 +163,14 @@ async fn set_enabled(
     let state = if enabled { "enabled" } else { "disabled" };
     for_each(ids, printer.format, async |id| {
         let failed = |error| CommandError::for_item("event", id, error);
-        let mut event = client.event(id).await.map_err(failed)?;
+        let mut event = client.event_extended(id).await.map_err(failed)?;
         if event.enabled != enabled {
             // The revision that was read protects a concurrent edit.
             event.enabled = enabled;
-            event = client.put_event(id, &event).await.map_err(failed)?;
+            event = client
+                .put_event_extended(id, &event)
+                .await
+                .map_err(failed)?;
         }
         printer.show_next(&event, |_| format!("{id} {state}\n"))
     })
@@ -171,7 +179,7 @@ async fn set_enabled(
 
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.events(&query).await)
+        .fetch_unfiltered(async |query| client.events_extended(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
@@ -180,7 +188,7 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
     })
 }
 
-fn row(event: &Event) -> [Cell; 6] {
+fn row(event: &ExtendedEvent) -> [Cell; 6] {
     [
         maybe(event.id.as_ref()),
         enabled(event.enabled),
@@ -191,7 +199,7 @@ fn row(event: &Event) -> [Cell; 6] {
     ]
 }
 
-fn details(event: &Event, printer: Printer) -> String {
+fn details(event: &ExtendedEvent, printer: Printer) -> String {
     let one = [
         ("event", Some(maybe(event.id.as_ref()))),
         ("title", event.title.as_ref().map(cell)),
@@ -206,6 +214,7 @@ fn details(event: &Event, printer: Printer) -> String {
             "resolve_limits",
             Some(cell(json_name(&event.resolve_limits))),
         ),
+        ("inherit_rates", event.inherit_rates.map(enabled)),
         (
             "params",
             event.params.as_ref().map(|p| cell(p.as_json().to_owned())),

@@ -1,7 +1,8 @@
 //! `fermata export`: prints the cluster's definitions as a file for `fermata apply`.
 
 use fermata_api::bounds::PAGE_ITEMS_MAX;
-use fermata_api::events::{Category, Event};
+use fermata_api::events::Category;
+use fermata_api::extended::ExtendedEvent;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::settings::{MemoryBudget, Settings};
@@ -41,7 +42,7 @@ struct Export {
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<MemoryBudget>,
     categories: Vec<Category>,
-    events: Vec<Event>,
+    events: Vec<ExtendedEvent>,
 }
 
 pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandError> {
@@ -49,7 +50,7 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
     block_on(async {
         let mut export = Export {
             // Events are read first, so that a category created meanwhile is not missing.
-            events: all_pages(async |page| client.events(&page).await).await?,
+            events: all_pages(async |page| client.events_extended(&page).await).await?,
             categories: all_pages(async |page| client.categories(&page).await).await?,
             settings: client.settings().await?,
             memory: custom_budget(&client).await?,

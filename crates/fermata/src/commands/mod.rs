@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod audit;
+pub(crate) mod backoff;
 pub(crate) mod backup;
 mod batch;
 pub(crate) mod category;
@@ -23,9 +24,11 @@ pub(crate) mod man;
 pub(crate) mod overrides;
 mod pagination;
 pub(crate) mod pool;
+pub(crate) mod report;
 pub(crate) mod restore;
 pub(crate) mod serve;
 pub(crate) mod server;
 pub(crate) mod settings;
 pub(crate) mod stats;
+pub(crate) mod take;
 pub(crate) mod worker;

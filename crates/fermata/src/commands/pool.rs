@@ -1,7 +1,9 @@
-//! `fermata pool`: shows pools and resets rate windows.
+//! `fermata pool`: shows pools and their tenants, and resets rate windows.
 
 use clap::{ArgGroup, Subcommand};
-use fermata_api::pools::{Gate, LimitsInForce, PoolView, RateInForce, WindowView};
+use fermata_api::extended::{ExtendedPool, ExtendedWindow};
+use fermata_api::pools::{Gate, LimitsInForce, RateInForce, WindowView};
+use fermata_api::quotas::TenantView;
 use fermata_client::Client;
 
 use super::batch::for_each;
@@ -46,6 +48,14 @@ enum PoolAction {
         #[arg(value_parser = pool)]
         id: String,
     },
+    /// List the tenants that have queued jobs in a pool
+    Tenants {
+        /// Pool id
+        #[arg(value_parser = pool)]
+        id: String,
+        #[command(flatten)]
+        list: ListArgs,
+    },
     /// Discard a rate window and its count; the next start opens a new one
     #[command(group = ArgGroup::new("which").required(true).args(["id", "all"]))]
     Reset {
@@ -65,9 +75,10 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
             PoolAction::List(list) => show_list(&client, list, printer).await,
             PoolAction::Windows(list) => show_windows(&client, list, printer).await,
             PoolAction::Show { id } => {
-                let pool = client.pool(id).await?;
+                let pool = client.pool_extended(id).await?;
                 printer.show(&pool, |printer| details(&pool, printer))
             }
+            PoolAction::Tenants { id, list } => show_tenants(&client, id, list, printer).await,
             PoolAction::Reset { all: true, .. } => {
                 let queued = client.stats().await?.jobs.queued;
                 client.reset_windows().await?;
@@ -106,7 +117,7 @@ async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), Comman
 
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.pools(&query).await)
+        .fetch_unfiltered(async |query| client.pools_extended(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
@@ -117,6 +128,8 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
             "DELAYED",
             "STARTS",
             "WINDOW ENDS",
+            "TENANTS",
+            "BACKOFF UNTIL",
             "WAITS FOR",
         ];
         table(printer, heading, &rows)
@@ -129,19 +142,50 @@ async fn show_windows(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.windows(&query).await)
+        .fetch_unfiltered(async |query| client.windows_extended(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(window_row).collect();
         let heading = [
-            "ID", "COUNT", "WINDOW", "STYLE", "ENDS AT", "NEXT AT", "OVERRIDE",
+            "ID",
+            "COUNT",
+            "WINDOW",
+            "STYLE",
+            "ENDS AT",
+            "NEXT AT",
+            "BACKOFF UNTIL",
+            "OVERRIDE",
         ];
         table(printer, heading, &rows)
     })
 }
 
-fn window_row(window: &WindowView) -> [Cell; 7] {
-    let WindowView { count, max, .. } = window;
+async fn show_tenants(
+    client: &Client,
+    id: &str,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.tenants(id, &query).await)
+        .await?;
+    show_page(printer, &page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(tenant_row).collect();
+        table(printer, ["TENANT", "WAITING", "HEAD", "WAITS FOR"], &rows)
+    })
+}
+
+fn tenant_row(queue: &TenantView) -> [Cell; 4] {
+    [
+        cell(&queue.tenant),
+        cell(queue.waiting),
+        cell(&queue.head),
+        queue.waits_for.as_ref().map(gate).unwrap_or_default(),
+    ]
+}
+
+fn window_row(window: &ExtendedWindow) -> [Cell; 8] {
+    let WindowView { count, max, .. } = window.base;
     [
         cell(&window.id),
         cell(format!("{count}/{max} {}", counted(window.style))),
@@ -149,11 +193,12 @@ fn window_row(window: &WindowView) -> [Cell; 7] {
         cell(json_name(&window.style)),
         maybe(window.expires_at),
         maybe(window.next_at),
+        maybe(window.backoff_until),
         maybe(window.r#override.as_ref()),
     ]
 }
 
-fn row(pool: &PoolView) -> [Cell; 7] {
+fn row(pool: &ExtendedPool) -> [Cell; 9] {
     let LimitsInForce { amount, queue, .. } = pool.limits;
     [
         cell(&pool.id),
@@ -162,8 +207,14 @@ fn row(pool: &PoolView) -> [Cell; 7] {
         cell(pool.delayed),
         pool.window.as_ref().map(starts).unwrap_or_default(),
         maybe(pool.window.as_ref().and_then(|window| window.expires_at)),
+        tenants(pool).unwrap_or_default(),
+        maybe(pool.backoff_until),
         pool.waits_for.as_ref().map(gate).unwrap_or_default(),
     ]
+}
+
+fn tenants(pool: &ExtendedPool) -> Option<Cell> {
+    (pool.tenants > 0).then(|| cell(pool.tenants))
 }
 
 /// Formats a count with its limit, if any.
@@ -189,7 +240,7 @@ fn gate(gate: &Gate) -> Cell {
     Cell::new(Tone::Busy, text)
 }
 
-fn details(pool: &PoolView, printer: Printer) -> String {
+fn details(pool: &ExtendedPool, printer: Printer) -> String {
     let LimitsInForce {
         amount,
         queue,
@@ -204,10 +255,12 @@ fn details(pool: &PoolView, printer: Printer) -> String {
             ("running", Some(of(pool.running, amount))),
             ("waiting", Some(of(pool.waiting, queue))),
             ("delayed", Some(cell(pool.delayed))),
+            ("tenants", tenants(pool)),
             ("rate", rate.map(|rate| cell(rate_in_force(&rate)))),
             ("head", pool.head.as_ref().map(cell)),
             ("waits for", pool.waits_for.as_ref().map(gate)),
             ("override", set.map(cell)),
+            ("backoff until", pool.backoff_until.map(cell)),
             ("starts", window.map(starts)),
             (
                 "expires at",

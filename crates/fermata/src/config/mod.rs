@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 pub(crate) mod definitions;
 pub(crate) mod duration;
 pub(crate) mod grace;
+pub(crate) mod quota;
 pub(crate) mod rate;
 pub(crate) mod remote;
 pub(crate) mod secrets;

@@ -1,6 +1,7 @@
-//! Parses `--rate`.
+//! Parses `--rate` and `--style`.
 
 use fermata_api::bounds::{RATE_MAX, WINDOW_S_MAX};
+use fermata_api::limits::Style;
 
 use super::duration::parse_s;
 
@@ -8,6 +9,25 @@ use super::duration::parse_s;
 pub(crate) struct Rate {
     pub(crate) starts: u64,
     pub(crate) window_s: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum StyleArg {
+    #[default]
+    Fixed,
+    Sliding,
+    #[value(name = "token_bucket", alias = "token-bucket")]
+    TokenBucket,
+}
+
+impl From<StyleArg> for Style {
+    fn from(style: StyleArg) -> Self {
+        match style {
+            StyleArg::Fixed => Self::Fixed,
+            StyleArg::Sliding => Self::Sliding,
+            StyleArg::TokenBucket => Self::TokenBucket,
+        }
+    }
 }
 
 /// Parses `100/60`, `100/1m` or `100/m`.

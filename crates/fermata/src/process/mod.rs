@@ -3,4 +3,5 @@
 pub(crate) mod node;
 pub(crate) mod notify;
 pub(crate) mod open_files;
+pub(crate) mod report_file;
 pub(crate) mod runtime;

@@ -18,6 +18,7 @@ mod leftovers;
 mod nodes;
 mod packaging;
 mod pool_metrics;
+mod quotas;
 mod recovery;
 mod settings;
 mod several;

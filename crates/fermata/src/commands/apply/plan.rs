@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fermata_api::events::Event;
+use fermata_api::extended::ExtendedEvent;
+use fermata_api::limits::{Limit, Style};
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
@@ -12,6 +13,12 @@ use serde::Serialize;
 use crate::config::definitions::{Definition, Entry, Kind, Name, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
+
+/// The format that `inherit_rates` and large counts need (S3, S73).
+const QUOTAS: u32 = 2;
+/// The largest counts of earlier formats.
+const OLD_RATE_MAX: u64 = 1_000_000;
+const OLD_SLIDING_RATE_MAX: u64 = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -46,15 +53,26 @@ pub(super) async fn plan(
         match &definition {
             Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
             Definition::Category(category) => categories.extend(category.id.clone()),
-            Definition::Event(Event {
-                category: Some(id), ..
-            }) if !categories.contains(id) => {
-                categories.extend(found(client.category(id).await)?.and_then(|it| it.id));
+            Definition::Event(event) => {
+                if let Some(id) = event
+                    .category
+                    .as_ref()
+                    .filter(|id| !categories.contains(*id))
+                {
+                    categories.extend(found(client.category(id).await)?.and_then(|it| it.id));
+                }
             }
-            Definition::Event(_) | Definition::Memory(_) => {}
+            Definition::Memory(_) => {}
         }
         let old = fetch(client, &definition.name()).await?;
         let change = compare(old, definition).and_then(|change| match &change.new {
+            new if state_format < QUOTAS && limits(new).into_iter().any(has_large_count) => {
+                let detail = format!(
+                    "a count above {OLD_RATE_MAX}, or {OLD_SLIDING_RATE_MAX} in a sliding window, \
+                     needs format {QUOTAS}; see `fermata cluster status`"
+                );
+                Err(Problem::new(ErrorCode::InvalidRequest, detail))
+            }
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
                 check_event(event, &categories, params_bytes_max, state_format).map(|()| change)
             }
@@ -89,7 +107,7 @@ async fn fetch(client: &Client, name: &Name) -> Result<Option<Definition>, Clien
             budget.map(MemoryBudget::new).map(Definition::Memory)
         }
         Kind::Category => found(client.category(id).await)?.map(Definition::Category),
-        Kind::Event => found(client.event(id).await)?.map(Definition::Event),
+        Kind::Event => found(client.event_extended(id).await)?.map(Definition::Event),
     })
 }
 
@@ -130,8 +148,40 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
     })
 }
 
+fn limits(definition: &Definition) -> Vec<&Limit> {
+    match definition {
+        Definition::Settings(settings) => {
+            let universal = &settings.universal_limits;
+            universal
+                .default
+                .iter()
+                .chain(&universal.workflow)
+                .collect()
+        }
+        Definition::Memory(_) => Vec::new(),
+        Definition::Category(category) => category.limits.iter().collect(),
+        Definition::Event(event) => {
+            let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);
+            event.limits.iter().chain(of_nodes).collect()
+        }
+    }
+}
+
+fn has_large_count(limit: &Limit) -> bool {
+    let (count, style, burst) = match limit {
+        Limit::Job(limit) => (limit.rate, limit.style, limit.burst),
+        Limit::Rate(limit) => (limit.count, limit.style, limit.burst),
+        Limit::Queue(_) | Limit::Time(_) | Limit::Retry(_) => return false,
+    };
+    let most = match style {
+        Some(Style::Sliding) => OLD_SLIDING_RATE_MAX,
+        _ => OLD_RATE_MAX,
+    };
+    count.max(burst.unwrap_or(0)) > most
+}
+
 fn check_event(
-    event: &Event,
+    event: &ExtendedEvent,
     categories: &BTreeSet<String>,
     params_bytes_max: u64,
     state_format: u32,
@@ -150,6 +200,10 @@ fn check_event(
         let detail =
             format!("https needs format {HTTPS_START_ACTIONS}; see `fermata cluster status`");
         return Err(invalid("on_start.url", detail));
+    }
+    if event.inherit_rates == Some(false) && state_format < QUOTAS {
+        let detail = format!("inherit_rates needs format {QUOTAS}; see `fermata cluster status`");
+        return Err(invalid("inherit_rates", detail));
     }
     let bytes = event.params.as_ref().map_or(0, |it| it.as_json().len());
     if bytes as u64 > params_bytes_max {

@@ -51,6 +51,7 @@ pub(super) struct Exit {
 impl Running {
     pub(super) fn start(
         argv: &[OsString],
+        variables: &[(&str, Option<&str>)],
         permit: Option<&Permit>,
         grace: Duration,
         kill_margin: Duration,
@@ -66,7 +67,7 @@ impl Running {
                 false => ProcessGroup::New,
             };
             let mut command = fermata_supervisor::command(argv, place, grace);
-            set_environment(&mut command, permit.map(Permit::job));
+            set_environment(&mut command, permit.map(Permit::job), variables);
             ProcessTree::start(command, place, &watchdog)
         };
         let (child, tree) = spawn().map_err(CommandError::cannot("start the command"))?;
@@ -199,14 +200,19 @@ async fn renewed(lease: Option<&mut PermitLease>) -> Instant {
     }
 }
 
-/// Sets the permit variables, or removes those inherited from an outer `fermata exec`.
-fn set_environment(command: &mut tokio::process::Command, job: Option<&JobView>) {
+/// Sets the permit's variables and the given ones, or removes those inherited from an outer `fermata exec`.
+fn set_environment(
+    command: &mut tokio::process::Command,
+    job: Option<&JobView>,
+    variables: &[(&str, Option<&str>)],
+) {
     let place = job.and_then(|job| job.start_index);
     let index = place.map(|place| format!("{}.{}", place.index, place.ordinal));
-    for (name, value) in [
+    let of_permit = [
         ("FERMATA_PERMIT", job.map(|job| &*job.id)),
         ("FERMATA_PERMIT_INDEX", index.as_deref()),
-    ] {
+    ];
+    for (name, value) in of_permit.iter().chain(variables) {
         match value {
             Some(value) => command.env(name, value),
             None => command.env_remove(name),

@@ -5,7 +5,7 @@ use fermata_api::bounds::{AMOUNT_MAX, RATE_MAX};
 use fermata_api::limits::{Align, JobLimit, Limit, Mode, QueueLimit, Style};
 
 use crate::config::arguments::{key, number};
-use crate::config::rate::{Rate, rate};
+use crate::config::rate::{Rate, StyleArg, rate};
 use crate::error::CommandError;
 
 /// Window lengths that can be aligned to local time (S3).
@@ -58,15 +58,6 @@ pub(super) struct LimitArgs {
     queue: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum StyleArg {
-    #[default]
-    Fixed,
-    Sliding,
-    #[value(name = "token_bucket", alias = "token-bucket")]
-    TokenBucket,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum AlignArg {
     Local,
@@ -95,11 +86,7 @@ impl LimitArgs {
 
     /// The limits for the launch. With `--skip` there is no queue.
     pub(super) fn limits(&self, is_skipping: bool) -> Vec<Limit> {
-        let style = self.rate.map(|_| match self.style {
-            StyleArg::Fixed => Style::Fixed,
-            StyleArg::Sliding => Style::Sliding,
-            StyleArg::TokenBucket => Style::TokenBucket,
-        });
+        let style = self.rate.map(|_| Style::from(self.style));
         let job = JobLimit {
             rate: self.rate.map_or(0, |rate| rate.starts),
             window: self.rate.map(|rate| rate.window_s),
@@ -207,7 +194,7 @@ mod tests {
             "1/60/2",
             "5/8d",
             "5/604801",
-            "1000001/60",
+            "1000000000001/60",
         ] {
             assert!(rate(wrong).is_err(), "{wrong:?}");
         }

@@ -8,14 +8,19 @@
 mod command;
 mod limits;
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, PARAMS_BYTES_MAX};
+use fermata_api::extended::ExtendedLaunch;
 use fermata_api::jobs::{JobState, JobView, Priority};
 use fermata_api::params::Params;
-use fermata_client::{Client, LaunchRequest, Permit, PermitError, PermitOptions};
+use fermata_client::{
+    Client, LaunchRequest, Permit, PermitError, PermitOptions, PermitOutcome, Report,
+    RequeuedPermit,
+};
 use fermata_supervisor::{CODE_NOT_RUN, ForwardedSignals, check_executable, shell_code};
 use rustix::process::Signal;
 use serde_json::json;
@@ -25,11 +30,13 @@ use tracing::{info, warn};
 use crate::config::arguments::priority;
 use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
+use crate::config::quota::QuotaArgs;
 use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
 use crate::process::open_files::check_available;
+use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::process::runtime::block_on;
 use command::{Exit, Running};
 use limits::LimitArgs;
@@ -38,6 +45,8 @@ use limits::LimitArgs;
 const LOST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for reporting the result after a signal.
 const INTERRUPTED_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The exit code of a throttled command that exited with 0 and does not run again.
+const CODE_THROTTLED: u8 = 75;
 /// Limit on the command name recorded in the job's parameters.
 const PROGRAM_BYTES_MAX: usize = 256;
 const _: () = assert!(PROGRAM_BYTES_MAX < PARAMS_BYTES_MAX);
@@ -55,6 +64,8 @@ Environment of the command:
   FERMATA_PERMIT        the permit's job id, as in `fermata job list` and `fermata job show`
   FERMATA_PERMIT_INDEX  the position among all starts, as LOG.ORDINAL. Compare it as a pair of
                         integers: 7.9 < 7.10 < 8.0
+  FERMATA_TENANT        the value of --tenant
+  FERMATA_REPORT        the file for an actual cost or a throttle; see `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
 
 Signals:
@@ -73,6 +84,8 @@ Signals:
 Waiting and failures:
   limit reached        Waits in the queue for up to --wait, or exits with 75 if --skip is set. If
                        interrupted, it leaves the queue.
+  command throttled    If the command reports a throttle, it waits again as above and runs again, up
+                       to 10 more times. Stdin is not replayed. It never runs again without a permit.
   cluster unreachable  Before the command starts, --if-unreachable applies. `wait` retries for up to
                        --wait (default: forever), then exits with 69. `refuse` exits with 69 after
                        --deadline-s. `run` runs the command without a permit or limit. While queued,
@@ -90,11 +103,11 @@ Waiting and failures:
   result not reported  Exits with the command's code, and the slot is released when the lease
                        expires. After a signal, reporting is limited to 3 s.
 
-Exit codes (otherwise the command's own):
+Exit codes (otherwise the command's own; after a throttle, \"did not run\" means \"did not run again\"):
   2      usage error
   69     cluster unreachable (--if-unreachable); the command did not run
   75     no permit: limit reached (--skip), timeout (--wait), queue full or job cancelled; the
-         command did not run
+         command did not run. Also if the command's last run was throttled but exited with 0
   76     permit lost; the command was stopped or did not run
   125    other failure, such as a rejected limit, API key or certificate; the command did not run
   126    command not executable (checked before a permit is requested)
@@ -104,6 +117,7 @@ Exit codes (otherwise the command's own):
 Examples:
   fermata exec --key salesforce --max 5 --rate 100/60 -- ./sync.sh
   fermata exec --key nightly --max 1 --skip -- ./report.sh   # skip if already running
+  fermata exec --key llm --rate 90000/m --cost 1200 --tenant acme -- ./summarize.sh
   fermata exec --key api --rate 10/1s --style sliding --wait 10m -- ./call.sh
   */5 * * * *  fermata exec --url http://n1:7400,http://n2:7400 --key crm --max 2 --wait 4m -- sync";
 
@@ -115,6 +129,8 @@ Examples:
 pub(crate) struct ExecArgs {
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    quota: QuotaArgs,
     /// Maximum time to wait for a permit, such as 90s, 10m or 2h [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]
     wait: Option<u64>,
@@ -157,13 +173,21 @@ enum IfUnreachable {
     Run,
 }
 
+/// What follows one run of the command.
+enum Next {
+    Exit(u8),
+    /// The command was throttled and runs again.
+    Wait(RequeuedPermit),
+}
+
 pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
     let _log = args.log.start_quietly()?;
     args.limits.validate()?;
+    let launch = args.launch().map_err(CommandError::for_exec)?;
     check_executable(&args.command).map_err(|error| CommandError::from(error).for_exec())?;
     let ran = check_available()
         .and_then(|()| args.remote.client().map(with_inherited_trace))
-        .and_then(|client| block_on(args.run(client)));
+        .and_then(|client| block_on(args.run(client, launch)));
     match ran {
         Ok(code) => Ok(ExitCode::from(code)),
         Err(error) => Err(error.for_exec()),
@@ -171,90 +195,107 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
 }
 
 impl ExecArgs {
-    async fn run(&self, client: Client) -> Result<u8, CommandError> {
+    async fn run(&self, client: Client, launch: ExtendedLaunch) -> Result<u8, CommandError> {
         let mut signals = ForwardedSignals::new()?;
-        let mut interrupt = None;
-        let given_up = async { interrupt = Some(signals.interruption().await) };
-        let permit = client
-            .permit_until(self.launch()?, self.permit_options(&client), given_up)
-            .await;
-        match (permit, interrupt) {
-            (Ok(permit), None) => self.execute(Some(permit), signals).await,
-            (Ok(permit), Some(signal)) => {
-                // The permit was granted just as the signal arrived.
-                let ended = permit.complete(signal_exit_code(signal).into());
-                if let Ok(ended) = timeout(INTERRUPTED_REPORT_TIMEOUT, ended).await {
-                    log_completion(ended);
+        let mut requeued: Option<RequeuedPermit> = None;
+        loop {
+            let is_first = requeued.is_none();
+            let mut interrupt = None;
+            let given_up = async { interrupt = Some(signals.interruption().await) };
+            let options = self.permit_options(&client);
+            let permit = match requeued.take() {
+                Some(requeued) => requeued.wait_until(given_up).await,
+                None => {
+                    client
+                        .permit_until_extended(launch.clone(), options, given_up)
+                        .await
                 }
-                Ok(signal_exit_code(signal))
+            };
+            let permit = match (permit, interrupt) {
+                (Ok(permit), None) => Some(permit),
+                (Ok(permit), Some(signal)) => {
+                    // The permit was granted just as the signal arrived.
+                    let ended = permit.complete(signal_exit_code(signal).into());
+                    if let Ok(ended) = timeout(INTERRUPTED_REPORT_TIMEOUT, ended).await {
+                        log_completion(ended);
+                    }
+                    return Ok(signal_exit_code(signal));
+                }
+                // Never run the command after a signal, whatever the error.
+                (Err(_), Some(signal)) => return Ok(signal_exit_code(signal)),
+                // After a throttle, a run without a permit would ignore the backoff.
+                (Err(error @ PermitError::Unreachable { .. }), None)
+                    if is_first && self.if_unreachable == IfUnreachable::Run =>
+                {
+                    warn!(%error, "running without a permit");
+                    None
+                }
+                (Err(error), None) => return Err(error.into()),
+            };
+            match self.execute(permit, &mut signals).await? {
+                Next::Exit(code) => return Ok(code),
+                Next::Wait(next) => requeued = Some(next),
             }
-            // Never run the command after a signal, whatever the error.
-            (Err(_), Some(signal)) => Ok(signal_exit_code(signal)),
-            (Err(error @ PermitError::Unreachable { .. }), None)
-                if self.if_unreachable == IfUnreachable::Run =>
-            {
-                warn!(%error, "running without a permit");
-                self.execute(None, signals).await
-            }
-            (Err(error), None) => Err(error.into()),
+            warn!("the command was throttled and is queued again");
         }
     }
 
     async fn execute(
         &self,
         mut permit: Option<Permit>,
-        mut signals: ForwardedSignals,
-    ) -> Result<u8, CommandError> {
-        let ended = self.run_command(permit.as_mut(), &mut signals).await;
+        signals: &mut ForwardedSignals,
+    ) -> Result<Next, CommandError> {
+        let report_file = ReportFile::new();
+        let ended = self
+            .run_command(permit.as_mut(), &report_file, signals)
+            .await;
         let Some(permit) = permit else {
-            return Ok(ended?.code);
+            let code = ended?.code;
+            let is_throttled = report_file.into_report("-").throttled.is_some();
+            return Ok(Next::Exit(exit_code(code, is_throttled)));
         };
-        let (code, was_signalled) = match ended {
-            Ok(Exit {
-                code,
-                was_lost: false,
-                was_signalled,
-            }) => (code, was_signalled),
-            Ok(Exit { code, .. }) => {
-                report_lost(permit, code).await;
-                return Err(CommandError::PermitLost { has_run: true });
+        let report = report_file.into_report(&permit.job().id);
+        match ended {
+            Ok(exit) if !exit.was_lost => Ok(complete(permit, exit, report, signals).await),
+            Ok(exit) => {
+                report_lost(permit, exit.code, report).await;
+                Err(CommandError::PermitLost { has_run: true })
             }
             Err(error @ CommandError::PermitLost { .. }) => {
-                report_lost(permit, CODE_NOT_RUN).await;
-                return Err(error);
+                report_lost(permit, CODE_NOT_RUN, report).await;
+                Err(error)
             }
             Err(error) => {
                 log_completion(permit.complete(CODE_NOT_RUN.into()).await);
-                return Err(error);
+                Err(error)
             }
-        };
-        let interrupted = async {
-            if !was_signalled {
-                signals.interruption().await;
-            }
-            // The same signal may have ended the command, since Ctrl-C reaches both.
-            sleep(INTERRUPTED_REPORT_TIMEOUT).await;
-        };
-        tokio::select! {
-            ended = permit.complete(code.into()) => log_completion(ended),
-            () = interrupted => warn!("interrupted before the result was reported"),
         }
-        Ok(code)
     }
 
     async fn run_command(
         &self,
         permit: Option<&mut Permit>,
+        report_file: &ReportFile,
         signals: &mut ForwardedSignals,
     ) -> Result<Exit, CommandError> {
         let margin = command::kill_margin(Duration::from_secs(self.lease_s));
         let permitted = permit.as_deref();
-        let running = Running::start(&self.command, permitted, self.grace.time(), margin)?;
+        let variables = [
+            ("FERMATA_TENANT", self.quota.tenant.as_deref()),
+            (REPORT_VARIABLE, Some(report_file.path())),
+        ];
+        let running = Running::start(
+            &self.command,
+            &variables,
+            permitted,
+            self.grace.time(),
+            margin,
+        )?;
         running.supervise(permit, signals).await
     }
 
-    fn launch(&self) -> Result<LaunchRequest, CommandError> {
-        Ok(LaunchRequest {
+    fn launch(&self) -> Result<ExtendedLaunch, CommandError> {
+        self.quota.extend(LaunchRequest {
             limits: self.limits.limits(self.skip),
             priority: self.priority,
             params: Some(self.holder()?),
@@ -299,13 +340,71 @@ impl ExecArgs {
     }
 }
 
+/// A throttled command has not done its work, so it never counts as a success (S67).
+fn exit_code(code: u8, is_throttled: bool) -> u8 {
+    match code {
+        0 if is_throttled => CODE_THROTTLED,
+        code => code,
+    }
+}
+
 fn signal_exit_code(signal: Signal) -> u8 {
     shell_code(None, Some(signal.as_raw()))
 }
 
 /// Best effort: the slot may have been reassigned, and the cluster may be unreachable.
-async fn report_lost(permit: Permit, code: u8) {
-    let _ = timeout(LOST_REPORT_TIMEOUT, permit.complete(code.into())).await;
+async fn report_lost(permit: Permit, code: u8, report: Report) {
+    let completed = async {
+        let outcome = permit.complete_with_report(code.into(), None, report).await;
+        if let Ok(PermitOutcome::Requeued(requeued)) = outcome {
+            requeued.cancel().await;
+        }
+    };
+    let _ = timeout(LOST_REPORT_TIMEOUT, completed).await;
+}
+
+/// Reports the result of a command that ran under a valid permit.
+async fn complete(
+    permit: Permit,
+    exit: Exit,
+    report: Report,
+    signals: &mut ForwardedSignals,
+) -> Next {
+    let is_throttled = report.throttled.is_some();
+    let code = exit_code(exit.code, is_throttled);
+    let is_signalled = Cell::new(exit.was_signalled);
+    let interrupted = async {
+        if !is_signalled.get() {
+            signals.interruption().await;
+            is_signalled.set(true);
+        }
+        // The same signal may have ended the command, since Ctrl-C reaches both.
+        sleep(INTERRUPTED_REPORT_TIMEOUT).await;
+    };
+    let completed = async {
+        match permit.complete_with_report(code.into(), None, report).await {
+            Ok(PermitOutcome::Requeued(requeued)) if is_signalled.get() => requeued.cancel().await,
+            Ok(PermitOutcome::Requeued(requeued)) => return Next::Wait(requeued),
+            Ok(PermitOutcome::Ended(job)) => {
+                if is_throttled {
+                    warn!(
+                        job = job.id,
+                        "the command was throttled and will not run again"
+                    );
+                }
+                log_completion(Ok(*job));
+            }
+            Err(error) => log_completion(Err(error)),
+        }
+        Next::Exit(code)
+    };
+    tokio::select! {
+        next = completed => next,
+        () = interrupted => {
+            warn!("interrupted before the result was reported");
+            Next::Exit(code)
+        }
+    }
 }
 
 /// Only logs the response, since the command has already run.

@@ -6,10 +6,11 @@ use std::path::Path;
 use clap::ValueEnum;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::decode::decode;
-use fermata_api::jobs::{Executor, JobState, JobView, LaunchRequest, Priority, Wait};
+use fermata_api::extended::{ExtendedJob, ExtendedLaunch};
+use fermata_api::jobs::{Executor, JobState, LaunchRequest, Priority, Wait};
 use fermata_api::params::Params;
 use fermata_api::problem::Problem;
-use fermata_client::{Client, ClientError, batches};
+use fermata_client::{Client, ClientError, batches_extended};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
@@ -18,6 +19,7 @@ use super::{view, why};
 use crate::config::arguments::{id, number, priority};
 use crate::config::definitions::{invalid_json, read_text, without_line};
 use crate::config::duration::seconds;
+use crate::config::quota::QuotaArgs;
 use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
 use crate::output::printer::{Format, Printer, Tone};
@@ -30,6 +32,7 @@ Examples:
   fermata job submit salesforce --params '{\"account\": 17}' --wait end --timeout 60
   fermata job submit salesforce --id import-2026-03-02   # safe to retry
   fermata job submit salesforce --count 200
+  fermata job submit summarize --tenant acme --cost rate:tokens=1200
   fermata job submit salesforce --dry-run                # only show what would happen
   fermata job submit --target w1 --params @job.json      # no event: the job gets its own pool
 
@@ -53,6 +56,8 @@ pub(super) struct SubmitArgs {
     /// `rate`)
     #[arg(long, value_name = "JSON")]
     limits: Option<String>,
+    #[command(flatten)]
+    quota: QuotaArgs,
     /// Server or group that may run the job, replacing the event's targets; may be repeated
     #[arg(long = "target", value_name = "SERVER|GROUP", value_parser = id)]
     targets: Vec<String>,
@@ -98,7 +103,7 @@ pub(super) async fn run(
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let launch = launch(args)?;
+    let launch = args.quota.extend(launch(args)?)?;
     match args.count {
         None if args.dry_run => dry_run(client, launch, args, printer).await,
         Some(count) => launch_many(client, &launch, args.id.as_deref(), count, printer).await,
@@ -108,13 +113,13 @@ pub(super) async fn run(
 
 async fn launch_one(
     client: &Client,
-    mut launch: LaunchRequest,
+    mut launch: ExtendedLaunch,
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
     launch.id = args.id.clone();
-    let mut job = client.launch(launch).await.map_err(not_launched)?;
-    let show = |job: &JobView| printer.show(job, |printer| view::line(job, printer));
+    let mut job = client.launch_extended(launch).await.map_err(not_launched)?;
+    let show = |job: &ExtendedJob| printer.show(job, |printer| view::line(job, printer));
     let Some(until) = args.wait else {
         return show(&job);
     };
@@ -130,17 +135,17 @@ async fn launch_one(
     // Print the job even if the wait failed, so that the user has its id.
     show(&job)?;
     waited?;
-    succeeded(job)
+    succeeded(job.base)
 }
 
 async fn dry_run(
     client: &Client,
-    mut launch: LaunchRequest,
+    mut launch: ExtendedLaunch,
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
     launch.id = args.id.clone();
-    let why = client.dry_run(launch).await?;
+    let why = client.dry_run_extended(launch).await?;
     // Repeating a launch returns the existing job, whose state is no prediction.
     if args.id.is_some() && client.job(&why.id).await.is_ok() {
         printer.aside("This job already exists, so nothing would be launched.\n");
@@ -156,7 +161,7 @@ async fn dry_run(
 
 async fn launch_many(
     client: &Client,
-    launch: &LaunchRequest,
+    launch: &ExtendedLaunch,
     given: Option<&str>,
     count: u32,
     printer: Printer,
@@ -168,14 +173,15 @@ async fn launch_many(
         given: name.clone(),
         allowed: format!("{allowed}, including the job number suffix"),
     })?;
-    let launches = (1..=count).map(|number| LaunchRequest {
-        id: Some(name_of(number)),
-        ..launch.clone()
+    let launches = (1..=count).map(|number| {
+        let mut launch = launch.clone();
+        launch.id = Some(name_of(number));
+        launch
     });
     let mut exit_codes = Vec::new();
     let mut is_begun = false;
-    for batch in batches(launches) {
-        let response = client.launch_batch(batch).await.map_err(|error| {
+    for batch in batches_extended(launches) {
+        let response = client.launch_batch_extended(batch).await.map_err(|error| {
             if !is_begun && !matches!(error, ClientError::Unknown { .. }) {
                 return error.into();
             }

@@ -1,17 +1,18 @@
 //! Formats a job as a status line, a table row or a detailed view.
 
+use fermata_api::extended::ExtendedJob;
 use fermata_api::jobs::{JobState, JobView};
 
 use crate::output::limits::limit;
 use crate::output::printer::{Printer, Tone};
-use crate::output::table::{Cell, cell, fields, maybe};
+use crate::output::table::{Cell, cell, enabled, fields, maybe};
 use crate::text::{indented, job_status, json_name, printable};
 
-pub(super) const HEADING: [&str; 8] = [
-    "JOB", "STATE", "RESULT", "POOL", "PRIORITY", "ATTEMPT", "SERVER", "LAUNCHED",
+pub(super) const HEADING: [&str; 9] = [
+    "JOB", "STATE", "RESULT", "POOL", "PRIORITY", "ATTEMPT", "SERVER", "LAUNCHED", "TENANT",
 ];
 
-pub(super) fn row(job: &JobView) -> [Cell; 8] {
+pub(super) fn row(job: &ExtendedJob) -> [Cell; 9] {
     [
         cell(&job.id),
         state(job),
@@ -21,6 +22,7 @@ pub(super) fn row(job: &JobView) -> [Cell; 8] {
         cell(job.attempt),
         maybe(job.server.as_ref()),
         cell(job.launched_at),
+        maybe(job.tenant.as_ref()),
     ]
 }
 
@@ -44,7 +46,7 @@ pub(super) fn line(job: &JobView, printer: Printer) -> String {
     format!("{}  {state_word}{more}\n", job.id)
 }
 
-pub(super) fn details(job: &JobView, printer: Printer) -> String {
+pub(super) fn details(job: &ExtendedJob, printer: Printer) -> String {
     let node = job.workflow.as_ref();
     let lines = |text: &str| cell(printable(text));
     let one = [
@@ -54,6 +56,7 @@ pub(super) fn details(job: &JobView, printer: Printer) -> String {
         ("reason", job.reason.map(|reason| cell(json_name(&reason)))),
         ("event", job.event.as_ref().map(cell)),
         ("pool", job.pool.as_ref().map(cell)),
+        ("tenant", job.tenant.as_ref().map(cell)),
         ("priority", Some(cell(job.priority.get()))),
         ("position", job.position.map(cell)),
         ("executor", Some(cell(json_name(&job.executor)))),
@@ -62,6 +65,10 @@ pub(super) fn details(job: &JobView, printer: Printer) -> String {
             node.map(|node| cell(format!("{} of {}", node.node, node.job))),
         ),
         ("attempt", Some(cell(job.attempt))),
+        (
+            "throttles",
+            (job.throttles > 0).then(|| cell(job.throttles)),
+        ),
         ("server", job.server.as_ref().map(cell)),
         ("stop requested", job.cancel.then(|| cell("yes"))),
         ("launched", Some(cell(job.launched_at))),
@@ -71,12 +78,17 @@ pub(super) fn details(job: &JobView, printer: Printer) -> String {
         ("ended", job.ended_at.map(cell)),
         ("lease", job.lease_s.map(|s| cell(format!("{s} s")))),
         ("params", job.params.as_ref().map(|p| lines(p.as_json()))),
+        ("inherit_rates", job.inherit_rates.map(enabled)),
     ];
+    let costs = job
+        .cost
+        .iter()
+        .map(|(window, amount)| ("cost", Some(cell(format!("{amount} in {window}")))));
     let limits = job.limits.iter().map(|sourced| {
         let text = format!("{} ({})", limit(&sourced.limit), json_name(&sourced.source));
         ("limit", Some(cell(text)))
     });
-    let mut text = fields(printer, one.into_iter().chain(limits));
+    let mut text = fields(printer, one.into_iter().chain(limits).chain(costs));
     text.push_str(&history(job, printer));
     if let Some(description) = &job.description {
         let heading = printer.paint(Tone::Strong, "description");

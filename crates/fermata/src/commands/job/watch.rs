@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fermata_api::bounds::DURATION_S_MAX;
+use fermata_api::extended::ExtendedJob;
 use fermata_api::jobs::{JobState, JobView, Wait};
 use fermata_client::Client;
 use tokio::time::Instant;
@@ -54,11 +55,11 @@ pub(super) async fn run(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let since = Instant::now();
-    let mut job = client.job(&args.id).await?;
+    let mut job = client.job_extended(&args.id).await?;
     loop {
         printer.show_next(&job, |printer| view::line(&job, printer))?;
         if job.state.is_final() {
-            return succeeded(job);
+            return succeeded(job.base);
         }
         job = loop {
             let left = args.wait_timeout.left(since);
@@ -66,7 +67,9 @@ pub(super) async fn run(
                 return Err(args.wait_timeout.timed_out(&job));
             }
             let hold = left.min(POLL_INTERVAL);
-            let now = client.job_and_wait(&args.id, Wait::End, hold).await?;
+            let now = client
+                .job_and_wait_extended(&args.id, Wait::End, hold)
+                .await?;
             if status_key(&now) != status_key(&job) {
                 break now;
             }
@@ -77,13 +80,13 @@ pub(super) async fn run(
 /// Waits for the job to start or finish, and leaves its last known state in `job`.
 pub(super) async fn wait(
     client: &Client,
-    job: &mut JobView,
+    job: &mut ExtendedJob,
     wait: Wait,
     wait_timeout: WaitTimeout,
 ) -> Result<(), CommandError> {
     if !job.state.has_come(wait) {
         let hold = wait_timeout.left(Instant::now());
-        *job = client.job_and_wait(&job.id, wait, hold).await?;
+        *job = client.job_and_wait_extended(&job.id, wait, hold).await?;
     }
     match job.state.has_come(wait) {
         true => Ok(()),

@@ -1,20 +1,21 @@
 //! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
 
+use fermata_api::extended::{ExtendedGate, ExtendedWhy};
 use fermata_api::jobs::{AbortReason, JobState};
 use fermata_api::pools::{Override, WindowView};
-use fermata_api::why::{GateKind, GateView, ServerRoom, WhyView};
+use fermata_api::why::{GateKind, ServerRoom};
 
 use crate::output::limits;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::text::{json_name, printable};
 
-pub(super) fn details(why: &WhyView, printer: Printer) -> String {
+pub(super) fn details(why: &ExtendedWhy, printer: Printer) -> String {
     with_gates(status_line(why, printer), why, printer)
 }
 
 /// Like [`details`], for a job that does not exist.
-pub(super) fn prediction(why: &WhyView, printer: Printer) -> String {
+pub(super) fn prediction(why: &ExtendedWhy, printer: Printer) -> String {
     let (tone, verdict, more) = match why.state {
         JobState::Delayed => (Tone::Plain, "would be delayed", None),
         JobState::Queued => (Tone::Plain, "would be queued", Some(queue_position(why))),
@@ -31,7 +32,7 @@ pub(super) fn prediction(why: &WhyView, printer: Printer) -> String {
     with_gates(line(why, &printer.paint(tone, verdict), more), why, printer)
 }
 
-fn with_gates(mut text: String, why: &WhyView, printer: Printer) -> String {
+fn with_gates(mut text: String, why: &ExtendedWhy, printer: Printer) -> String {
     if why.gates.is_empty() {
         return text;
     }
@@ -47,7 +48,7 @@ fn with_gates(mut text: String, why: &WhyView, printer: Printer) -> String {
     text
 }
 
-fn earliest(why: &WhyView) -> String {
+fn earliest(why: &ExtendedWhy) -> String {
     match (why.earliest_at, why.aborts_at) {
         (Some(at), _) if why.earliest_is_exact == Some(true) => at.to_string(),
         (Some(at), _) => format!("not before {at}"),
@@ -69,7 +70,7 @@ fn earliest(why: &WhyView) -> String {
     }
 }
 
-fn status_line(why: &WhyView, printer: Printer) -> String {
+fn status_line(why: &ExtendedWhy, printer: Printer) -> String {
     let (tone, more) = match why.state {
         JobState::Delayed => (Tone::Plain, None),
         JobState::Queued => (Tone::Plain, Some(queue_position(why))),
@@ -88,21 +89,22 @@ fn status_line(why: &WhyView, printer: Printer) -> String {
     line(why, &printer.paint(tone, &json_name(&why.state)), more)
 }
 
-fn line(why: &WhyView, state: &str, more: Option<String>) -> String {
+fn line(why: &ExtendedWhy, state: &str, more: Option<String>) -> String {
     let pool = why.pool.as_ref().map(|pool| format!("pool {pool}"));
-    let parts = [more, pool].into_iter().flatten();
+    let tenant = why.tenant.as_ref().map(|it| format!("tenant {it}"));
+    let parts = [more, pool, tenant].into_iter().flatten();
     let more: String = parts.map(|part| format!("  {part}")).collect();
     format!("{}  {state}{}\n", why.id, printable(&more))
 }
 
-fn queue_position(why: &WhyView) -> String {
+fn queue_position(why: &ExtendedWhy) -> String {
     match (why.position, &why.behind) {
         (Some(ahead), Some(head)) => format!("{ahead} ahead, queue head is {head}"),
         _ => "next in queue".to_owned(),
     }
 }
 
-fn row(gate: &GateView) -> [Cell; 4] {
+fn row(gate: &ExtendedGate) -> [Cell; 4] {
     let (name, details) = match &gate.what {
         GateKind::Slot {
             running,
@@ -128,8 +130,11 @@ fn row(gate: &GateView) -> [Cell; 4] {
         } => {
             let mut details = match window {
                 Some(window) => counted(window),
+                // Only a backoff gives a rate gate to a job without a rate.
+                None if *max == 0 && r#override.is_none() => "no rate limit".to_owned(),
                 None => format!("0 of {max} starts used"),
             };
+            details.push_str(&quota(gate));
             if let Some(mode) = mode.filter(|_| !gate.open) {
                 details.push_str(&format!("; mode {}", json_name(&mode)));
             }
@@ -157,11 +162,23 @@ fn row(gate: &GateView) -> [Cell; 4] {
     ]
 }
 
+/// The cost, backoff and reservation of a rate gate.
+fn quota(gate: &ExtendedGate) -> String {
+    let parts = [
+        gate.cost.map(|cost| format!("; needs {cost}")),
+        gate.backoff_until.map(|at| format!("; backoff until {at}")),
+        gate.reserved_by
+            .as_ref()
+            .map(|job| format!("; reserved by {job}")),
+    ];
+    parts.into_iter().flatten().collect()
+}
+
 fn overridden(it: Option<&Override>) -> String {
     it.map_or_else(String::new, |it| format!("; overridden {}", it.standing()))
 }
 
-fn gate_status(gate: &GateView) -> Cell {
+fn gate_status(gate: &ExtendedGate) -> Cell {
     match (gate.open, gate.waited_for) {
         (true, _) => Cell::new(Tone::Good, "open"),
         (false, true) => Cell::new(Tone::Bad, "blocked (waiting)"),

@@ -20,6 +20,7 @@ use tracing::{error, info, warn};
 use super::journal::Journal;
 use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
+use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::text::error_chain;
 
 /// How long to read output after the command exits. A process that the reaper could not kill may
@@ -128,7 +129,8 @@ impl Execution {
             output,
         } = process;
         let mut tail = Tail::new(output);
-        let request = request(&self.server, &run.offer, run.traceparent());
+        let report_file = ReportFile::new();
+        let request = request(&self.server, run, &report_file);
         let input = feed(input, &request, &run.offer);
         let mut stopping = Stopping::default();
         let waited = {
@@ -148,6 +150,7 @@ impl Execution {
             }
         };
         tree.finish(&waited).await;
+        run.report(report_file.into_report(&run.offer.job));
         // The writers have exited. Read what remains in the pipe.
         let _ = timeout(OUTPUT_WAIT_MAX, tail.read()).await;
         match waited {
@@ -233,7 +236,8 @@ fn kill_reason(stop: Stop) -> &'static str {
 }
 
 /// Builds the job's environment variables.
-fn request(server: &str, offer: &Offer, traceparent: Option<&str>) -> ExecRequest {
+fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
+    let offer = &run.offer;
     let place = offer.start_index;
     let mut request = ExecRequest::default();
     let attempt = offer.attempt.to_string();
@@ -250,8 +254,10 @@ fn request(server: &str, offer: &Offer, traceparent: Option<&str>) -> ExecReques
         ("FERMATA_START_AT", Some(&*start_at)),
         ("FERMATA_START_AT_US", Some(&*start_at_us)),
         ("FERMATA_START_INDEX", Some(&*start_index)),
+        (REPORT_VARIABLE, Some(report_file.path())),
         // `None` removes values that the worker inherited from an outer job.
-        (TRACEPARENT, traceparent),
+        ("FERMATA_TENANT", run.tenant.as_deref()),
+        (TRACEPARENT, run.traceparent()),
         ("TRACESTATE", None),
         ("FERMATA_EVENT", offer.event.as_deref()),
         (

@@ -41,14 +41,15 @@ The command runs once per job, without a shell, in its own session with no contr
 Input:
   stdin        the job's parameters as JSON
   environment  FERMATA_JOB, FERMATA_ATTEMPT, FERMATA_EVENT, FERMATA_POOL, FERMATA_PRIORITY,
-               FERMATA_PARAMS, FERMATA_SERVER, FERMATA_START_AT, FERMATA_START_AT_US and
+               FERMATA_PARAMS, FERMATA_SERVER, FERMATA_TENANT, FERMATA_START_AT, FERMATA_START_AT_US,
                FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start).
                FERMATA_API_KEY and fermata's other credential variables are removed
 
 Result:
   The job's code is the command's exit code, 128+N after signal N, 127 if it was not found, 126 if
   it is not executable, or 125 if the worker failed. The job's description is the last 4 KiB of
-  stdout and stderr combined.
+  stdout and stderr combined. To report an actual cost or a throttle, the command runs `fermata
+  report` or writes the file named by FERMATA_REPORT.
 
   Before the result is reported, the command's parent process (keep-command) kills any remaining
   descendants, even those in another process group or session (timeout, setsid). It waits up to 5 s

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use fermata_api::decode::decode;
-use fermata_api::events::{Category, Event};
+use fermata_api::events::Category;
+use fermata_api::extended::ExtendedEvent;
 use fermata_api::params::Params;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::settings::{MemoryBudget, Settings};
@@ -47,7 +48,7 @@ pub(crate) enum Definition {
     Settings(Settings),
     Memory(MemoryBudget),
     Category(Category),
-    Event(Event),
+    Event(ExtendedEvent),
 }
 
 impl Definition {
@@ -79,7 +80,11 @@ impl Definition {
             Self::Event(mut event) => {
                 // Their limit is a cluster setting, so they are checked later.
                 let params = event.params.take();
-                normalize::event(event).map(|event| Self::Event(Event { params, ..event }))
+                event.base = normalize::event(event.base)?;
+                event.params = params;
+                // Responses omit the default.
+                event.inherit_rates.take_if(|inherits| *inherits);
+                Ok(Self::Event(event))
             }
         }
     }
@@ -98,8 +103,8 @@ impl Definition {
     pub(crate) fn replace_revision(&mut self, new: Option<u64>) -> Option<u64> {
         match self {
             Self::Settings(Settings { revision, .. })
-            | Self::Category(Category { revision, .. })
-            | Self::Event(Event { revision, .. }) => std::mem::replace(revision, new),
+            | Self::Category(Category { revision, .. }) => std::mem::replace(revision, new),
+            Self::Event(event) => std::mem::replace(&mut event.revision, new),
             Self::Memory(_) => None,
         }
     }

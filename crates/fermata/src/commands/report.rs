@@ -1,0 +1,59 @@
+//! `fermata report`: writes a command's actual cost or a throttle to its report file.
+
+use std::path::PathBuf;
+
+use clap::ArgGroup;
+use fermata_api::quotas::Throttled;
+use fermata_client::Report;
+
+use crate::config::arguments::pool;
+use crate::config::duration::seconds;
+use crate::config::quota::actual_cost;
+use crate::error::CommandError;
+use crate::process::report_file::{self, REPORT_VARIABLE};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group = ArgGroup::new("report").required(true).multiple(true).args(["cost", "throttled"]),
+    after_help = "\
+Run this inside a command of `fermata worker` or `fermata exec`. It writes the file named by
+FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
+API key. A later report replaces only the values that it sets.
+
+After a throttle, the job's windows back off and the job is requeued without using a retry, whatever
+its exit code. This happens at most 10 times per job.
+
+A command can also write the file itself:
+  {\"cost\": {\"rate:tokens\": 900}, \"throttled\": {\"retry_after_s\": 30, \"window\": \"rate:tokens\"}}
+
+Examples:
+  fermata report --cost rate:tokens=900
+  fermata report --throttled 30"
+)]
+pub(crate) struct ReportArgs {
+    /// Actual cost of this attempt in one of the job's windows; may be repeated
+    #[arg(long, value_name = "WINDOW=N", value_parser = actual_cost)]
+    cost: Vec<(String, u64)>,
+    /// The attempt was throttled and may be retried after this time, adjusted to between 1s and 1d
+    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
+    throttled: Option<u64>,
+    /// The window that was throttled [default: all of the job's]
+    #[arg(long, value_name = "ID", value_parser = pool, requires = "throttled")]
+    window: Option<String>,
+}
+
+pub(crate) fn run(args: ReportArgs) -> Result<(), CommandError> {
+    let path = std::env::var_os(REPORT_VARIABLE).filter(|path| !path.is_empty());
+    let path = path.map(PathBuf::from).ok_or(CommandError::Missing {
+        name: REPORT_VARIABLE,
+        needed: "run this inside a command of `fermata worker` or `fermata exec`",
+    })?;
+    let mut report = Report::default();
+    report.cost.extend(args.cost);
+    report.throttled = args.throttled.map(|retry_after_s| {
+        let mut throttled = Throttled::new(retry_after_s);
+        throttled.window = args.window;
+        throttled
+    });
+    report_file::add(&path, report).map_err(|source| CommandError::Unwritable { path, source })
+}
