@@ -104,10 +104,15 @@ async function seedTenants(cluster) {
   const tokens = { key: "llm-tokens", count: 2e7, per_seconds: 3600, style: "sliding" };
   await cluster.api("PUT", "events/summarize", {
     title: "Summarize documents",
-    limits: [{ type: "rate", mode: "wait", ...tokens }],
+    limits: [
+      { type: "rate", mode: "wait", ...tokens },
+      { type: "queue", amount: 1000 },
+    ],
   });
   const cost = { "rate:llm-tokens": 1_250_000 };
-  await cluster.launch("summarize", 9, { tenant: "acme", cost });
+  await cluster.launch("summarize", 8, { tenant: "acme", cost });
+  await cluster.launch("summarize", 1, { id: "summary-acme", tenant: "acme", cost });
+  await cluster.api("GET", "jobs/summary-acme?wait=end");
   await cluster.api("POST", "windows/rate:llm-tokens/backoff", { for_s: 900 });
   await cluster.launch("summarize", 4, { tenant: "acme", cost });
   await cluster.launch("summarize", 2, { tenant: "globex", cost });

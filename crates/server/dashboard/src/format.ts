@@ -44,6 +44,9 @@ export const WINDOWS = new Map([
 
 export const per = (seconds: number) => `per ${WINDOWS.get(seconds) ?? duration(seconds)}`;
 
+/** A bucket has settings only while its window is open. */
+export const noRate = (id: string) => (id.startsWith("rate:") ? "No open window" : "No rate limit");
+
 export const list = (...parts: unknown[]) => parts.filter(Boolean).join(", ");
 
 export function describeOverride({ amount, count, window_s }: Override) {

@@ -38,6 +38,7 @@ pageTest("a bucket is listed only until its backoff ends", {}, async (page, open
   await open("pools");
   await cluster.api("POST", "windows/rate:idle/backoff", { for_s: 5 });
   await see(row(page, "rate:idle"), "Backing off");
+  await see(row(page, "rate:idle"), "No open window");
   await gone(row(page, "rate:idle"));
 });
 

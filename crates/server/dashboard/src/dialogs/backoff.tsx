@@ -16,8 +16,8 @@ function BackoffDialog({ id }: { id: string }) {
       onSubmit={() => request("POST", path(id), draft)}
     >
       <p class="muted">
-        No job starts until the backoff ends. Running jobs continue. A longer backoff stays in
-        effect, and so does an override.
+        No job starts until the backoff ends. New jobs are aborted unless their limits let them
+        wait. Running jobs continue. A longer backoff stays in effect, and so does an override.
       </p>
       <Fields
         value={draft}

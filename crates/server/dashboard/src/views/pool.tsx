@@ -9,7 +9,7 @@ import { Ago, Costs, Countdown, JobState, Link, Ratio } from "../components/valu
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
-import { number, per, words } from "../format";
+import { noRate, number, per, words } from "../format";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
 
@@ -37,7 +37,7 @@ function Summary({ pool }: { pool: Pool }) {
         >
           {rate
             ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s)}`
-            : "No rate limit"}
+            : noRate(pool.id)}
         </Tile>
         <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
           {window ? "until the full allowance is back" : "No open window"}

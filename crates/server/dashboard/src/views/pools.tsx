@@ -7,7 +7,7 @@ import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table"
 import { Countdown, Link, Ratio, Usage } from "../components/values";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
-import { number, per, plural, words } from "../format";
+import { noRate, number, per, plural, words } from "../format";
 import { route, setQuery } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -20,10 +20,10 @@ const COLUMNS: Column<Pool>[] = [
   {
     title: "Usage",
     sort: "usage",
-    cell({ window, limits: { rate } }) {
+    cell({ id, window, limits: { rate } }) {
       const max = window?.max ?? rate?.burst ?? rate?.count;
       return max == null ? (
-        <span class="muted">No rate limit</span>
+        <span class="muted">{noRate(id)}</span>
       ) : (
         <Usage label="Usage" value={window?.used ?? 0} max={max} />
       );
