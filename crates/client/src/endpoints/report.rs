@@ -10,7 +10,7 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::extended::ExtendedCompletion;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::Throttled;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tracing::warn;
 
 /// Replaces the code 0 of a throttled attempt that is not requeued (S67).
@@ -40,7 +40,11 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// Makes the job's windows back off, and requeues the job without using a retry.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "any_throttle"
+    )]
     pub throttled: Option<Throttled>,
 }
 
@@ -91,6 +95,23 @@ impl Report {
         }
         self
     }
+}
+
+/// Accepts any time, unlike [`Throttled`] itself. Vendors do send `Retry-After: 0`, and dropping
+/// that throttle would let the job succeed.
+fn any_throttle<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Throttled>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "an object with `retry_after_s`")]
+    struct Fields {
+        retry_after_s: u64,
+        window: Option<String>,
+    }
+
+    Ok(Option::<Fields>::deserialize(deserializer)?.map(|fields| {
+        let mut throttled = Throttled::new(fields.retry_after_s);
+        throttled.window = fields.window;
+        throttled
+    }))
 }
 
 pub(crate) fn has_report(completion: &ExtendedCompletion) -> bool {

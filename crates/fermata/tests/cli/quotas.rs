@@ -106,7 +106,7 @@ fn a_worker_command_reads_its_tenant_and_settles_its_cost() {
 #[test]
 fn a_throttled_worker_command_runs_again_without_a_retry_limit() {
     let cluster = cluster_with(EVENT);
-    let script = r#"[ "$FERMATA_ATTEMPT" = 2 ] || { "$0" report --throttled 1; exit 9; }"#;
+    let script = r#"[ "$FERMATA_ATTEMPT" = 2 ] || { "$0" report --throttled 0; exit 9; }"#;
     let _worker = cluster.worker_of("w", &[], &["sh", "-c", script, FERMATA]);
     let job = read(&cluster, "job submit e --wait end --timeout 30");
     assert_eq!((&job["attempt"], &job["throttles"]), (&json!(2), &json!(1)));
@@ -153,7 +153,7 @@ fn exec_runs_a_throttled_command_again_and_keeps_its_lease_meanwhile() {
 fn exec_that_cannot_wait_out_a_throttle_cancels_its_job() {
     for flags in ["--skip", "--wait 2"] {
         let cluster = Cluster::start();
-        let script = r#"echo ran; "$0" report --throttled 1h"#;
+        let script = r#"echo ran; "$0" report --throttled 2d"#;
         let said = say(&mut exec(&cluster, flags, script)).ends(75, "not permitted");
         assert_eq!(said.out, "ran\n");
         let job = only_job(&cluster);
