@@ -26,6 +26,7 @@
 //! - A *gate* is a condition for starting: a concurrency slot, a rate, or a server with capacity.
 //! - A *head* is the first job in a pool's queue.
 //! - A *waiter class* is a set of heads that buckets and servers treat identically.
+//! - A *managed head* has a cost or takes turns with tenants. It is in no waiter class.
 //! - A *job spec* ([`terms::Terms`]) is the resolved definition that a job was launched with.
 //!
 //! # Complexity
@@ -61,8 +62,8 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    access, audit, format, id, job, job_spec as terms, limits, memory, outcome, scope, server,
-    time, trace, window,
+    access, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue, quota,
+    scope, server, time, trace, window,
 };
 pub use state::Pool;
 

@@ -59,6 +59,14 @@ fn round_trip(row: &Row<'_>) -> Row<'static> {
         Row::KeysRequired(it) => Row::KeysRequired(it),
         Row::JobOrigin(job, it) => Row::JobOrigin(job, it),
         Row::ServerOwner(server, it) => Row::ServerOwner(server, it),
+        Row::LargeRun(window, at, units) => Row::LargeRun(window, at, units),
+        Row::LargeOverride(scope, count) => Row::LargeOverride(scope, count),
+        Row::Backoff(scope, until) => Row::Backoff(scope, until),
+        Row::JobOptions(job, options) => Row::JobOptions(job, options),
+        Row::Throttles(job, count) => Row::Throttles(job, count),
+        Row::Queue(key, it) => Row::Queue(key, std::borrow::Cow::Owned(it.into_owned())),
+        Row::LastTurn(turn) => Row::LastTurn(turn),
+        Row::NoInheritedRates(event) => Row::NoInheritedRates(event),
         Row::Audit(key, it) => Row::Audit(key, std::borrow::Cow::Owned(it.into_owned())),
     }
 }

@@ -11,6 +11,7 @@ use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::command::{Command, Entry};
 use crate::model::job::JobNumber;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
+use crate::model::quota::LaunchOptions;
 use crate::model::stats::Stats;
 use crate::state::Pool;
 use alloc::sync::Arc;
@@ -90,9 +91,26 @@ impl Pool {
     ) -> Result<PendingOutcome, Refusal> {
         match command {
             Command::By { .. } => Err(nested_actor()),
-            Command::Launch(launch) => self.launch(launch, context),
+            Command::Launch(launch) => self.launch(launch, &LaunchOptions::NONE, context),
             Command::LaunchWith { launch, key, trace } => {
-                self.launch_with(launch, key.as_ref(), *trace, context)
+                self.launch_with(launch, &LaunchOptions::NONE, key.as_ref(), *trace, context)
+            }
+            Command::LaunchWithOptions {
+                launch,
+                options,
+                key,
+                trace,
+            } => self.launch_with(launch, options, key.as_ref(), *trace, context),
+            Command::CompletedWithReport {
+                job,
+                attempt,
+                code,
+                description,
+                from,
+                report,
+            } => {
+                let attempt = (&**job, *attempt, from.as_ref());
+                self.completed_with_report(attempt, (*code, description), report, context)
             }
             Command::Started { job, attempt, from } => {
                 self.started(job, *attempt, from.as_ref(), context)
@@ -127,7 +145,12 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         match command {
-            Command::PutEvent { event, if_revision } => self.put_event(event, *if_revision),
+            Command::PutEvent { event, if_revision } => self.put_event(event, *if_revision, true),
+            Command::PutEventWith {
+                event,
+                if_revision,
+                inherit_rates,
+            } => self.put_event(event, *if_revision, *inherit_rates),
             Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
             Command::PutCategory {
                 category,
@@ -154,7 +177,15 @@ impl Pool {
             Command::ServerLost(holder) => self.server_lost(holder, context),
             Command::Reset { scope } => self.reset(scope),
             Command::ResetAll => Ok(self.reset_all()),
-            Command::PutOverride { scope, sizes } => self.put_override(scope, sizes),
+            Command::PutOverride { scope, sizes } => self.put_override(scope, sizes, None),
+            Command::PutLargeOverride {
+                scope,
+                sizes,
+                count,
+            } => self.put_override(scope, sizes, Some(*count)),
+            Command::BackOff { scope, for_s } => self.back_off(scope, *for_s),
+            Command::ClearBackoff { scope } => self.clear_backoff(scope),
+            Command::Take(take) => self.take(take, context),
             Command::DeleteOverride { scope } => Ok(self.delete_override(scope)),
             Command::ResetStats => {
                 self.header.stats = Stats {
@@ -183,6 +214,8 @@ impl Pool {
             Command::By { .. }
             | Command::Launch(_)
             | Command::LaunchWith { .. }
+            | Command::LaunchWithOptions { .. }
+            | Command::CompletedWithReport { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }

@@ -11,6 +11,7 @@ use crate::model::job::JobNumber;
 use crate::model::job_spec::SourcedLimit;
 use crate::model::limits::{InvalidField, Limit, LimitKind};
 use crate::model::outcome::{Outcome, Refusal};
+use crate::model::quota::LaunchOptions;
 use crate::model::trace::TraceContext;
 use crate::state::Pool;
 use alloc::format;
@@ -104,17 +105,21 @@ impl Pool {
     pub fn authorize_launches(
         &self,
         key: &ApiKey,
-        launches: &[(usize, &Launch)],
+        launches: &[(usize, &Launch, &LaunchOptions)],
     ) -> Result<(), (usize, InvalidField)> {
-        let has_children = launches.iter().any(|(_, launch)| launch.parent.is_some());
+        let has_children = launches
+            .iter()
+            .any(|(_, launch, _)| launch.parent.is_some());
         let mut pending = PendingSpecs::new();
-        for &(position, launch) in launches {
-            self.authorize_launch(key, launch, Some(&pending))
+        for &(position, launch, options) in launches {
+            self.authorize_launch(key, launch, options, Some(&pending))
                 .map_err(|field| (position, field))?;
-            if has_children && let Ok(resolved) = self.resolve_launch(launch, Some(&pending)) {
+            if has_children
+                && let Ok(resolved) = self.resolve_launch(launch, options, Some(&pending))
+            {
                 pending
                     .entry(launch.id.clone())
-                    .or_insert(resolved.interned.terms);
+                    .or_insert(Arc::clone(&resolved.interned.terms));
             }
         }
         Ok(())
@@ -124,12 +129,17 @@ impl Pool {
         &self,
         key: &ApiKey,
         launch: &Launch,
+        options: &LaunchOptions,
         pending: Option<&PendingSpecs>,
     ) -> Result<(), InvalidField> {
         if key.role == Role::Admin {
             return Ok(());
         }
         key.authorize_limits(&launch.limits)?;
+        if options.drops_inherited_rates && !key.limits {
+            let allowed = "true, because the key lacks the `limits` right";
+            return Err(InvalidField::new("inherit_rates", false, allowed));
+        }
         if key.is_bound() && !key.limits && launch.targets.as_ref().is_some_and(|it| !it.is_empty())
         {
             let allowed = "none, because the key is bound and lacks the `limits` right";
@@ -208,14 +218,17 @@ impl Pool {
     pub(super) fn launch_with(
         &mut self,
         launch: &Launch,
+        options: &LaunchOptions,
         key: Option<&Arc<str>>,
         trace: Option<TraceContext>,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let check = |key: &ApiKey| self.authorize_launch(key, launch, None);
+        let check = |key: &ApiKey| self.authorize_launch(key, launch, options, None);
         let owner = key.map(|id| self.authorized_owner(id, check)).transpose()?;
-        let outcome = self.launch(launch, context)?;
-        if let PendingOutcome::Job(number, false) = outcome {
+        let outcome = self.launch(launch, options, context)?;
+        if let PendingOutcome::Job(number, false) = outcome
+            && (owner.is_some() || trace.is_some())
+        {
             self.job_origins.insert(number, JobOrigin { owner, trace });
         }
         Ok(outcome)
@@ -234,6 +247,25 @@ impl Pool {
 }
 
 impl ApiKey {
+    /// Checks that the key may take from a bucket, or back off a pool or bucket (S58).
+    ///
+    /// # Errors
+    /// The key lacks the `limits` right, or is bound to other events and keys.
+    pub fn authorize_scope(&self, scope: &str) -> Result<(), InvalidField> {
+        let deny = |allowed| Err(InvalidField::new("id", format!("\"{scope}\""), allowed));
+        let listed = match scope.split_once(':') {
+            Some(("cap" | "rate", key)) => self.capacity_keys.iter().any(|it| **it == *key),
+            Some(("event", event)) => self.events.iter().any(|it| **it == *event),
+            _ => false,
+        };
+        match self.role {
+            Role::Admin => Ok(()),
+            Role::Submitter if self.limits && (listed || !self.is_bound()) => Ok(()),
+            Role::Submitter if self.limits => deny("an event or key that the key is bound to"),
+            _ => deny("none, because the key lacks the `limits` right"),
+        }
+    }
+
     fn is_bound(&self) -> bool {
         !self.events.is_empty() || !self.capacity_keys.is_empty()
     }

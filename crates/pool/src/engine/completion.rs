@@ -122,9 +122,7 @@ impl Pool {
         self.add_usage(number);
         let Some((pool, terms)) = left else { return };
         if let Some(pool) = pool {
-            self.index
-                .members
-                .leave(pool, terms, &interned.rules, number);
+            self.index.members.leave(pool, terms, interned, number);
             self.scopes.change(&pool, |scope| {
                 scope.members = scope.members.saturating_sub(1);
             });

@@ -43,6 +43,7 @@ impl Pool {
         &mut self,
         event: &Event,
         if_revision: Option<u64>,
+        inherit_rates: bool,
     ) -> Result<Outcome, Refusal> {
         event
             .check(self.header.settings.params_bytes_max)
@@ -63,6 +64,12 @@ impl Pool {
             last_pick,
         };
         self.events.insert(event.id.clone(), Box::new(stored));
+        if inherit_rates {
+            self.events_without_inherited_rates.remove(&event.id);
+        } else {
+            self.events_without_inherited_rates
+                .insert(event.id.clone(), ());
+        }
         self.index.plain.clear();
         Ok(Outcome::Stored { revision })
     }
@@ -79,6 +86,7 @@ impl Pool {
         let revision = old.revision;
         check_revision(if_revision, revision)?;
         self.events.remove(&key);
+        self.events_without_inherited_rates.remove(&key);
         self.retire_revision(revision);
         self.index.plain.clear();
         self.detach_event_heads(event);

@@ -1,20 +1,24 @@
 //! Checks a job's gates in their fixed order (S12).
 //!
 //! The pool's own gates come first: its slot, then its window. Buckets and servers are shared
-//! between pools, and give the same result for every head of a waiter class.
+//! between pools, and give the same result for every head of a waiter class. Holds come last,
+//! because they depend on the job's rank (S64).
 
 use crate::model::command::Executor;
 use crate::model::definitions::Algo;
-use crate::model::job::{ScopeNumber, ServerNumber};
-use crate::model::job_spec::Rules;
+use crate::model::job::ServerNumber;
 use crate::model::limits::Mode;
 use crate::model::outcome::Reason;
+use crate::model::quota::LaunchOptions;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::fleet::Request;
 use crate::state::index::interner::InternedSpec;
+use crate::state::index::lines::Resource;
+use crate::state::index::managed::ManagedHead;
 
 /// The first gate that blocks a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,52 +44,69 @@ impl Pool {
     /// gate (S12).
     pub(crate) fn check_gates(
         &self,
-        pool: ScopeNumber,
-        interned: &InternedSpec,
+        it: &Applicant,
         place: u64,
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
-        self.check_own_gates(pool, &interned.rules, at)?;
-        self.check_shared_gates(interned, place, at)
+        self.check_own_gates(it, at)?;
+        let server = self.check_shared_gates(&it.interned, it.options.as_deref(), place, at)?;
+        match self.first_holder(it) {
+            Some(holder) => Err(self.blocked_at(it, holder.status.gate())),
+            None => Ok(server),
+        }
+    }
+
+    pub(crate) fn blocked_at(&self, it: &Applicant, gate: Gate) -> Blocked {
+        let mode = self.mode_at(it, gate);
+        Blocked { gate, mode }
+    }
+
+    /// Whether the job's pool has a slot for it.
+    pub(crate) fn has_slot(&self, it: &Applicant) -> bool {
+        self.scopes.get(&it.pool).is_none_or(|scope| {
+            let amount = scope.amount_in_force(it.interned.rules.amount);
+            amount.is_none_or(|amount| scope.running < amount)
+        })
     }
 
     /// Checks the pool's slot and window.
-    pub(crate) fn check_own_gates(
-        &self,
-        pool: ScopeNumber,
-        rules: &Rules,
-        at: Instant,
-    ) -> Result<(), Blocked> {
-        if let Some(scope) = self.scopes.get(&pool)
-            && scope
-                .amount_in_force(rules.amount)
-                .is_some_and(|amount| scope.running >= amount)
-        {
-            return Err(Blocked {
-                gate: Gate::Slot,
-                mode: None,
-            });
+    pub(crate) fn check_own_gates(&self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
+        if !self.has_slot(it) {
+            return Err(self.blocked_at(it, Gate::Slot));
         }
-        if rules.rate.is_some() && self.rate_opening(pool, at) != Opening::Open {
-            return Err(Blocked {
-                gate: Gate::Rate(pool),
-                mode: rules.mode,
-            });
+        if self.opening_for(it, it.pool, at) != Opening::Open {
+            return Err(self.blocked_at(it, Gate::Rate(it.pool)));
         }
         Ok(())
+    }
+
+    /// The first of the earlier heads that hold the job's pool or one of its buckets (S64). A held
+    /// server gate needs no check, since it has no capacity for this job either.
+    pub(crate) fn first_holder(&self, it: &Applicant) -> Option<&ManagedHead> {
+        let managed = &self.index.managed;
+        if !managed.lines.has_holders() {
+            return None;
+        }
+        let pool = Resource::Pool(it.pool);
+        let shared = it.interned.shared.iter();
+        let buckets = shared.filter(|resource| matches!(resource, Resource::Bucket(_)));
+        let holders = buckets.chain([&pool]);
+        let first = holders.filter_map(|it| managed.lines.holder(it)).min()?;
+        managed.get(first.job).filter(|_| first < self.rank_of(it))
     }
 
     /// Checks the buckets, then picks a server unless the caller executes the job.
     pub(crate) fn check_shared_gates(
         &self,
         interned: &InternedSpec,
+        options: Option<&LaunchOptions>,
         place: u64,
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
-        let rules = &interned.rules;
-        for bucket in &rules.buckets {
+        for bucket in &interned.rules.buckets {
+            let cost = options.map_or(1, |options| options.cost_of(&bucket.name));
             if let Some(number) = self.index.scope_names.get(&*bucket.name)
-                && self.rate_opening(*number, at) != Opening::Open
+                && self.rate_opening(*number, cost, at) != Opening::Open
             {
                 return Err(Blocked {
                     gate: Gate::Rate(*number),

@@ -2,13 +2,14 @@
 
 use crate::collections::digest::hash_of;
 use crate::model::command::Launch;
+use crate::model::quota::LaunchOptions;
 use crate::state::Pool;
 
 impl Launch {
     /// Distinguishes requests that use the same job id (S40).
-    pub(crate) fn fingerprint(&self) -> u64 {
+    pub(crate) fn fingerprint(&self, options: &LaunchOptions) -> u64 {
         self.request_hash.unwrap_or_else(|| {
-            hash_of(&(
+            let plain = hash_of(&(
                 (
                     &self.event,
                     self.priority,
@@ -17,7 +18,11 @@ impl Launch {
                     &self.targets,
                 ),
                 (self.delay_s, &self.parent, self.executor, self.lease_s),
-            ))
+            ));
+            match options.is_default() {
+                true => plain,
+                false => hash_of(&(plain, options)),
+            }
         })
     }
 }
@@ -29,6 +34,6 @@ impl Pool {
         let known = self.number_of_job(&launch.id);
         known
             .and_then(|number| self.jobs.get(&number))
-            .is_some_and(|job| job.fingerprint != launch.fingerprint())
+            .is_some_and(|job| job.fingerprint != launch.fingerprint(&LaunchOptions::NONE))
     }
 }

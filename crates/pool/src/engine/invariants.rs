@@ -3,10 +3,13 @@
 //! Debug builds check small states after every command, so every test also covers these invariants.
 
 use crate::model::job::{Job, JobNumber, KindNumber, ScopeNumber, State};
+use crate::model::queue::QueueKey;
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Waits};
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::demand::DemandIndex;
+use crate::state::index::managed::Status;
 use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::usage::SharedRow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -73,6 +76,7 @@ impl Pool {
         }
         self.check_usage()?;
         self.check_classes()?;
+        self.check_managed()?;
         self.check_servers()
     }
 
@@ -94,7 +98,10 @@ impl Pool {
             .iter()
             .filter_map(|(pool, _)| Some((*pool, self.index.scopes.get(pool)?)));
         pools
-            .flat_map(|(pool, known)| known.queue.iter().map(move |order| (pool, job_of(order))))
+            .flat_map(|(pool, known)| {
+                let orders = known.queue.iter().chain(known.tenant_jobs.iter());
+                orders.map(move |order| (pool, job_of(order)))
+            })
             .collect()
     }
 
@@ -122,12 +129,13 @@ impl Pool {
         let Some(scope) = self.scopes.get(&pool) else {
             return Ok(());
         };
-        let first = self
-            .index
-            .scopes
-            .get(&pool)
-            .and_then(|known| known.queue.first());
-        if scope.head.map(|head| head.job) != first.map(job_of) {
+        let managed = self.queues.get(&QueueKey::without_tenant(pool));
+        let heads = (scope.head.map(|it| it.job), managed.map(|it| it.head));
+        let expected = match self.first_without_tenant(pool) {
+            Some((first, true)) => (None, Some(job_of(first))),
+            first => (first.map(|(first, _)| job_of(first)), None),
+        };
+        if heads != expected {
             return Err(format!(
                 "{}: the head is not the first of the queue",
                 scope.name
@@ -136,38 +144,64 @@ impl Pool {
         let Some(head) = scope.head else {
             return Ok(());
         };
-        let Some(job) = self.jobs.get(&head.job) else {
+        let Some(job) = self.applicant(head.job) else {
             return Err(format!("{}: the head job does not exist", scope.name));
         };
         if let Waits::InKind(class) = head.waits {
-            self.check_class_member(pool, job, class, order_of(head.job, job))?;
+            self.check_class_member(&job, class)?;
         }
-        if self.gate_of(head) == Gate::Due || !self.index.candidates.is_empty() {
-            // Scheduling continues in the next entry.
+        if self.gate_of(head) == Gate::Due {
             return Ok(());
         }
-        match self.check_gates(pool, &self.interned(job), 0, self.now()) {
-            Ok(_) => Err(format!("{} is waiting although it could start", job.id)),
-            Err(_) => Ok(()),
+        self.check_is_blocked(&job)
+    }
+
+    fn check_is_blocked(&self, head: &Applicant) -> Result<(), String> {
+        if self.has_leftover_heads() || self.check_gates(head, 0, self.now()).is_err() {
+            return Ok(());
         }
+        Err(format!("{:?} waits although it could start", head.number()))
     }
 
     /// A head in a waiter class must have its own gates open, and its event must exist.
-    fn check_class_member(
-        &self,
-        pool: ScopeNumber,
-        job: &Job,
-        class: KindNumber,
-        order: u64,
-    ) -> Result<(), String> {
-        let interned = self.interned(job);
-        let known = self.index.classes.get(class);
-        if known.is_none_or(|class| class.heads.first_from(order) != Some(order)) {
-            return Err(format!("{} is missing from its waiter class", job.id));
+    fn check_class_member(&self, head: &Applicant, class: KindNumber) -> Result<(), String> {
+        let (job, known) = (head.number(), self.index.classes.get(class));
+        if known.is_none_or(|class| class.heads.first_from(head.order) != Some(head.order)) {
+            return Err(format!("{job:?} is missing from its waiter class"));
         }
-        let own = self.check_own_gates(pool, &interned.rules, self.now());
-        if own.is_err() || self.event_is_missing(&interned) {
-            return Err(format!("{} must not be in a waiter class", job.id));
+        let own = self.check_own_gates(head, self.now());
+        if own.is_err() || self.event_is_missing(&head.interned) {
+            return Err(format!("{job:?} must not be in a waiter class"));
+        }
+        Ok(())
+    }
+
+    /// Each tenant queue has a row, the index matches the rows, and every hold is in force (S64).
+    fn check_managed(&self) -> Result<(), String> {
+        let mut tenant_queues = self.index.tenant_queues.iter();
+        if let Some((key, _)) = tenant_queues.find(|(key, _)| self.queues.get(key).is_none()) {
+            return Err(format!("{key:?} has no head"));
+        }
+        let managed = &self.index.managed;
+        if managed.iter().count() != self.queues.len() {
+            return Err("the managed heads do not match their queues".into());
+        }
+        for (key, queue) in self.queues.iter() {
+            let first = self.jobs_in(key).and_then(|jobs| jobs.first());
+            let head = managed.get(queue.head).filter(|head| {
+                (&head.job.queue, Some(head.job.order)) == (key, first)
+                    && head.rank == self.rank_of(&head.job)
+                    && head.status == self.status_at(&head.job, queue.gate)
+            });
+            let Some(head) = head else {
+                return Err(format!("the head of {key:?} is indexed wrongly"));
+            };
+            if let Status::Holds(_, resource) = &head.status
+                && (managed.lines.holder(resource) != Some(head.rank) || self.has_opened_for(head))
+            {
+                return Err(format!("the head of {key:?} must not hold {resource:?}"));
+            }
+            self.check_is_blocked(&head.job)?;
         }
         Ok(())
     }

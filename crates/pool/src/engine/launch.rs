@@ -1,9 +1,8 @@
 //! Creates jobs from launch requests, and admits them now or after their delay.
 
 use crate::collections::digest::hash_of;
-use crate::engine::admission::Arrival;
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::engine::resolve::Definition;
+use crate::engine::resolve::{Definition, check_capacities};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::job::{
@@ -12,7 +11,9 @@ use crate::model::job::{
 use crate::model::job_spec::Terms;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
+use crate::model::quota::LaunchOptions;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -22,9 +23,10 @@ impl Pool {
     pub(crate) fn launch(
         &mut self,
         launch: &Launch,
+        options: &LaunchOptions,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let fingerprint = launch.fingerprint();
+        let fingerprint = launch.fingerprint(options);
         if let Some(number) = self.number_of_job(&launch.id) {
             let known = self.jobs.get(&number);
             let is_same = known.is_some_and(|job| job.fingerprint == fingerprint);
@@ -32,7 +34,11 @@ impl Pool {
                 .then(|| PendingOutcome::repeated(number))
                 .ok_or(Refusal::IdConflict);
         }
-        let definition = self.check_launch(launch, None)?;
+        let definition = self.check_launch(launch, options, None)?;
+        if !options.costs.is_empty() {
+            // Checks the costs against the limits before anything is stored.
+            self.resolve_launch(launch, options, None)?;
+        }
         let event = definition.event;
         let late = definition.is_late(launch);
         let priority = launch
@@ -49,14 +55,14 @@ impl Pool {
                 node,
             })
         });
-        let terms = match self.cached_spec(launch, &definition) {
+        let terms = match self.cached_spec(launch, options, &definition) {
             Some(known) => known,
             None => {
-                let mut terms = self.resolve_spec(launch, &definition)?;
+                let mut terms = self.resolve_spec(launch, options, &definition)?;
                 if late {
                     terms.limits.clear();
                 }
-                self.intern(terms, launch)
+                self.intern(terms, launch, options)
             }
         };
         self.header.stats.launched += 1;
@@ -67,16 +73,18 @@ impl Pool {
         (job.priority, job.unresolved) = (priority, unresolved);
         let pool = self.create(number, job, &interned);
         self.store_params(number, launch, &interned.terms);
+        let options = (!options.is_default()).then(|| Arc::new(options.clone()));
+        if let Some(options) = &options {
+            self.job_options.insert(number, Arc::clone(options));
+        }
         self.add_usage(number);
         match (launch.delay_s.unwrap_or(0), pool) {
             (0, Some(pool)) => {
-                let arrival = Arrival {
-                    number,
-                    pool,
-                    interned: &interned,
-                    order: order(priority, number),
-                    put_back: false,
-                };
+                let spec = interned
+                    .has_own_pool(launch.parent.as_ref())
+                    .then_some(terms);
+                let arrival =
+                    Applicant::new(pool, interned, options, spec, order(priority, number));
                 self.consider_now(&arrival, context);
             }
             // A job without a pool resolves its limits when it is due.
@@ -86,19 +94,26 @@ impl Pool {
     }
 
     /// The cached spec for a launch that inherits everything. Definition changes clear the cache.
-    fn cached_spec(&self, launch: &Launch, definition: &Definition<'_>) -> Option<TermsNumber> {
-        let event = definition.event.filter(|event| is_plain(launch, event))?;
+    fn cached_spec(
+        &self,
+        launch: &Launch,
+        options: &LaunchOptions,
+        definition: &Definition<'_>,
+    ) -> Option<TermsNumber> {
+        let event = definition
+            .event
+            .filter(|event| is_plain(launch, options, event))?;
         let known = self.index.plain.get(&event.id)?;
         self.index.interner.get(*known).map(|_| *known)
     }
 
     /// Interns a spec, and caches it if the launch inherits everything from its event.
-    fn intern(&mut self, terms: Terms, launch: &Launch) -> TermsNumber {
+    fn intern(&mut self, terms: Terms, launch: &Launch, options: &LaunchOptions) -> TermsNumber {
         let event = terms
             .event
             .as_ref()
             .and_then(|event| self.events.get(event));
-        let plain = event.filter(|stored| is_plain(launch, &stored.event));
+        let plain = event.filter(|stored| is_plain(launch, options, &stored.event));
         let plain = plain.map(|stored| stored.event.id.clone());
         let number = self.spec_number(terms);
         self.index.plain.extend(plain.map(|event| (event, number)));
@@ -194,9 +209,8 @@ impl Pool {
         interned: &InternedSpec,
     ) -> (ScopeNumber, Vec<Difference>) {
         let pool = self.scope_of(name);
-        let rules = &interned.rules;
-        let differences = self.index.members.differences(pool, terms, rules);
-        self.index.members.join(pool, terms, rules, number);
+        let differences = self.index.members.differences(pool, terms, interned);
+        self.index.members.join(pool, terms, interned, number);
         self.scopes.change(&pool, |scope| scope.members += 1);
         let named = |(other, mut difference): (JobNumber, Difference)| {
             if let Some(other) = self.jobs.get(&other) {
@@ -238,8 +252,21 @@ impl Pool {
             self.subtract_usage(number);
             self.resolve_late(number);
             self.add_usage(number);
+            if !self.costs_fit(number) {
+                self.end(number, Err(Reason::RateLimited), "".into(), context);
+                return;
+            }
         }
         self.consider(number, context);
+    }
+
+    /// Whether no cost of the job exceeds the declared capacity (S62).
+    fn costs_fit(&self, number: JobNumber) -> bool {
+        self.jobs.get(&number).is_none_or(|job| {
+            let interned = self.interned(job);
+            let pool = Pool::pool_name_of(job, &interned);
+            check_capacities(self.launch_options(number), &interned, &pool).is_ok()
+        })
     }
 
     /// Resolves the limits of a job that is first due (S8). It is too late to reject too many
@@ -260,7 +287,8 @@ impl Pool {
             .as_ref()
             .and_then(|event| self.events.get(event));
         let event = event.map(|stored| &stored.event);
-        terms.limits = self.resolve(&unresolved.launch, event, &unresolved.node);
+        let options = self.launch_options(number);
+        terms.limits = self.resolve_for(options, &unresolved.launch, event, &unresolved.node);
         let new = self.spec_number(terms);
         let interned = self.acquire_spec(new);
         let Some(job) = self.jobs.get(&number) else {
@@ -278,8 +306,9 @@ impl Pool {
 }
 
 /// Whether a launch inherits its whole spec from the event.
-fn is_plain(launch: &Launch, event: &Event) -> bool {
+fn is_plain(launch: &Launch, options: &LaunchOptions, event: &Event) -> bool {
     launch.limits.is_empty()
+        && !options.drops_inherited_rates
         && launch.targets.is_none()
         && launch.parent.is_none()
         && launch.executor.is_none()

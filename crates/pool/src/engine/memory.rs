@@ -5,7 +5,7 @@ use crate::model::job::{JobNumber, State};
 use crate::model::limits::within;
 use crate::model::memory::{
     BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, GRACE_S,
-    MemoryUsage, job_bytes,
+    MemoryUsage, job_bytes, options_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::state::Pool;
@@ -105,8 +105,11 @@ impl Pool {
             Some(key) => (0, Some((SharedRow::Params(*key), params_bytes))),
             None => (params_bytes, None),
         };
+        let options = self
+            .options_of(number)
+            .map_or(0, |it| options_bytes(job, it));
         Some(Footprint {
-            own_bytes: job_bytes(job, &spec.terms, &spec.rules) + own_params,
+            own_bytes: job_bytes(job, &spec.terms, &spec.rules) + own_params + options,
             shared: [
                 Some((SharedRow::Spec(job.terms), spec.bytes)),
                 shared_params,

@@ -4,19 +4,28 @@ use crate::engine::definitions::check_count;
 use crate::model::definitions::{OVERRIDES_MAX, Override};
 use crate::model::id::check_scope_name;
 use crate::model::job::ScopeNumber;
-use crate::model::limits::InvalidField;
+use crate::model::limits::{COUNT_MAX, InvalidField, within};
 use crate::model::outcome::{Outcome, Refusal};
+use crate::model::rate::{RateOverride, saturate};
 use crate::model::time::Instant;
 use crate::state::Pool;
 use alloc::format;
 
 impl Pool {
+    /// `large_count` replaces the override's own count (S68).
     pub(crate) fn put_override(
         &mut self,
         name: &str,
         sizes: &Override,
+        large_count: Option<u64>,
     ) -> Result<Outcome, Refusal> {
+        let mut sizes = sizes.clone();
+        sizes.count = large_count.map(|_| 0).or(sizes.count);
         sizes.check(name).map_err(Refusal::Invalid)?;
+        if let Some(count) = large_count {
+            within("count", count, 0, COUNT_MAX).map_err(Refusal::Invalid)?;
+            sizes.count = Some(saturate(count));
+        }
         if let Some(expires_at) = sizes.expires_at
             && expires_at <= self.now()
         {
@@ -27,7 +36,7 @@ impl Pool {
         let known = self.override_of(name).is_some();
         check_count(known, self.index.overrides.len(), OVERRIDES_MAX)?;
         let scope = self.scope_of(name);
-        self.change_override(scope, Some(sizes.clone()));
+        self.change_override(scope, Some(sizes), large_count);
         Ok(Outcome::Done)
     }
 
@@ -35,7 +44,7 @@ impl Pool {
     pub(crate) fn delete_override(&mut self, name: &str) -> Outcome {
         let scope = self.index.scope_names.get(name).copied();
         if let Some(scope) = scope.filter(|_| self.override_of(name).is_some()) {
-            self.change_override(scope, None);
+            self.change_override(scope, None, None);
             self.drop_unused_scope(scope);
         }
         Outcome::Done
@@ -66,7 +75,7 @@ impl Pool {
 
     fn reset_scope(&mut self, scope: ScopeNumber) {
         let (now, row) = (self.now(), self.scopes.get(&scope));
-        let was_open = row.is_some_and(|scope| self.live_window(scope, now).is_some());
+        let was_open = row.is_some_and(|row| self.live_window(scope, row, now).is_some());
         self.close_window(scope);
         self.refresh_rate(scope);
         if was_open {
@@ -82,38 +91,39 @@ impl Pool {
             if at > now {
                 break;
             }
-            self.change_override(scope, None);
+            self.change_override(scope, None, None);
             self.drop_unused_scope(scope);
         }
     }
 
     /// Sets or removes an override, reconfigures the window and wakes its waiters (S33).
-    pub(crate) fn change_override(&mut self, number: ScopeNumber, sizes: Option<Override>) {
-        let now = self.now();
-        let expired = self
-            .scopes
-            .get(&number)
-            .is_some_and(|scope| self.live_window(scope, now).is_none());
-        if expired {
+    fn change_override(
+        &mut self,
+        number: ScopeNumber,
+        sizes: Option<Override>,
+        large_count: Option<u64>,
+    ) {
+        let stamp = self.header.stamp;
+        let Some(scope) = self.scopes.get(&number) else {
+            return;
+        };
+        let mut window = self.live_window(number, scope, stamp.at);
+        if let Some(window) = &mut window {
+            let before = self.rate_override(number, scope);
+            let after = RateOverride::new(sizes.as_ref(), large_count);
+            window.reconfigure(window.settings, before, after, &stamp, &self.history);
+        } else {
             self.close_window(number);
         }
-        let stamp = self.header.stamp;
-        let runs = &mut self.runs;
+        self.large_overrides.remove(&number);
+        if let Some(count) = large_count {
+            self.large_overrides.insert(number, count);
+        }
         let ends_at = sizes.as_ref().and_then(|sizes| sizes.expires_at);
         let is_set = sizes.is_some();
         let before = self.scopes.change(&number, |scope| {
-            let before = core::mem::replace(&mut scope.sizes, sizes);
-            if let Some(window) = &mut scope.window {
-                let settings = window.settings;
-                window.reconfigure(
-                    settings,
-                    before.as_ref(),
-                    scope.sizes.as_ref(),
-                    &stamp,
-                    runs,
-                );
-            }
-            before
+            scope.window = window.map(Into::into);
+            core::mem::replace(&mut scope.sizes, sizes)
         });
         if let Some(ended_at) = before.flatten().and_then(|sizes| sizes.expires_at) {
             self.index.override_ends.remove(&(ended_at, number));

@@ -5,76 +5,89 @@
 
 use crate::engine::context::{ApplyContext, SWEPT_PER_ENTRY_MAX};
 use crate::engine::gates::Blocked;
-use crate::model::job::{JobNumber, ScopeNumber, Ticket};
-use crate::model::job_spec::RateSettings;
+use crate::model::job::{ScopeNumber, Ticket};
 use crate::model::outcome::{RATE_CHECKS_PER_ENTRY_MAX, RateCheck, RateOutcome};
+use crate::model::queue_order::job_of;
+use crate::model::rate::{Rate, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::model::window::{Opening, Window};
+use crate::model::window::Opening;
+use crate::model::window::meter::{Charge, Meter};
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::WakeSource;
 use crate::state::index::interner::InternedSpec;
 
 impl Pool {
-    /// When the scope's rate next allows a start. Without a window, the job's own rate applies,
-    /// which is at least 1 unless overridden to 0.
-    pub(crate) fn rate_opening(&self, scope: ScopeNumber, at: Instant) -> Opening {
-        let Some(scope) = self.scopes.get(&scope) else {
+    /// When the scope's rate next allows a start of this cost. Without a window, the job's own
+    /// rate applies, which fits its cost unless overridden (S62).
+    pub(crate) fn rate_opening(&self, number: ScopeNumber, cost: u64, at: Instant) -> Opening {
+        let Some(scope) = self.scopes.get(&number) else {
             return Opening::Open;
         };
-        match self.live_window(scope, at) {
-            Some(window) => window.opening(scope.sizes.as_ref(), at, &self.runs),
-            None if scope
-                .sizes
-                .as_ref()
-                .is_some_and(|sizes| sizes.count == Some(0)) =>
-            {
-                Opening::Never
-            }
-            None => Opening::Open,
+        let sizes = self.rate_override(number, scope);
+        if sizes.count.is_some_and(|count| count < cost) {
+            return Opening::Never;
+        }
+        let window = self.live_window(number, scope, at);
+        let opening = window.map_or(Opening::Open, |it| {
+            it.opening(cost, sizes, at, &self.history)
+        });
+        opening.not_before(self.backoff_of(number, at))
+    }
+
+    /// The units that the job takes from its pool or one of its buckets. `None` if it has no rate
+    /// in its pool (S34).
+    pub(crate) fn cost_at(&self, it: &Applicant, scope: ScopeNumber) -> Option<u64> {
+        if scope == it.pool && it.interned.pool_rate.is_none() {
+            return None;
+        }
+        let cost = || Some(it.options.as_ref()?.cost_of(&self.scopes.get(&scope)?.name));
+        Some(cost().unwrap_or(1))
+    }
+
+    /// When the job's pool or one of its buckets next allows it to start.
+    pub(crate) fn opening_for(&self, it: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
+        match self.cost_at(it, scope) {
+            Some(cost) => self.rate_opening(scope, cost, at),
+            None => Opening::Open.not_before(self.backoff_of(scope, at)),
         }
     }
 
-    /// Charges one start to the scope's window, opening one if needed.
-    pub(crate) fn take_start(
-        &mut self,
-        number: ScopeNumber,
-        settings: RateSettings,
-        job: JobNumber,
-    ) -> Ticket {
-        let now = self.now();
-        let expired = self
-            .scopes
-            .get(&number)
-            .is_some_and(|scope| scope.window.is_some() && self.live_window(scope, now).is_none());
-        if expired {
-            self.close_window(number);
-        }
+    /// Charges the scope's window, opening one if needed.
+    pub(crate) fn charge(&mut self, number: ScopeNumber, charge: &Charge) -> Ticket {
         let stamp = self.header.stamp;
-        let opening = self.header.last.window + 1;
-        let runs = &mut self.runs;
-        let window = self.scopes.change(&number, |scope| {
-            let sizes = scope.sizes.as_ref();
-            let window = scope
-                .window
-                .get_or_insert_with(|| Window::open(opening, job, settings, sizes, &stamp));
-            window.take(job, settings, sizes, &stamp, runs);
-            window.number
-        });
-        let window = window.unwrap_or_default();
-        self.header.last.window = self.header.last.window.max(window);
-        self.refresh_rate(number);
+        let Some(scope) = self.scopes.get(&number) else {
+            unreachable!("a scope is created before it is charged");
+        };
+        let sizes = self.rate_override(number, scope);
+        let mut window = match self.live_window(number, scope, stamp.at) {
+            Some(window) => window,
+            None => {
+                self.close_window(number);
+                self.header.last.window += 1;
+                Meter::open(self.header.last.window, charge, sizes, &stamp)
+            }
+        };
+        window.charge(charge, sizes, &stamp, &mut self.history);
+        self.store_window(number, window);
         Ticket {
             scope: number,
-            window,
+            window: window.number,
         }
+    }
+
+    pub(crate) fn store_window(&mut self, number: ScopeNumber, window: Meter) {
+        self.scopes
+            .change(&number, |scope| scope.window = Some(window.into()));
+        self.refresh_rate(number);
     }
 
     /// Records a rate decision if recording is enabled (S44).
     pub(crate) fn record_rate_check(
         &self,
         number: ScopeNumber,
-        interned: &InternedSpec,
+        declared: impl FnOnce(&str) -> Option<Rate>,
         outcome: RateOutcome,
         context: &mut ApplyContext,
     ) {
@@ -84,19 +97,15 @@ impl Pool {
         let Some(scope) = self.scopes.get(&number) else {
             return;
         };
-        let rules = &interned.rules;
-        let own = || {
-            let bucket = rules.buckets.iter().find(|it| it.name == scope.name);
-            bucket.map(|bucket| bucket.settings).or(rules.rate)
-        };
-        let window = self.live_window(scope, self.now());
-        let Some(settings) = window.map(|window| window.settings).or_else(own) else {
+        let window = self.live_window(number, scope, self.now());
+        let settings = window.map(|window| window.settings);
+        let Some(settings) = settings.or_else(|| declared(&scope.name)) else {
             return;
         };
-        let settings = settings.under(scope.sizes.as_ref());
+        let settings = settings.under(self.rate_override(number, scope));
         context.checks.push(RateCheck {
             key: scope.name.clone(),
-            count: settings.rate,
+            count: saturate(settings.count),
             window_s: settings.window_s,
             style: settings.style,
             outcome,
@@ -115,37 +124,68 @@ impl Pool {
 
     pub(crate) fn has_rate_waiters(&self, scope: ScopeNumber) -> bool {
         // A parked class is waiting but has no registered representative.
-        self.first_rate_waiter(scope).is_some() || self.index.classes.has_waiters(Gate::Rate(scope))
+        self.first_rate_waiter(scope).is_some()
+            || self.index.classes.has_waiters(Gate::Rate(scope))
+            || self.index.managed.rate_waiters(scope).next().is_some()
     }
 
-    /// The order and pool of the first head that waits for the rate.
+    /// The order and pool of the first unmanaged head that waits for the rate.
     pub(crate) fn first_rate_waiter(&self, scope: ScopeNumber) -> Option<(u64, ScopeNumber)> {
         let all = (scope, 0, ScopeNumber(0))..=(scope, u64::MAX, ScopeNumber(u64::MAX));
         let mut waiters = self.index.rate_waiters.range(all);
         waiters.next().map(|(_, order, pool)| (*order, *pool))
     }
 
-    /// Updates the rate's deadlines, and makes its first waiter a candidate if it is open.
+    /// When a rate opens for the unmanaged head with this order and pool, apart from any hold.
+    fn waiter_opening(&self, scope: ScopeNumber, (order, pool): (u64, ScopeNumber)) -> Opening {
+        // A head without a rate waits at its pool's rate gate during a backoff (S66).
+        let own = (scope == pool).then(|| self.applicant(job_of(order)));
+        match own.flatten() {
+            Some(head) => self.opening_for(&head, scope, self.now()),
+            None => self.rate_opening(scope, 1, self.now()),
+        }
+    }
+
+    /// Unmanaged heads pass a rate only if their order is below the result (S64).
+    pub(crate) fn hold_bound(&self, scope: ScopeNumber) -> Option<u64> {
+        let holder = self.index.managed.rate_holder(scope)?;
+        Some(holder.rank.order_bound())
+    }
+
+    /// Whether a rate admits the unmanaged head with this order and pool now.
+    pub(crate) fn admits_waiter(&self, scope: ScopeNumber, waiter: (u64, ScopeNumber)) -> bool {
+        self.waiter_opening(scope, waiter) == Opening::Open
+            && self.hold_bound(scope).is_none_or(|bound| waiter.0 < bound)
+    }
+
+    /// Updates the rate's deadlines, and wakes the first waiters if it is open for them.
     pub(crate) fn refresh_rate(&mut self, number: ScopeNumber) {
         let Some(scope) = self.scopes.get(&number) else {
             return;
         };
-        let sizes = scope.sizes.as_ref();
-        let expiry = scope
-            .window
-            .as_ref()
-            .and_then(|window| window.expires_at(sizes, &self.runs));
+        let sizes = self.rate_override(number, scope);
+        let window = scope.window.as_ref().map(Meter::from);
+        let expiry = window.and_then(|window| window.expires_at(sizes, &self.history));
         let waiter = self.first_rate_waiter(number);
-        let opening = waiter.map(|_| self.rate_opening(number, self.now()));
-        if let (Some((order, pool)), Some(Opening::Open)) = (waiter, opening) {
+        let waiter_opening = waiter.map(|waiter| self.waiter_opening(number, waiter));
+        if let (Some((order, pool)), Some(Opening::Open)) = (waiter, waiter_opening)
+            && self.hold_bound(number).is_none_or(|bound| order < bound)
+        {
             self.index
                 .candidates
                 .insert((order, pool, WakeSource::Rate(number)));
         }
-        let opening = match opening {
+        let holder = self.index.managed.rate_holder(number);
+        let holder_opening = holder.map(|it| self.opening_for(&it.job, number, self.now()));
+        if let (Some(holder), Some(Opening::Open)) = (holder, holder_opening) {
+            let job = holder.rank.job;
+            self.index.managed.to_recheck.insert(job);
+        }
+        let openings = [waiter_opening, holder_opening].map(|opening| match opening {
             Some(Opening::At(at)) => Some(at),
             _ => None,
-        };
+        });
+        let opening = openings.into_iter().flatten().min();
         let Some(known) = self.index.scopes.get_mut(&number) else {
             return;
         };
@@ -178,7 +218,7 @@ impl Pool {
                 break;
             };
             if let Some(at) = self.first_run(window) {
-                self.runs.remove(&(window, at));
+                self.history.set(window, at, 0);
             }
             // List a window exactly while it has rows, to match an index rebuilt from a snapshot.
             if self.first_run(window).is_none() {
@@ -189,8 +229,8 @@ impl Pool {
 
     /// The time of the window's oldest history row.
     fn first_run(&self, window: u64) -> Option<Instant> {
-        let all = (window, Instant::EPOCH)..=(window, Instant::from_us(i64::MAX));
-        self.runs.range(all).next().map(|((_, at), _)| *at)
+        let first = self.history.first_from(window, Instant::EPOCH);
+        first.map(|(at, _)| at)
     }
 
     /// Wakes the heads whose rate has opened.
@@ -220,7 +260,7 @@ impl Pool {
         context: &mut ApplyContext,
     ) {
         if let Gate::Rate(scope) = blocked.gate {
-            self.record_rate_check(scope, interned, outcome, context);
+            self.record_rate_check(scope, |name| interned.rate_at(name), outcome, context);
         }
     }
 }

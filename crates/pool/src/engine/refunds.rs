@@ -48,7 +48,9 @@ impl Pool {
         }
         if !was_active {
             for ticket in attempt.taken.as_slice() {
-                self.refund_start(*ticket, attempt.at);
+                let scope = self.scopes.get(&ticket.scope);
+                let cost = scope.map_or(0, |it| self.launch_options(number).cost_of(&it.name));
+                self.refund(*ticket, attempt.at, cost);
             }
         }
         Some(attempt)
@@ -83,24 +85,18 @@ impl Pool {
         }
     }
 
-    /// Refunds a start to the window that was charged, if that window is still open (S31).
-    pub(crate) fn refund_start(&mut self, ticket: Ticket, taken_at: Instant) {
+    /// Returns units to the window that was charged, if that window is still open (S31, S65).
+    pub(super) fn refund(&mut self, ticket: Ticket, taken_at: Instant, units: u64) {
         let now = self.now();
         let Some(scope) = self.scopes.get(&ticket.scope) else {
             return;
         };
-        if self
-            .live_window(scope, now)
-            .is_none_or(|window| window.number != ticket.window)
-        {
+        let window = self.live_window(ticket.scope, scope, now);
+        let Some(mut window) = window.filter(|window| window.number == ticket.window) else {
             return;
-        }
-        let runs = &mut self.runs;
-        self.scopes.change(&ticket.scope, |scope| {
-            if let Some(window) = &mut scope.window {
-                window.refund(taken_at, scope.sizes.as_ref(), now, runs);
-            }
-        });
-        self.refresh_rate(ticket.scope);
+        };
+        let sizes = self.rate_override(ticket.scope, scope);
+        window.refund((taken_at, units), sizes, now, &mut self.history);
+        self.store_window(ticket.scope, window);
     }
 }

@@ -1,12 +1,16 @@
 //! Resolves a launch to its job spec and pool, without changing the state (S7, S9).
 
+use crate::engine::reports::unknown_window;
 use crate::model::command::{Executor, Launch, Parent};
 use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
-use crate::model::job::{Job, State};
+use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::{Source, SourcedLimit, Terms, by_precedence};
 use crate::model::limits::{InvalidField, LIMITS_MAX, Limit, LimitKind};
 use crate::model::outcome::Refusal;
+use crate::model::queue_order::order;
+use crate::model::quota::LaunchOptions;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -44,7 +48,7 @@ impl Definition<'_> {
 
 /// A launch with defaults and inherited limits applied.
 pub(crate) struct ResolvedLaunch {
-    pub(crate) interned: InternedSpec,
+    pub(crate) interned: Arc<InternedSpec>,
     pub(crate) priority: i8,
     pub(crate) pool_name: String,
     /// Whether limits are resolved only when the job is due (S8).
@@ -95,16 +99,53 @@ fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Rejects a cost above the declared capacity of its window (S62).
+pub(super) fn check_capacities(
+    options: &LaunchOptions,
+    interned: &InternedSpec,
+    pool: &str,
+) -> Result<(), InvalidField> {
+    for (window, rate) in interned.windows(pool) {
+        let (cost, capacity) = (options.cost_of(window), rate.capacity());
+        if cost > capacity {
+            let allowed = format!("1 to {capacity}, the capacity of that window");
+            return Err(InvalidField::new(window, cost, allowed).under("cost"));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a cost for a window that the job does not use, or that can never fit it (S62).
+fn check_costs(
+    options: &LaunchOptions,
+    interned: &InternedSpec,
+    pool: &str,
+) -> Result<(), InvalidField> {
+    let windows = || interned.windows(pool).map(|(name, _)| name);
+    let mut named = options.costs.iter().map(|cost| &*cost.window);
+    match named.find(|named| windows().all(|window| window != *named)) {
+        Some(unknown) => Err(unknown_window("cost", unknown, windows())),
+        None => check_capacities(options, interned, pool),
+    }
+}
+
+/// Drops the `rate` limits of all places after `last` (S73).
+fn drop_rates_after(last: Source, limits: &mut Vec<SourcedLimit>) {
+    limits.retain(|it| it.source <= last || !matches!(it.limit.kind, LimitKind::Rate(_)));
+}
+
 impl Pool {
     /// Validates a launch against the state, and looks up its event and workflow node.
     pub(super) fn check_launch<'a>(
         &'a self,
         launch: &Launch,
+        options: &LaunchOptions,
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
         let settings = &self.header.settings;
         launch
             .check(settings.params_bytes_max)
+            .and_then(|()| options.check())
             .map_err(Refusal::Invalid)?;
         if self.header.unfinished >= u64::from(settings.unfinished_max) || self.is_memory_full() {
             return Err(Refusal::ClusterFull);
@@ -129,21 +170,42 @@ impl Pool {
     pub(crate) fn resolve_launch(
         &self,
         launch: &Launch,
+        options: &LaunchOptions,
         pending: Option<&PendingSpecs>,
     ) -> Result<ResolvedLaunch, Refusal> {
-        let definition = self.check_launch(launch, pending)?;
+        let definition = self.check_launch(launch, options, pending)?;
         let priority = launch
             .priority
             .or(definition.event.map(|event| event.priority));
-        let terms = Arc::new(self.resolve_spec(launch, &definition)?);
+        let terms = Arc::new(self.resolve_spec(launch, options, &definition)?);
         let interned = InternedSpec::of(terms);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
+        check_costs(options, &interned, &pool_name).map_err(Refusal::Invalid)?;
         Ok(ResolvedLaunch {
-            interned,
+            interned: Arc::new(interned),
             priority: priority.unwrap_or(0),
             pool_name,
             is_late: definition.is_late(launch),
         })
+    }
+
+    /// The job that a launch would create.
+    pub(crate) fn prospect(
+        &self,
+        launch: &Launch,
+        options: &LaunchOptions,
+        resolved: &ResolvedLaunch,
+    ) -> Applicant {
+        let interned = Arc::clone(&resolved.interned);
+        // No scope or spec has number 0, so a new one looks empty.
+        let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
+        let spec = interned.has_own_pool(launch.parent.as_ref()).then(|| {
+            let spec = self.index.interner.find(&interned.terms);
+            spec.unwrap_or_default()
+        });
+        let options = (!options.is_default()).then(|| Arc::new(options.clone()));
+        let order = order(resolved.priority, JobNumber(self.header.last.job + 1));
+        Applicant::new(pool.unwrap_or_default(), interned, options, spec, order)
     }
 
     pub(super) fn definition_of<'a>(
@@ -194,12 +256,13 @@ impl Pool {
     pub(super) fn resolve_spec(
         &self,
         launch: &Launch,
+        options: &LaunchOptions,
         definition: &Definition<'_>,
     ) -> Result<Terms, Refusal> {
         let first_start = definition.is_first_start();
         let Definition { event, node } = definition;
         let node_limits = node.map_or(&[][..], |node| &node.limits);
-        let limits = self.resolve(&launch.limits, *event, node_limits);
+        let limits = self.resolve_for(options, &launch.limits, *event, node_limits);
         if !first_start {
             check_resolved(&limits)?;
         }
@@ -224,6 +287,21 @@ impl Pool {
         })
     }
 
+    /// Like [`Pool::resolve`], for a launch that may drop inherited rates.
+    pub(super) fn resolve_for(
+        &self,
+        options: &LaunchOptions,
+        launch: &[Limit],
+        event: Option<&Event>,
+        node: &[Limit],
+    ) -> Vec<SourcedLimit> {
+        let mut limits = self.resolve(launch, event, node);
+        if options.drops_inherited_rates {
+            drop_rates_after(Source::Launch, &mut limits);
+        }
+        limits
+    }
+
     pub(crate) fn resolve(
         &self,
         launch: &[Limit],
@@ -239,13 +317,17 @@ impl Pool {
             Some(EventKind::Workflow) => &settings.universal_workflow_limits,
             _ => &settings.universal_event_limits,
         };
-        by_precedence(&[
+        let mut limits = by_precedence(&[
             (Source::Launch, launch),
             (Source::Event, event.map_or(&[][..], |event| &event.limits)),
             (Source::Node, node),
             (Source::Category, category),
             (Source::Universal, universal),
-        ])
+        ]);
+        if event.is_some_and(|event| !self.inherits_rates(&event.id)) {
+            drop_rates_after(Source::Event, &mut limits);
+        }
+        limits
     }
 
     /// The name of a job's pool (S9).

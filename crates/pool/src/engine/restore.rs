@@ -8,7 +8,9 @@ use crate::collections::digest::hash_of;
 use crate::collections::sorted::SortedSet;
 use crate::model::format::FORMAT_FIRST;
 use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
+use crate::model::queue::ManagedQueue;
 use crate::model::queue_order::order_of;
+use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Head, Scope, Waits};
 use crate::state::Pool;
 use crate::state::snapshot::Row;
@@ -95,7 +97,7 @@ impl Restore {
                 pool.params.insert(number, params.into_owned());
                 pool.params.seal();
             }
-            Row::Run(window, at, starts) => pool.runs.insert((window, at), starts),
+            Row::Run(window, at, starts) => pool.history.runs.insert((window, at), starts),
             Row::Stretch(class, begin, gate) => pool.segments.insert((class, begin), gate),
             Row::Audit(number, record) => {
                 pool.audit.insert(number, Box::new(record.into_owned()));
@@ -116,6 +118,14 @@ impl Restore {
             Row::KeysRequired(required) => pool.keys_required.insert((), required),
             Row::JobOrigin(number, origin) => pool.job_origins.insert(number, origin),
             Row::ServerOwner(number, owner) => pool.server_owners.insert(number, owner),
+            Row::LargeRun(window, at, units) => pool.history.large_runs.insert((window, at), units),
+            Row::LargeOverride(scope, count) => pool.large_overrides.insert(scope, count),
+            Row::Backoff(scope, until) => pool.insert_backoff(scope, until),
+            Row::JobOptions(number, options) => pool.restore_options(number, options),
+            Row::Throttles(number, count) => pool.throttles.insert(number, count),
+            Row::Queue(key, queue) => pool.queues.insert(key, queue.into_owned()),
+            Row::LastTurn(turn) => pool.last_turn.insert((), turn),
+            Row::NoInheritedRates(event) => pool.events_without_inherited_rates.insert(event, ()),
         }
         Ok(())
     }
@@ -182,9 +192,7 @@ impl Pool {
                 State::Delayed { .. } => known.delayed += 1,
                 _ => {}
             }
-            self.index
-                .members
-                .join(pool, job.terms, &interned.rules, number);
+            self.index.members.join(pool, job.terms, &interned, number);
         }
         match &job.state {
             State::Queued => {}
@@ -212,6 +220,20 @@ impl Pool {
         Ok(())
     }
 
+    /// Moves a queued job with a tenant out of the queue that [`Pool::restore_job`] put it in.
+    fn restore_options(&mut self, number: JobNumber, options: Arc<LaunchOptions>) {
+        self.job_options.insert(number, options);
+        if let Some(job) = self
+            .applicant(number)
+            .filter(|it| it.queue.tenant.is_some())
+            && let Some(known) = self.index.scopes.get_mut(&job.pool)
+            && known.queue.remove(job.order)
+        {
+            known.tenant_jobs.insert(job.order);
+            self.index_tenant_job(&job.queue, job.order, true);
+        }
+    }
+
     /// Registers heads at their gates, and wakes those whose gate is open.
     fn restore_waiting(&mut self) {
         let mut windows = alloc::collections::BTreeSet::new();
@@ -231,6 +253,12 @@ impl Pool {
             }
         }
         self.restore_segments();
+        let managed: Vec<ManagedQueue> = self.queues.iter().map(|(_, it)| it.clone()).collect();
+        for queue in &managed {
+            self.index_head(queue);
+        }
+        // Sets aside the heads that are held back, so that they do not count as leftover work.
+        self.index.managed.lines.next();
         for (scope, _) in &scopes {
             self.refresh_rate(*scope);
         }
@@ -240,7 +268,7 @@ impl Pool {
         }
         let mut dead = SortedSet::default();
         let mut last = None;
-        for ((window, _), _) in self.runs.iter() {
+        for ((window, _), _) in self.history.runs.iter() {
             if last != Some(*window) && !windows.contains(window) {
                 dead.insert(*window);
             }

@@ -24,6 +24,8 @@ impl Pool {
             self.subtract_usage(number);
             self.remove_params(number);
             self.job_origins.remove(&number);
+            self.job_options.remove(&number);
+            self.throttles.remove(&number);
             let Some(job) = self.jobs.remove(&number) else {
                 continue;
             };

@@ -11,6 +11,9 @@
 //! Classes still parked at the end move as a whole. Every head thus ends at the gate that
 //! individual evaluation would have given it.
 //!
+//! Managed heads wait elsewhere (see `managed`), and are merged into the pass by rank. Evaluating
+//! one can open or close any gate, so it first unparks all classes.
+//!
 //! Invariant: if a pass ends with budget left, no waiting head could start.
 //!
 //! Candidates and rechecks of parked classes use up the entry's budget. Segment moves do not, so
@@ -29,6 +32,7 @@ use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::window::Opening;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::WakeSource;
 use crate::state::index::interner::InternedSpec;
 use alloc::sync::Arc;
@@ -40,6 +44,20 @@ struct ParkedClass {
     class: KindNumber,
     open: Gate,
     blocked: Gate,
+    /// Whether a hold blocks it too. Any start may then change the result (S64).
+    is_held: bool,
+    /// The order from which a hold keeps `open` closed.
+    open_until: Option<u64>,
+}
+
+/// The progress of one call to [`Pool::schedule`].
+#[derive(Debug, Default)]
+struct Pass {
+    parked: Vec<ParkedClass>,
+    /// Servers that found no candidate, possibly because its class was parked.
+    idle: Vec<ServerNumber>,
+    /// The order after that of the last unmanaged head evaluated.
+    reached: u64,
 }
 
 /// The effect of a start on the shared gates.
@@ -50,58 +68,6 @@ struct Change {
 }
 
 impl Pool {
-    pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) {
-        let Some(job) = self.jobs.get(&number) else {
-            return;
-        };
-        let order = order_of(number, job);
-        let interned = self.interned(job);
-        let known = self.index.scopes.get_mut(&pool);
-        if known.is_some_and(|known| known.queue.insert(order)) {
-            self.index.queue_ages.add(job);
-            self.index.demand.update(true, &interned, (order, pool));
-        }
-        self.refresh_head(pool);
-    }
-
-    pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
-        let Some(job) = self.jobs.get(&number) else {
-            return;
-        };
-        let order = order_of(number, job);
-        let interned = self.interned(job);
-        let known = self.index.scopes.get_mut(&pool);
-        if known.is_some_and(|known| known.queue.remove(order)) {
-            self.index.queue_ages.remove(job);
-            self.index.demand.update(false, &interned, (order, pool));
-        }
-        self.refresh_head(pool);
-    }
-
-    /// Updates the head after a queue change. A new head is due for evaluation.
-    fn refresh_head(&mut self, pool: ScopeNumber) {
-        let first = self
-            .index
-            .scopes
-            .get(&pool)
-            .and_then(|known| known.queue.first());
-        let head = self.scopes.get(&pool).and_then(|scope| scope.head);
-        if head.map(|head| head.job) == first.map(job_of) {
-            return;
-        }
-        if let Some(head) = head {
-            self.register(pool, head, false);
-        }
-        let head = first.map(|order| Head {
-            job: job_of(order),
-            waits: Waits::Alone(Gate::Due),
-        });
-        self.scopes.change(&pool, |scope| scope.head = head);
-        if let Some(head) = head {
-            self.register(pool, head, true);
-        }
-    }
-
     /// Moves a pool's head to another gate. A shared gate must have just blocked the head, so that
     /// the earlier gates are known to be open.
     pub(crate) fn set_gate(&mut self, pool: ScopeNumber, gate: Gate) {
@@ -181,6 +147,9 @@ impl Pool {
 
     /// Wakes the pool's head if it waits for a slot and one is free.
     pub(crate) fn offer_slot(&mut self, pool: ScopeNumber) {
+        let managed = &mut self.index.managed;
+        let holder = managed.pool_holder(pool).map(|holder| holder.rank.job);
+        managed.to_recheck.extend(holder);
         let Some(scope) = self.scopes.get(&pool) else {
             return;
         };
@@ -213,6 +182,10 @@ impl Pool {
         for pool in alone {
             self.set_gate(pool, Gate::Due);
         }
+        let managed: Vec<JobNumber> = self.index.managed.rate_waiters(scope).collect();
+        for job in managed {
+            self.wake_managed(job);
+        }
     }
 
     /// Wakes the heads that wait for a scope's rate or slots after an override change (S33).
@@ -222,12 +195,18 @@ impl Pool {
         if head.is_some_and(|head| head.waits == Waits::Alone(Gate::Slot)) {
             self.set_gate(scope, Gate::Due);
         }
+        if let Some(holder) = self.index.managed.pool_holder(scope) {
+            self.wake_managed(holder.rank.job);
+        }
     }
 
     /// Makes the first head that fits on the server a candidate. Returns whether there was one.
     pub(crate) fn offer_server(&mut self, number: ServerNumber) -> bool {
-        let server = self.servers.get(&number);
-        let Some((order, pool)) = server.and_then(|it| self.index.fleet.best_fit(it)) else {
+        let Some(server) = self.servers.get(&number) else {
+            return false;
+        };
+        self.index.managed.offer_server(server);
+        let Some((order, pool)) = self.index.fleet.best_fit(server) else {
             return false;
         };
         self.index
@@ -238,38 +217,78 @@ impl Pool {
 
     /// Evaluates candidates until none remain or the entry's budget is spent (S20).
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
-        let mut parked_classes = Vec::new();
-        // Servers that found no candidate, possibly because its class was parked.
-        let mut idle = Vec::new();
-        while context.budget > 0 {
-            let Some(candidate) = self.index.candidates.pop_first() else {
-                break;
-            };
-            let (order, pool, source) = candidate;
-            if self.is_first_at(source, order, pool) {
-                self.visit(context);
-                let starts = context.starts;
-                self.consider_head(pool, job_of(order), context, &mut parked_classes);
-                if context.starts > starts
-                    && !parked_classes.is_empty()
-                    && self.recheck_parked(&mut parked_classes, order, context)
-                {
-                    idle.retain(|server| !self.offer_server(*server));
-                }
+        let mut pass = Pass::default();
+        loop {
+            if self.recheck_holders() {
+                let reached = pass.reached;
+                self.unpark_all(&mut pass, reached);
             }
-            match source {
-                WakeSource::Due => {}
-                WakeSource::Rate(scope) => self.refresh_rate(scope),
-                WakeSource::Server(server) => {
-                    if !self.offer_server(server) {
-                        idle.push(server);
-                    }
-                }
+            if context.budget == 0 {
+                break;
+            }
+            let unmanaged = |pool: &Pool| pool.index.candidates.first().map(|it| it.0);
+            if let Some(rank) = self.index.managed.lines.next()
+                && unmanaged(self).is_none_or(|order| rank.order_bound() <= order)
+            {
+                self.unpark_all(&mut pass, rank.order_bound());
+                self.visit(context);
+                self.consider_managed(rank.job, context);
+            } else if let Some(candidate) = self.index.candidates.pop_first() {
+                self.consider_candidate(candidate, &mut pass, context);
+            } else {
+                break;
             }
         }
-        for parked in parked_classes {
+        for parked in pass.parked {
             self.unpark(parked, None);
         }
+    }
+
+    fn consider_candidate(
+        &mut self,
+        (order, pool, source): (u64, ScopeNumber, WakeSource),
+        pass: &mut Pass,
+        context: &mut ApplyContext,
+    ) {
+        if self.is_first_at(source, order, pool)
+            && let Some(head) = self.applicant(job_of(order))
+        {
+            self.visit(context);
+            pass.reached = order + 1;
+            let starts = context.starts;
+            if let Some(blocked) = self.evaluate_head(&head, context) {
+                pass.parked.extend(self.block_head(&head, blocked));
+            } else if context.starts > starts
+                && !pass.parked.is_empty()
+                && self.recheck_parked(&mut pass.parked, order, context)
+            {
+                pass.idle.retain(|server| !self.offer_server(*server));
+            }
+        }
+        match source {
+            WakeSource::Due => {}
+            WakeSource::Rate(scope) => self.refresh_rate(scope),
+            WakeSource::Server(server) => {
+                if !self.offer_server(server) {
+                    pass.idle.push(server);
+                }
+            }
+        }
+    }
+
+    fn unpark_all(&mut self, pass: &mut Pass, before: u64) {
+        if pass.parked.is_empty() {
+            return;
+        }
+        for parked in pass.parked.drain(..) {
+            self.unpark(parked, Some(before));
+        }
+        pass.idle.retain(|server| !self.offer_server(*server));
+    }
+
+    /// Whether an entry ran out of budget before it had evaluated all heads.
+    pub(crate) fn has_leftover_heads(&self) -> bool {
+        !self.index.candidates.is_empty() || self.index.managed.lines.may_have_next()
     }
 
     fn visit(&mut self, context: &mut ApplyContext) {
@@ -285,9 +304,7 @@ impl Pool {
                 let head = head.filter(|head| head.job == job_of(order));
                 return head.is_some_and(|head| self.gate_of(head) == Gate::Due);
             }
-            WakeSource::Rate(scope) if self.rate_opening(scope, self.now()) != Opening::Open => {
-                None
-            }
+            WakeSource::Rate(scope) if !self.admits_waiter(scope, (order, pool)) => None,
             WakeSource::Rate(scope) => self.first_rate_waiter(scope),
             WakeSource::Server(server) => self
                 .servers
@@ -297,46 +314,39 @@ impl Pool {
         first == Some((order, pool))
     }
 
-    fn consider_head(
+    /// Starts or aborts a head, or returns the gate that it must wait for.
+    pub(super) fn evaluate_head(
         &mut self,
-        pool: ScopeNumber,
-        number: JobNumber,
+        it: &Applicant,
         context: &mut ApplyContext,
-        parked_classes: &mut Vec<ParkedClass>,
-    ) {
-        let Some(job) = self.jobs.get(&number) else {
-            return;
-        };
-        let interned = self.interned(job);
-        if self.event_is_missing(&interned) {
+    ) -> Option<Blocked> {
+        let number = it.number();
+        if self.event_is_missing(&it.interned) {
             self.end(number, Err(Reason::EventMissing), "".into(), context);
-            return;
+            return None;
         }
-        let put_back = job.put_back;
-        match self.check_gates(pool, &interned, context.place(), self.now()) {
+        match self.check_gates(it, context.place(), self.now()) {
             Ok(server) => {
-                self.dequeue(number, pool);
-                self.start(number, pool, &interned, server, context);
+                self.dequeue(number, it.pool);
+                self.start(it, server, context);
+                None
             }
-            Err(
-                blocked @ Blocked {
-                    mode: Some(Mode::Skip),
-                    ..
-                },
-            ) if !put_back => {
+            Err(blocked) if blocked.mode == Some(Mode::Skip) && !it.put_back => {
                 self.header.stats.skipped += 1;
-                self.record_blocked(blocked, &interned, RateOutcome::Skipped, context);
+                self.record_blocked(blocked, &it.interned, RateOutcome::Skipped, context);
                 self.end(number, Err(Reason::RateLimited), "".into(), context);
+                None
             }
             Err(blocked) => {
-                self.record_blocked(blocked, &interned, RateOutcome::Throttled, context);
-                parked_classes.extend(self.block_head(pool, blocked));
+                self.record_blocked(blocked, &it.interned, RateOutcome::Throttled, context);
+                Some(blocked)
             }
         }
     }
 
     /// Moves a lone head to the blocking gate, or parks the head's class.
-    fn block_head(&mut self, pool: ScopeNumber, blocked: Blocked) -> Option<ParkedClass> {
+    fn block_head(&mut self, it: &Applicant, blocked: Blocked) -> Option<ParkedClass> {
+        let pool = it.pool;
         let head = self.scopes.get(&pool)?.head?;
         let Waits::InKind(class) = head.waits else {
             self.count_throttled(blocked.gate, 1);
@@ -349,10 +359,15 @@ impl Pool {
             class,
             open,
             blocked: blocked.gate,
+            is_held: self.first_holder(it).is_some(),
+            open_until: match open {
+                Gate::Rate(scope) => self.hold_bound(scope),
+                Gate::Due | Gate::Slot | Gate::Server => None,
+            },
         })
     }
 
-    fn count_throttled(&mut self, gate: Gate, heads: u64) {
+    pub(super) fn count_throttled(&mut self, gate: Gate, heads: u64) {
         if matches!(gate, Gate::Rate(_)) {
             self.header.stats.throttled += heads;
         }
@@ -391,7 +406,7 @@ impl Pool {
             .as_slice()
             .iter()
             .filter(|ticket| Some(ticket.scope) != job.pool);
-        let blocked = |scope| self.rate_opening(scope, self.now()) != Opening::Open;
+        let blocked = |scope| self.rate_opening(scope, 1, self.now()) != Opening::Open;
         let server = attempt.server.and_then(|server| self.servers.get(&server));
         Some(Change {
             exhausted_bucket: buckets.into_iter().any(|ticket| blocked(ticket.scope)),
@@ -407,7 +422,8 @@ impl Pool {
         change: &Change,
         context: &mut ApplyContext,
     ) -> bool {
-        let Some(class) = self.index.classes.get(parked.class) else {
+        let class = self.index.classes.get(parked.class);
+        let Some(class) = class.filter(|_| !parked.is_held) else {
             return false;
         };
         let interned = Arc::clone(&class.key.interned);
@@ -416,7 +432,7 @@ impl Pool {
             return true;
         }
         self.visit(context);
-        let found = self.check_shared_gates(&interned, 0, self.now());
+        let found = self.check_shared_gates(&interned, None, 0, self.now());
         found.err().map(|blocked| blocked.gate) == Some(parked.blocked)
             && self.is_open_to(parked.open, &interned)
     }
@@ -425,7 +441,7 @@ impl Pool {
     fn is_open_to(&self, gate: Gate, interned: &InternedSpec) -> bool {
         match gate {
             Gate::Due | Gate::Slot => true,
-            Gate::Rate(scope) => self.rate_opening(scope, self.now()) == Opening::Open,
+            Gate::Rate(scope) => self.rate_opening(scope, 1, self.now()) == Opening::Open,
             Gate::Server => self.server_for(interned).is_some(),
         }
     }
@@ -437,7 +453,9 @@ impl Pool {
             class,
             open,
             blocked,
+            ..
         } = parked;
+        let before = before.into_iter().chain(parked.open_until).min();
         let moved = self.move_class(class, open, blocked, before);
         self.count_throttled(blocked, moved);
         self.register_class(class, blocked);

@@ -31,6 +31,7 @@ impl Pool {
         let needed = scope.members > 0
             || scope.window.is_some()
             || scope.sizes.is_some()
+            || self.backoffs.get(&number).is_some()
             || self.has_rate_waiters(number);
         if !needed {
             self.index.scope_names.remove(&*scope.name);

@@ -4,7 +4,9 @@ use crate::engine::context::ApplyContext;
 use crate::model::definitions::Algo;
 use crate::model::job::{Attempt, JobNumber, Note, ScopeNumber, ServerNumber, State, Tickets};
 use crate::model::outcome::{Move, RateOutcome, Standing};
+use crate::model::window::meter::Charge;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -26,27 +28,39 @@ impl Pool {
         }
     }
 
+    /// Charges the job's costs to its pool's window and its buckets, in that order.
+    fn charge_start(&mut self, it: &Applicant) -> Tickets {
+        let charge = |settings, cost| Charge {
+            job: it.number(),
+            is_take: false,
+            settings,
+            cost,
+        };
+        let mut taken = Tickets::default();
+        if let Some((rate, cost)) = it.interned.pool_rate.zip(self.cost_at(it, it.pool)) {
+            taken.push(self.charge(it.pool, &charge(rate, cost)));
+        }
+        for (name, rate) in it.interned.buckets() {
+            let scope = self.scope_of(name);
+            taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
+        }
+        taken
+    }
+
     /// Starts a job whose gates are all open (S12, S13).
     pub(crate) fn start(
         &mut self,
-        number: JobNumber,
-        pool: ScopeNumber,
-        interned: &InternedSpec,
+        it: &Applicant,
         server: Option<ServerNumber>,
         context: &mut ApplyContext,
     ) {
+        let (number, pool, interned) = (it.number(), it.pool, &*it.interned);
         let rules = &interned.rules;
-        let mut taken = Tickets::default();
-        if let Some(settings) = rules.rate {
-            taken.push(self.take_start(pool, settings, number));
-        }
-        for bucket in &rules.buckets {
-            let scope = self.scope_of(&bucket.name);
-            taken.push(self.take_start(scope, bucket.settings, number));
-        }
+        let taken = self.charge_start(it);
         self.header.stats.acquired += taken.as_slice().len() as u64;
         for ticket in taken.as_slice() {
-            self.record_rate_check(ticket.scope, interned, RateOutcome::Acquired, context);
+            let declared = |name: &str| interned.rate_at(name);
+            self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
         }
         let head = self.scopes.change(&pool, |scope| {
             scope.running += 1;

@@ -6,6 +6,7 @@ use crate::model::job::{JobNumber, PutBackCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
 use crate::state::Pool;
+use crate::state::index::managed::Contended;
 use alloc::vec::Vec;
 
 impl Pool {
@@ -15,6 +16,8 @@ impl Pool {
             self.header.stamp = stamp;
         }
         let now = self.now();
+        self.index.managed.contended = Contended::default();
+        self.sweep_backoffs();
         self.sweep_windows();
         self.end_overrides();
         self.sweep_windows();

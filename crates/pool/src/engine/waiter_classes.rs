@@ -9,8 +9,8 @@
 //! each gate, the first head represents the class ([`Pool::register_class`]). A reset or override
 //! makes all its heads at that gate due in the same entry ([`Pool::wake_rate_waiters`]).
 //!
-//! Invariant: a head in a class has its own gates open, and its event exists. A start or override
-//! in its pool ([`Pool::recheck_own_gates`]) or an event deletion ([`Pool::detach_event_heads`])
+//! Invariant: a head in a class has its own gates open, and its event exists. A charge, backoff
+//! or override in its pool ([`Pool::recheck_own_gates`]) or an event deletion ([`Pool::detach_event_heads`])
 //! can break this. The head then waits alone at the same gate until its next evaluation.
 //!
 //! With two or more buckets, a class can have one segment per head, and each moves separately. With
@@ -296,14 +296,8 @@ impl Pool {
         let Some(head) = head.filter(|head| matches!(head.waits, Waits::InKind(_))) else {
             return;
         };
-        let Some(job) = self.jobs.get(&head.job) else {
-            return;
-        };
-        let interned = self.interned(job);
-        if self
-            .check_own_gates(pool, &interned.rules, self.now())
-            .is_err()
-        {
+        let head = self.applicant(head.job);
+        if head.is_some_and(|head| self.check_own_gates(&head, self.now()).is_err()) {
             self.detach_head(pool);
         }
     }

@@ -19,6 +19,7 @@ use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::job_spec::Terms;
 use crate::model::outcome::{Refusal, Standing};
 use crate::model::queue_order::job_of;
+use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::state::Pool;
@@ -95,6 +96,21 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'a>,
     ) -> Result<Rehearsal<'a>, RehearsalError> {
+        let none = LaunchOptions::NONE;
+        let launches: Vec<_> = launches.iter().map(|launch| (*launch, &none)).collect();
+        self.rehearse_with(&launches, at, calendar)
+    }
+
+    /// Like [`Pool::rehearse`], for launches with options.
+    ///
+    /// # Errors
+    /// The batch involves too many jobs and servers.
+    pub fn rehearse_with<'a>(
+        &self,
+        launches: &[(&Launch, &LaunchOptions)],
+        at: Instant,
+        calendar: Calendar<'a>,
+    ) -> Result<Rehearsal<'a>, RehearsalError> {
         let at = at.max(self.now());
         let (touched, is_uncontended) = self.working_set(launches)?;
         let pool = self
@@ -112,11 +128,14 @@ impl Pool {
         Ok(rehearsal)
     }
 
-    fn working_set(&self, launches: &[&Launch]) -> Result<(WorkingSet, bool), RehearsalError> {
+    fn working_set(
+        &self,
+        launches: &[(&Launch, &LaunchOptions)],
+    ) -> Result<(WorkingSet, bool), RehearsalError> {
         let mut touched = WorkingSet::default();
         let mut is_uncontended = self.index.delayed.is_empty();
         let mut before = PendingSpecs::new();
-        for launch in launches {
+        for (launch, options) in launches {
             touched.events.extend(launch.event.clone());
             let parent = launch.parent.as_ref().map(|parent| &*parent.job);
             if let Some(parent) = parent.and_then(|parent| self.number_of_job(parent)) {
@@ -128,7 +147,7 @@ impl Pool {
                 touched.pools.extend(pool);
             }
             // The copy will reject this launch too.
-            let Ok(prospect) = self.resolve_launch(launch, Some(&before)) else {
+            let Ok(prospect) = self.resolve_launch(launch, options, Some(&before)) else {
                 continue;
             };
             let interned = &prospect.interned;
@@ -137,7 +156,12 @@ impl Pool {
             let pool = self.index.scope_names.get(&*prospect.pool_name).copied();
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
+            let queue = self.prospect(launch, options, &prospect).queue;
+            touched
+                .jobs
+                .extend(self.queues.get(&queue).map(|it| it.head));
             self.touch_buckets(interned, &mut touched);
+            self.touch_holders(interned, &mut touched);
             self.touch_servers(interned, &mut touched)?;
             before.insert(launch.id.clone(), Arc::clone(&interned.terms));
         }
@@ -160,6 +184,13 @@ impl Pool {
             self.touch_buckets(&interned, &mut touched);
         }
         Ok((touched, is_uncontended))
+    }
+
+    /// Adds the heads that hold the spec's buckets or servers (S64).
+    fn touch_holders(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
+        let lines = &self.index.managed.lines;
+        let holders = interned.shared.iter().filter_map(|it| lines.holder(it));
+        touched.jobs.extend(holders.map(|holder| holder.job));
     }
 
     /// The existing spec that a launch would share, and so would not add to the memory in use.
@@ -228,14 +259,26 @@ impl Pool {
             let Some(known) = self.index.scopes.get(&pool) else {
                 continue;
             };
-            if known.queue.len().saturating_add(known.running.len()) > ROWS_MAX {
+            if self.waiting_in(pool).saturating_add(known.running.len()) > ROWS_MAX {
                 return Err(RehearsalError::TooLarge);
             }
-            touched.jobs.extend(known.queue.iter().map(job_of));
+            let waiting = || {
+                known
+                    .queue
+                    .iter()
+                    .chain(known.tenant_jobs.iter())
+                    .map(job_of)
+            };
+            touched.jobs.extend(waiting());
             touched.jobs.extend(known.running.iter().map(JobNumber));
-            let head = known.queue.first().map(job_of);
-            if let Some(head) = head.and_then(|head| self.jobs.get(&head)) {
-                self.touch_servers(&self.interned(head), touched)?;
+            let managed = waiting().filter(|job| self.index.managed.get(*job).is_some());
+            let heads = known.queue.first().map(job_of).into_iter().chain(managed);
+            let specs = heads.filter_map(|head| Some(self.jobs.get(&head)?.terms));
+            for spec in specs.collect::<BTreeSet<_>>() {
+                if let Some(interned) = self.index.interner.get(spec) {
+                    self.touch_holders(interned, touched);
+                    self.touch_servers(interned, touched)?;
+                }
             }
         }
         touched.check_size()
@@ -296,9 +339,15 @@ impl Pool {
                 continue;
             };
             let runs = (window, Instant::EPOCH)..(window + 1, Instant::EPOCH);
-            for ((window, at), starts) in self.runs.range(runs) {
+            for ((window, at), starts) in self.history.runs.range(runs.clone()) {
                 restore.push(Row::Run(*window, *at, *starts))?;
             }
+            for ((window, at), units) in self.history.large_runs.range(runs) {
+                restore.push(Row::LargeRun(*window, *at, *units))?;
+            }
+        }
+        for row in self.quota_rows(touched, &scopes) {
+            restore.push(row)?;
         }
         let mut pool = restore.finish_partial();
         self.copy_usage(touched, &mut pool);
@@ -306,6 +355,28 @@ impl Pool {
             pool.set_gate(scope, gate);
         }
         Ok(pool)
+    }
+
+    /// The backoffs, costs, tenants and turns that belong to the copied rows.
+    fn quota_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
+        let mut rows = Vec::from_iter(self.last_turn.get(&()).copied().map(Row::LastTurn));
+        let events = touched.events.iter().filter(|it| !self.inherits_rates(it));
+        rows.extend(events.cloned().map(Row::NoInheritedRates));
+        for &scope in scopes {
+            let count = self.large_overrides.get(&scope);
+            rows.extend(count.map(|count| Row::LargeOverride(scope, *count)));
+            rows.extend(self.backoffs.get(&scope).map(|it| Row::Backoff(scope, *it)));
+        }
+        for &job in &touched.jobs {
+            let options = self.options_of(job).cloned();
+            rows.extend(options.map(|options| Row::JobOptions(job, options)));
+            if let Some(head) = self.index.managed.get(job)
+                && let Some(queue) = self.queues.get(&head.job.queue)
+            {
+                rows.push(Row::Queue(head.job.queue.clone(), Cow::Borrowed(queue)));
+            }
+        }
+        rows
     }
 }
 
@@ -330,7 +401,17 @@ impl Rehearsal<'_> {
     /// # Errors
     /// Returns the rejection that the launch would get.
     pub fn would(&self, launch: &Launch) -> Result<Why<'_>, Refusal> {
-        let mut why = self.pool.would(launch, self.at, self.calendar)?;
+        self.would_with(launch, &LaunchOptions::NONE)
+    }
+
+    /// Like [`Rehearsal::would`], for a launch with options.
+    ///
+    /// # Errors
+    /// Returns the rejection that the launch would get.
+    pub fn would_with(&self, launch: &Launch, options: &LaunchOptions) -> Result<Why<'_>, Refusal> {
+        let mut why = self
+            .pool
+            .would_with(launch, options, self.at, self.calendar)?;
         match &mut why.standing {
             Standing::Starting { server, .. } if self.is_random => *server = None,
             Standing::Starting { .. } => {}
@@ -342,12 +423,25 @@ impl Rehearsal<'_> {
 
     /// Applies a launch to the copy, so that later launches see its effects.
     pub fn launch(&mut self, launch: &Launch) {
+        self.launch_with(launch, &LaunchOptions::NONE);
+    }
+
+    /// Like [`Rehearsal::launch`], for a launch with options.
+    pub fn launch_with(&mut self, launch: &Launch, options: &LaunchOptions) {
         let event = launch.event.as_ref();
         let event = event.and_then(|event| self.pool.events.get(event));
         self.is_random |= event.is_some_and(|it| it.event.algo == Algo::Random);
         // The caller already has the outcome from `would`.
-        self.pool
-            .apply_extra(Command::Launch(Box::new(launch.clone())));
+        let launch = Box::new(launch.clone());
+        self.pool.apply_extra(match options.is_default() {
+            true => Command::Launch(launch),
+            false => Command::LaunchWithOptions {
+                launch,
+                options: Box::new(options.clone()),
+                key: None,
+                trace: None,
+            },
+        });
     }
 
     fn advance_time(&mut self) {

@@ -38,6 +38,8 @@ pub(crate) struct Contender<'a> {
     pub(crate) order: u64,
     /// The due time of a delayed job, which is evaluated after all queued jobs.
     pub(crate) due: Option<Instant>,
+    /// With a cost or tenant, neither launch order nor its own forecast says who goes first.
+    pub(crate) has_options: bool,
 }
 
 impl Pool {
@@ -62,6 +64,10 @@ impl Pool {
         at: Instant,
         until: Instant,
     ) -> bool {
+        if it.has_options || self.queues.len() > 0 {
+            let mut buckets = it.interned.rules.buckets.iter();
+            return buckets.any(|bucket| self.bucket_has_contenders(it.pool, &bucket.name));
+        }
         let buckets = it.interned.rules.buckets.iter();
         let mut demand = buckets.filter_map(|bucket| {
             let demand = self.index.demand.buckets.get(&*bucket.name)?;
@@ -137,12 +143,13 @@ impl Pool {
         let Some(pool) = other.pool else {
             return true;
         };
+        let has_options = it.has_options || self.options_of(number).is_some();
         if pool == it.pool {
             // A later job never overtakes one that waits in the same queue (S17).
-            return it.due.is_some() || order_of(number, other) < it.order;
+            return has_options || it.due.is_some() || order_of(number, other) < it.order;
         }
         let wants = self.interned(other);
-        let ends = !other.put_back && wants.rules.never_waits();
+        let ends = !has_options && !other.put_back && wants.rules.never_waits();
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
             let opens = self.bucket_opens(forecast, &bucket.name, at);
@@ -201,8 +208,8 @@ impl Pool {
         }
         pools.remove(&it.pool);
         let heads = pools.into_iter().filter_map(|pool| {
-            let queue = &self.index.scopes.get(&pool)?.queue;
-            queue.first()
+            let (head, _) = self.first_head(pool)?;
+            Some(order_of(head, self.jobs.get(&head)?))
         });
         let heads: BTreeSet<u64> = heads.collect();
         let heads = heads.into_iter().take(SHOWN_MAX);

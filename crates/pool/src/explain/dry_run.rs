@@ -5,13 +5,12 @@ use crate::explain::prediction::Subject;
 use crate::explain::report::Why;
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::Algo;
-use crate::model::job::JobNumber;
 use crate::model::outcome::{Refusal, Standing};
-use crate::model::queue_order::order;
+use crate::model::quota::LaunchOptions;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
 use crate::state::Pool;
-use crate::state::index::interner::InternedSpec;
+use crate::state::applicant::Applicant;
 
 impl Pool {
     /// Predicts the result of a launch at `at`. For a duplicate launch, returns [`Pool::why`] of
@@ -25,26 +24,33 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Result<Why<'_>, Refusal> {
+        self.would_with(launch, &LaunchOptions::NONE, at, calendar)
+    }
+
+    /// Like [`Pool::would`], for a launch with options.
+    ///
+    /// # Errors
+    /// Returns the rejection that the launch would get.
+    pub fn would_with(
+        &self,
+        launch: &Launch,
+        options: &LaunchOptions,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Result<Why<'_>, Refusal> {
         let at = at.max(self.now());
         if let Some(known) = self.job(&launch.id) {
             return match self.why(&known.job.id, at, calendar) {
-                Some(why) if known.job.fingerprint == launch.fingerprint() => Ok(why),
+                Some(why) if known.job.fingerprint == launch.fingerprint(options) => Ok(why),
                 _ => Err(Refusal::IdConflict),
             };
         }
-        let number = JobNumber(self.header.last.job + 1);
-        let prospect = self.resolve_launch(launch, None)?;
-        let interned = &prospect.interned;
+        let prospect = self.resolve_launch(launch, options, None)?;
         let name = &*prospect.pool_name;
-        let scope = self.index.scope_names.get(name).copied();
         let delay_s = launch.delay_s.filter(|delay_s| *delay_s > 0);
         let mut subject = Subject {
-            // No scope has number 0, so a new pool looks empty.
-            pool: scope.unwrap_or_default(),
+            job: self.prospect(launch, options, &prospect),
             name,
-            interned,
-            order: order(prospect.priority, number),
-            put_back: false,
             gate: Gate::Due,
             due: delay_s.map(|delay_s| at.plus_s(delay_s)),
             at,
@@ -64,7 +70,7 @@ impl Pool {
         };
         let waits = standing == Standing::Queued;
         let mut why = Why::new(standing, Some(name.into()));
-        self.fill_position(&mut why, subject.pool, subject.order, waits);
+        self.fill_position(&mut why, &subject.job, waits);
         if waits && why.behind.is_none() {
             why.waits_for = Some(subject.gate);
         }
@@ -77,9 +83,8 @@ impl Pool {
     /// the tick.
     fn evaluation_time(&self, it: &Subject<'_>) -> Instant {
         let is_tick_due = self.next_deadline().is_some_and(|next| next <= it.at);
-        let queue = self.index.scopes.get(&it.pool).map(|known| &known.queue);
-        let others_wait = queue.is_some_and(|queue| !queue.is_empty())
-            || self.has_queued_contenders(it.pool, it.interned);
+        let others_wait = self.waiting_in(it.job.pool) > 0
+            || self.has_queued_contenders(it.job.pool, &it.job.interned);
         if is_tick_due && others_wait {
             self.now()
         } else {
@@ -89,19 +94,19 @@ impl Pool {
 
     /// The job's status right after admission.
     fn initial_status(&self, it: &mut Subject<'_>) -> Standing {
-        let forecast = self.forecast(it.pool, it.interned, 0, it.at, it.calendar);
+        let forecast = self.forecast(&it.job, 0, it.at, it.calendar);
         let found = match forecast.first_blocked(it.at) {
             Some(blocked) => Err(blocked),
-            None if it.interned.terms.executor == Executor::Caller => Ok(None),
-            None => Ok(self.pick(it.interned, 0)),
+            None if it.job.interned.terms.executor == Executor::Caller => Ok(None),
+            None => Ok(self.pick(&it.job.interned, 0)),
         };
-        let head_blocker = |head: &InternedSpec| self.head_blocker(it, head, it.at);
-        match self.decide_with(it.pool, it.interned, it.order, false, found, head_blocker) {
+        let head_blocker = |head: &Applicant| self.head_blocker(it, head, it.at);
+        match self.decide(&it.job, found, head_blocker) {
             Decision::Start(server) => Standing::Starting {
                 attempt: 1,
                 // The choice of `random` depends on the future log index (S18).
                 server: server
-                    .filter(|_| it.interned.terms.algo != Algo::Random)
+                    .filter(|_| it.job.interned.terms.algo != Algo::Random)
                     .and_then(|server| {
                         let server = self.servers.get(&server)?;
                         Some(server.definition.id.clone())
@@ -113,7 +118,7 @@ impl Pool {
             }
             Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
                 Some(delay_s) => {
-                    (it.put_back, it.due) = (true, Some(it.at.plus_s(delay_s)));
+                    (it.job.put_back, it.due) = (true, Some(it.at.plus_s(delay_s)));
                     Standing::Delayed
                 }
                 None => Standing::Aborted { reason },

@@ -16,11 +16,13 @@ use crate::model::command::Executor;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::{Mode, Style};
 use crate::model::outcome::Reason;
+use crate::model::rate::RateOverride;
 use crate::model::scope::{Gate, Scope};
 use crate::model::time::{Calendar, Instant, Stamp};
-use crate::model::window::{Opening, Window};
+use crate::model::window::Opening;
+use crate::model::window::meter::Meter;
 use crate::state::Pool;
-use crate::state::index::interner::InternedSpec;
+use crate::state::applicant::Applicant;
 use alloc::vec::Vec;
 
 /// The times at which a gate is open.
@@ -36,6 +38,15 @@ impl OpenIntervals {
     /// A gate that stays open once it opens.
     fn always(first: Option<Instant>) -> OpenIntervals {
         OpenIntervals { first, then: None }
+    }
+
+    /// Keeps the gate closed until `from`, or for good if that is `None`.
+    fn not_before(self, from: Option<Instant>) -> OpenIntervals {
+        let later = |at: Option<Instant>| Some(at?.max(from?));
+        OpenIntervals {
+            first: later(self.first),
+            then: self.then.map(|(ends, after)| (ends, later(after))),
+        }
     }
 
     /// The first open time at or after `from`.
@@ -73,6 +84,8 @@ impl OpenIntervals {
 #[derive(Clone, Debug)]
 pub(crate) struct Forecast {
     gates: Vec<(Blocked, OpenIntervals)>,
+    /// The gate that an earlier head holds, and when that head is next woken (S64).
+    hold: Option<(Blocked, Option<Instant>)>,
     /// The event was deleted, so the next evaluation aborts the job (S10).
     event_is_missing: bool,
 }
@@ -89,7 +102,12 @@ pub(crate) enum Prediction {
 impl Forecast {
     pub(crate) fn first_blocked(&self, at: Instant) -> Option<Blocked> {
         let blocked = self.gates.iter().find(|(_, opens)| !opens.is_open(at));
-        blocked.map(|(gate, _)| *gate)
+        let hold = self
+            .hold
+            .filter(|(_, ends)| ends.is_none_or(|ends| at < ends));
+        blocked
+            .map(|(gate, _)| *gate)
+            .or(hold.map(|(gate, _)| gate))
     }
 
     pub(crate) fn event_is_missing(&self) -> bool {
@@ -99,9 +117,12 @@ impl Forecast {
     /// A gate that the job does not use is always open.
     pub(crate) fn opens(&self, gate: Gate) -> OpenIntervals {
         let found = self.gates.iter().find(|(blocked, _)| blocked.gate == gate);
-        found.map_or(OpenIntervals::always(Some(Instant::EPOCH)), |(_, opens)| {
-            *opens
-        })
+        let always = OpenIntervals::always(Some(Instant::EPOCH));
+        let opens = found.map_or(always, |(_, opens)| *opens);
+        match self.hold {
+            Some((held, ends)) if held.gate == gate => opens.not_before(ends),
+            _ => opens,
+        }
     }
 
     /// Predicts the result for a head that waits at `gate`. [`Gate::Due`] means that it is
@@ -160,48 +181,58 @@ impl Pool {
     /// Forecasts a job's gates from `at`, assuming that `starts` jobs in its pool start first.
     pub(crate) fn forecast(
         &self,
-        pool: ScopeNumber,
-        interned: &InternedSpec,
+        it: &Applicant,
         starts: u32,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Forecast {
-        let rules = &interned.rules;
-        let mut gates = Vec::with_capacity(rules.buckets.len() + 3);
-        let slot = self.slot_opens(pool, rules.amount, starts, at);
-        gates.push((
-            Blocked {
-                gate: Gate::Slot,
-                mode: None,
-            },
-            slot,
-        ));
-        let own = rules.rate.map(|_| (pool, rules.mode));
-        let buckets = rules.buckets.iter().filter_map(|bucket| {
-            // An unused bucket has no window, so it is open.
-            let number = self.index.scope_names.get(&*bucket.name)?;
-            Some((*number, Some(bucket.mode)))
+        let buckets = it.interned.rules.buckets.iter();
+        // An unused bucket has no window, so it is open.
+        let buckets = buckets.filter_map(|bucket| self.index.scope_names.get(&*bucket.name));
+        let rates = [&it.pool]
+            .into_iter()
+            .chain(buckets)
+            .copied()
+            .map(Gate::Rate);
+        let server = (it.interned.terms.executor == Executor::Server).then_some(Gate::Server);
+        let gates = [Gate::Slot].into_iter().chain(rates).chain(server);
+        let opens = |job, gate, starts| self.gate_opens(job, gate, starts, at, calendar);
+        let hold = self.first_holder(it).map(|holder| {
+            let gate = holder.status.gate();
+            let ends = opens(&holder.job, gate, 0).next_wakeup(at);
+            (self.blocked_at(it, gate), ends)
         });
-        for (number, mode) in own.into_iter().chain(buckets) {
-            let gate = Gate::Rate(number);
-            gates.push((
-                Blocked { gate, mode },
-                self.rate_opens(number, at, calendar),
-            ));
-        }
-        if interned.terms.executor == Executor::Server {
-            let first = self.server_for(interned).map(|_| at);
-            gates.push((
-                Blocked {
-                    gate: Gate::Server,
-                    mode: None,
-                },
-                OpenIntervals::always(first),
-            ));
-        }
         Forecast {
-            gates,
-            event_is_missing: self.event_is_missing(interned),
+            gates: Vec::from_iter(
+                gates.map(|gate| (self.blocked_at(it, gate), opens(it, gate, starts))),
+            ),
+            hold,
+            event_is_missing: self.event_is_missing(&it.interned),
+        }
+    }
+
+    fn gate_opens(
+        &self,
+        it: &Applicant,
+        gate: Gate,
+        starts: u32,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> OpenIntervals {
+        match gate {
+            Gate::Due => OpenIntervals::always(Some(at)),
+            Gate::Slot => self.slot_opens(it.pool, it.interned.rules.amount, starts, at),
+            Gate::Server => OpenIntervals::always(self.server_for(&it.interned).map(|_| at)),
+            Gate::Rate(number) => match self.cost_at(it, number) {
+                Some(cost) => self.rate_opens(number, cost, at, calendar),
+                None => {
+                    let first = self.opening_for(it, number, at).time(at);
+                    let scope = self.scopes.get(&number);
+                    let ends = scope.and_then(|scope| self.override_ends(scope, at));
+                    let then = ends.map(|ends| (ends, first.max(Some(ends))));
+                    OpenIntervals { first, then }
+                }
+            },
         }
     }
 
@@ -219,7 +250,7 @@ impl Pool {
                 && first < *ends
                 && !is_fixed
             {
-                *after = *ends;
+                *after = self.backoff_of(number, *ends).unwrap_or(*ends);
             }
         }
         loosened
@@ -247,31 +278,27 @@ impl Pool {
         }
     }
 
-    /// When a rate allows one more start.
+    /// When a rate allows a start of this cost.
     pub(crate) fn rate_opens(
         &self,
         number: ScopeNumber,
+        cost: u64,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
         let Some(scope) = self.scopes.get(&number) else {
             return OpenIntervals::always(Some(at));
         };
-        let first = match self.rate_opening(number, at) {
-            Opening::Open => Some(at),
-            Opening::At(opens_at) => Some(opens_at),
-            Opening::Never => None,
-        };
+        let first = self.rate_opening(number, cost, at).time(at);
         let then = self.override_ends(scope, at).map(|ends| {
-            let opens = match self.window_without_override(scope, ends, calendar) {
-                None => Some(ends),
-                Some(window) => match window.opening(None, ends, &self.runs) {
-                    Opening::Open => Some(ends),
-                    Opening::At(opens_at) => Some(opens_at),
-                    Opening::Never => None,
-                },
-            };
-            (ends, opens)
+            let window = self.window_without_override(number, ends, calendar);
+            let opening = window.map_or(Opening::Open, |window| {
+                window.opening(cost, RateOverride::default(), ends, &self.history)
+            });
+            (
+                ends,
+                opening.not_before(self.backoff_of(number, ends)).time(ends),
+            )
         });
         OpenIntervals { first, then }
     }
@@ -285,17 +312,18 @@ impl Pool {
     /// The window just after its override expires, or `None` if it has expired too (S33, S36).
     pub(super) fn window_without_override(
         &self,
-        scope: &Scope,
+        number: ScopeNumber,
         ends: Instant,
         calendar: Calendar<'_>,
-    ) -> Option<Window> {
+    ) -> Option<Meter> {
         let stamp = Stamp {
             at: ends,
             boundaries: calendar(ends),
         };
-        let mut window = self.live_window(scope, ends)?.clone();
-        let settings = window.settings;
-        window.reconfigure(settings, scope.sizes.as_ref(), None, &stamp, &self.runs);
-        (!window.is_expired(None, ends, &self.runs)).then_some(window)
+        let scope = self.scopes.get(&number)?;
+        let (before, after) = (self.rate_override(number, scope), RateOverride::default());
+        let mut window = self.live_window(number, scope, ends)?;
+        window.reconfigure(window.settings, before, after, &stamp, &self.history);
+        (!window.is_expired(after, ends, &self.history)).then_some(window)
     }
 }

@@ -9,8 +9,8 @@ use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::model::window::overrides_rate;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -21,7 +21,8 @@ const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
 
 impl Pool {
     pub(super) fn gate_views(&self, it: &Subject<'_>, forecast: &Forecast) -> Vec<GateView<'_>> {
-        let rules = &it.interned.rules;
+        let Applicant { pool, interned, .. } = &it.job;
+        let rules = &interned.rules;
         let over_time = |gate, what| {
             let opens_at = forecast.opens(gate).next(it.at);
             GateView {
@@ -30,11 +31,23 @@ impl Pool {
                 what,
             }
         };
-        let slot = self.slot_of(it.pool, rules.amount);
+        let slot = self.slot_of(*pool, rules.amount);
         let mut gates = Vec::from([over_time(Gate::Slot, slot)]);
+        let own = Gate::Rate(*pool);
         if let Some(settings) = rules.rate {
             let rate = self.rate_of(it.name, rules.mode, settings.rate, it.at);
-            gates.push(over_time(Gate::Rate(it.pool), rate));
+            gates.push(over_time(own, rate));
+        } else if !forecast.opens(own).is_open(it.at) {
+            // A backoff or a hold blocks jobs without a rate too (S64, S66).
+            let rate = What::Rate {
+                name: it.name.into(),
+                mode: None,
+                window: None,
+                max: 0,
+                sizes: None,
+                ahead: Vec::new(),
+            };
+            gates.push(over_time(own, rate));
         }
         for bucket in &rules.buckets {
             // No scope has number 0, so an unused bucket looks open.
@@ -45,8 +58,8 @@ impl Pool {
                 self.bucket_of(bucket, forecast, it),
             ));
         }
-        if it.interned.terms.executor == Executor::Server {
-            gates.push(over_time(Gate::Server, self.servers_of(it.interned)));
+        if interned.terms.executor == Executor::Server {
+            gates.push(over_time(Gate::Server, self.servers_of(interned)));
         }
         gates
     }
@@ -79,7 +92,7 @@ impl Pool {
             mode,
             window: window.map(Box::new),
             max,
-            sizes: sizes.filter(|sizes| overrides_rate(Some(sizes))),
+            sizes: sizes.filter(|_| self.named_rate_override(name).is_set()),
             ahead: Vec::new(),
         }
     }

@@ -13,22 +13,20 @@ use crate::engine::gates::Blocked;
 use crate::explain::contention::Contender;
 use crate::explain::forecast::{Forecast, Prediction};
 use crate::explain::report::Why;
-use crate::model::job::ScopeNumber;
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::{Reason, Standing};
-use crate::model::queue_order::job_of;
+use crate::model::queue::QueueOwner;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
 use crate::state::Pool;
-use crate::state::index::interner::InternedSpec;
+use crate::state::applicant::Applicant;
+use crate::state::index::managed::Status;
 
 /// The real or hypothetical job to predict for, as of `at`.
 pub(super) struct Subject<'a> {
-    pub(super) pool: ScopeNumber,
+    pub(super) job: Applicant,
+    /// The name of its pool.
     pub(super) name: &'a str,
-    pub(super) interned: &'a InternedSpec,
-    pub(super) order: u64,
-    pub(super) put_back: bool,
     /// The gate that the job waits for, if it is the head.
     pub(super) gate: Gate,
     /// The due time, if the job is delayed.
@@ -40,16 +38,17 @@ pub(super) struct Subject<'a> {
 impl Subject<'_> {
     pub(super) fn contender(&self) -> Contender<'_> {
         Contender {
-            pool: self.pool,
-            interned: self.interned,
-            order: self.order,
+            pool: self.job.pool,
+            interned: &self.job.interned,
+            order: self.job.order,
             due: self.due,
+            has_options: self.job.options.is_some(),
         }
     }
 
     /// Returns `None` if this reason is not retried (S49).
     pub(super) fn first_retry_delay_s(&self, reason: Reason) -> Option<u64> {
-        let retry = self.interned.rules.retry?;
+        let retry = self.job.interned.rules.retry?;
         let (_, delay_s) = next_retry(0, retry, Err(reason))?;
         Some(delay_s)
     }
@@ -60,16 +59,16 @@ impl Pool {
     pub(super) fn head_blocker(
         &self,
         it: &Subject<'_>,
-        head: &InternedSpec,
+        head: &Applicant,
         at: Instant,
     ) -> Option<Blocked> {
-        let forecast = self.forecast(it.pool, head, 0, it.at, it.calendar);
+        let forecast = self.forecast(head, 0, it.at, it.calendar);
         forecast.first_blocked(at)
     }
 
     /// Fills in the gates and the predicted start or abort.
     pub(super) fn fill_prediction<'a>(&'a self, why: &mut Why<'a>, it: &Subject<'_>) {
-        let forecast = self.forecast(it.pool, it.interned, 0, it.at, it.calendar);
+        let forecast = self.forecast(&it.job, 0, it.at, it.calendar);
         why.gates = self.gate_views(it, &forecast);
         match why.standing {
             Standing::Starting { .. } => {
@@ -82,9 +81,15 @@ impl Pool {
             }
         }
         why.event_is_missing = forecast.event_is_missing();
+        if self.takes_turns(it) {
+            // Other heads decide when this one is evaluated, so only its own gates bound the time.
+            let from = it.due.map_or(it.at, |due| due.max(it.at));
+            why.earliest = self.optimistic(&forecast).all_open(from);
+            return;
+        }
         let predict = |forecast: &Forecast| match it.due {
             Some(due) => self.predict_when_due(forecast, it, due.max(it.at)),
-            None => Some(forecast.predict(it.at, it.gate, it.put_back)),
+            None => Some(forecast.predict(it.at, it.gate, it.job.put_back)),
         };
         let is_followed = it.due.is_some() || why.behind.is_none();
         let Some(predicted) = is_followed.then(|| predict(&forecast)).flatten() else {
@@ -102,7 +107,8 @@ impl Pool {
         };
         match predicted {
             Prediction::Starts(at) => {
-                why.is_exact = is_certain(at) && !self.servers_are_contested(it.pool, it.interned);
+                why.is_exact =
+                    is_certain(at) && !self.servers_are_contested(it.job.pool, &it.job.interned);
                 let sooner = match predict(&self.optimistic(&forecast)) {
                     Some(Prediction::Starts(sooner)) if !why.is_exact => sooner.min(at),
                     _ => at,
@@ -114,6 +120,21 @@ impl Pool {
             }
             Prediction::Waits => {}
         }
+    }
+
+    /// Whether managed heads of other queues share the job's pool, queue or gates (S64, S69).
+    fn takes_turns(&self, it: &Subject<'_>) -> bool {
+        let Subject { job, .. } = it;
+        let in_queue = self.jobs_in(&job.queue).map_or(0, |jobs| jobs.len());
+        let is_queued = self.jobs.get(&job.number()).is_some() && it.due.is_none();
+        let has_neighbours = match job.queue.owner {
+            QueueOwner::Pool(pool) => self.waiting_in(pool) > in_queue,
+            QueueOwner::Spec(_) => in_queue > usize::from(is_queued),
+        };
+        let head = self.index.managed.get(job.number());
+        has_neighbours
+            || self.first_holder(job).is_some()
+            || head.is_some_and(|head| head.status == Status::Due)
     }
 
     /// Predicts admission at `due`, assuming an unchanged queue (S16). Returns `None` if the job
@@ -129,34 +150,27 @@ impl Pool {
         }
         let found = forecast.first_blocked(due).map_or(Ok(None), Err);
         let mut is_reason_known = true;
-        let head_blocker = |head: &InternedSpec| {
+        let head_blocker = |head: &Applicant| {
             // Competing jobs may close a different gate by then.
-            let mut both = [head, it.interned].into_iter();
-            is_reason_known = !both.any(|interned| {
+            let mut both = [head, &it.job].into_iter();
+            is_reason_known = !both.any(|job| {
                 let wants = Contender {
-                    interned,
+                    interned: &job.interned,
+                    has_options: job.options.is_some(),
                     ..it.contender()
                 };
-                self.has_queued_contenders(it.pool, interned)
+                self.has_queued_contenders(it.job.pool, &job.interned)
                     || self.has_delayed_contenders(wants, forecast, it.at, due)
             });
             self.head_blocker(it, head, due)
         };
-        match self.decide_with(
-            it.pool,
-            it.interned,
-            it.order,
-            it.put_back,
-            found,
-            head_blocker,
-        ) {
+        match self.decide(&it.job, found, head_blocker) {
             Decision::Start(_) => Some(Prediction::Starts(due)),
             Decision::Queue(blocked) => {
-                let queue = self.index.scopes.get(&it.pool).map(|known| &known.queue);
-                let first = queue.and_then(|queue| queue.first());
+                let first = self.jobs_in(&it.job.queue).and_then(|jobs| jobs.first());
                 let gate = blocked.map_or(Gate::Due, |blocked| blocked.gate);
-                let is_first = first.is_none_or(|first| first > it.order);
-                is_first.then(|| forecast.predict(due, gate, it.put_back))
+                let is_first = first.is_none_or(|first| first > it.job.order);
+                is_first.then(|| forecast.predict(due, gate, it.job.put_back))
             }
             Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
                 // The job is retried, but time alone provides no server.
@@ -175,17 +189,15 @@ impl Pool {
     /// The earliest time that the head leaves the queue, and the slots that it takes (0 or 1).
     /// Returns `None` if there is no head or it waits indefinitely.
     fn head_leaves(&self, it: &Subject<'_>) -> Option<(Instant, u32)> {
-        let head = self.scopes.get(&it.pool)?.head?;
-        let job = self.jobs.get(&head.job)?;
-        let interned = self.interned(job);
-        let forecast = self.forecast(it.pool, &interned, 0, it.at, it.calendar);
-        let gate = self.gate_of(head);
-        let is_skipped = !job.put_back && interned.rules.skips();
+        let (head, gate) = self.head_of(&it.job.queue)?;
+        let job = self.applicant(head)?;
+        let forecast = self.forecast(&job, 0, it.at, it.calendar);
+        let is_skipped = !job.put_back && job.interned.rules.skips();
         if (is_skipped || forecast.event_is_missing()) && self.others_fall_due(it) {
             // A delayed job may overtake the head or use its rate, and so abort it at any time.
             return Some((it.at, 0));
         }
-        if !job.put_back && self.may_be_skipped(it.pool, &interned) {
+        if !job.put_back && self.may_be_skipped(job.pool, &job.interned) {
             // Other jobs may exhaust a `skip` bucket before the head's next evaluation.
             return forecast.opens(gate).next_wakeup(it.at).map(|at| (at, 0));
         }
@@ -198,7 +210,7 @@ impl Pool {
 
     /// Whether any other job is delayed.
     fn others_fall_due(&self, it: &Subject<'_>) -> bool {
-        let own = job_of(it.order);
+        let own = it.job.number();
         let mut first = self.index.delayed.iter().take(2);
         first.any(|(_, number)| *number != own)
     }
@@ -206,7 +218,7 @@ impl Pool {
     /// A lower bound for a job behind the head, which must leave first and may take a slot.
     fn earliest_behind_head(&self, it: &Subject<'_>) -> Option<Instant> {
         let (leaves_at, starts) = self.head_leaves(it)?;
-        let forecast = self.forecast(it.pool, it.interned, starts, it.at, it.calendar);
+        let forecast = self.forecast(&it.job, starts, it.at, it.calendar);
         self.optimistic(&forecast)
             .all_open(it.due.map_or(leaves_at, |due| due.max(leaves_at)))
     }

@@ -1,13 +1,15 @@
 //! The times behind the `Retry-After` and `RateLimit` headers.
 
 use crate::explain::contention::Contender;
-use crate::model::definitions::Override;
+use crate::model::id::bucket_name;
+use crate::model::quota::Take;
+use crate::model::rate::RateOverride;
 use crate::model::time::{Calendar, Instant};
 use crate::state::Pool;
 
 impl Pool {
     /// The first time at or after `at` when the scope's rate allows a start, if only time passes.
-    /// Accounts for override expiry. Returns `None` if a permanent override blocks the rate.
+    /// Accounts for backoffs and override expiry. Returns `None` if a permanent override blocks the rate.
     #[must_use]
     pub fn rate_opens_at(
         &self,
@@ -17,9 +19,28 @@ impl Pool {
     ) -> Option<Instant> {
         let at = at.max(self.now());
         match self.index.scope_names.get(name) {
-            Some(number) => self.rate_opens(*number, at, calendar).next(at),
+            Some(number) => self.rate_opens(*number, 1, at, calendar).next(at),
             None => Some(at),
         }
+    }
+
+    /// The time at which a take would succeed: `at` or the state's timestamp if it would now, and
+    /// otherwise a lower bound. Returns `None` if a permanent override blocks it (S72).
+    #[must_use]
+    pub fn take_opens_at(
+        &self,
+        take: &Take,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Instant> {
+        let at = at.max(self.now());
+        let Some(number) = self.index.scope_names.get(&*bucket_name(&take.limit.key)) else {
+            return Some(at);
+        };
+        let holder = self.index.managed.rate_holder(*number);
+        let held = holder.and_then(|holder| self.cost_at(&holder.job, *number));
+        let opens = |cost, from| self.rate_opens(*number, cost, at, calendar).next(from);
+        opens(take.cost, held.map_or(Some(at), |held| opens(held, at))?)
     }
 
     /// When the scope's rate is fully replenished, if only time passes. Returns `None` if it
@@ -32,23 +53,23 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
         let at = at.max(self.now());
-        let scope = self.scopes.get(self.index.scope_names.get(name)?)?;
-        let is_closed = |sizes: &Override| sizes.count == Some(0);
-        let closed = scope.sizes.as_ref().is_some_and(is_closed);
-        let window = self.live_window(scope, at);
+        let number = *self.index.scope_names.get(name)?;
+        let scope = self.scopes.get(&number)?;
+        let sizes = self.rate_override(number, scope);
+        let closed = sizes.count == Some(0);
+        let window = self.live_window(number, scope, at);
         if window.is_none() && !closed {
             return None;
         }
-        let sizes = scope.sizes.as_ref();
         let whole = window.filter(|_| !closed);
-        let whole = whole.and_then(|window| window.replenished_at(sizes, &self.runs));
+        let whole = whole.and_then(|window| window.replenished_at(sizes, &self.history));
         let Some(ends) = self.override_ends(scope, at) else {
             return whole;
         };
         whole.filter(|whole| *whole <= ends).or_else(|| {
-            match self.window_without_override(scope, ends, calendar) {
+            match self.window_without_override(number, ends, calendar) {
                 None => Some(ends),
-                Some(window) => window.replenished_at(None, &self.runs),
+                Some(window) => window.replenished_at(RateOverride::default(), &self.history),
             }
         })
     }
@@ -66,14 +87,11 @@ impl Pool {
         let shared = Some(&*name).filter(|name| !name.starts_with("job:"));
         let pool = shared.and_then(|name| self.index.scope_names.get(name));
         let pool = pool.copied().unwrap_or_default();
-        let queue = self.index.scopes.get(&pool).map(|known| &known.queue);
-        if queue.is_some_and(|queue| queue.first().is_some()) {
+        if self.waiting_in(pool) > 0 || self.has_queued_contenders(pool, &interned) {
             return None;
         }
-        if self.has_queued_contenders(pool, &interned) {
-            return None;
-        }
-        let forecast = self.forecast(pool, &interned, 0, at, calendar);
+        let relaunch = self.applicant_in(pool, number, job);
+        let forecast = self.forecast(&relaunch, 0, at, calendar);
         let admits = forecast.admits_from(at, interned.rules.queue.is_some());
         let wants = Contender {
             pool,
@@ -81,6 +99,7 @@ impl Pool {
             // Jobs that are due by then precede a new launch.
             order: u64::MAX,
             due: None,
+            has_options: relaunch.options.is_some(),
         };
         admits.filter(|admits| !self.has_delayed_contenders(wants, &forecast, at, *admits))
     }

@@ -5,11 +5,12 @@
 
 use crate::explain::prediction::Subject;
 use crate::explain::report::Why;
-use crate::model::job::{ScopeNumber, State};
-use crate::model::queue_order::{job_of, order_of};
+use crate::model::job::State;
+use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 
 impl Pool {
     /// Explains a job's status as of `at`, or the state's timestamp if that is later.
@@ -34,14 +35,11 @@ impl Pool {
             why.earliest = due;
             return Some(why);
         };
-        let order = order_of(number, job);
-        self.fill_position(&mut why, pool, order, due.is_none());
+        let job = self.applicant_in(pool, number, job);
+        self.fill_position(&mut why, &job, due.is_none());
         let subject = Subject {
-            pool,
+            job,
             name: &name,
-            interned: &interned,
-            order,
-            put_back: job.put_back,
             gate: why.waits_for.unwrap_or(Gate::Due),
             due,
             at,
@@ -52,27 +50,20 @@ impl Pool {
     }
 
     /// Fills in the queue position and the head.
-    pub(super) fn fill_position<'a>(
-        &'a self,
-        why: &mut Why<'a>,
-        pool: ScopeNumber,
-        place: u64,
-        waits: bool,
-    ) {
-        let Some(known) = self.index.scopes.get(&pool) else {
-            why.position = waits.then_some(0);
-            return;
-        };
-        if waits {
-            why.position = Some(known.queue.rank(place) as u64);
-        }
-        let first = known.queue.first().filter(|first| *first < place);
+    pub(super) fn fill_position<'a>(&'a self, why: &mut Why<'a>, it: &Applicant, waits: bool) {
+        let queue = self.jobs_in(&it.queue);
+        why.position = waits.then(|| queue.map_or(0, |jobs| jobs.rank(it.order) as u64));
+        let first = queue.and_then(|jobs| jobs.first());
         why.behind = first
-            .and_then(|it| self.jobs.get(&job_of(it)))
+            .filter(|first| *first < it.order)
+            .and_then(|first| self.jobs.get(&job_of(first)))
             .map(|job| &*job.id);
-        let head = self.scopes.get(&pool).and_then(|scope| scope.head);
-        why.waits_for = head
-            .filter(|head| head.job == job_of(place))
-            .map(|head| self.gate_of(head));
+        let head = self
+            .head_of(&it.queue)
+            .filter(|(job, _)| *job == it.number());
+        why.waits_for = head.map(|(job, gate)| {
+            let managed = &self.index.managed;
+            managed.get(job).map_or(gate, |it| managed.awaited_gate(it))
+        });
     }
 }

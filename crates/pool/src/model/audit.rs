@@ -61,6 +61,7 @@ pub enum Action {
     Transfer,
     CreateKey,
     RevokeKey,
+    ClearBackoff,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -131,6 +132,7 @@ pub enum Field {
     CapacityKeys,
     Server,
     KeysRequired,
+    InheritRates,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

@@ -9,6 +9,7 @@
 use crate::model::access::ApiKey;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::limits::Limit;
+use crate::model::quota::{LaunchOptions, Report, Take};
 use crate::model::time::Stamp;
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
@@ -234,6 +235,64 @@ pub enum Command {
         server: Box<str>,
         /// The key's id.
         key: Arc<str>,
+    },
+    /// [`Command::LaunchWith`] with costs, a tenant or fewer rates (S62, S69, S73). Since format 2.
+    LaunchWithOptions {
+        /// The request.
+        launch: Box<Launch>,
+        /// Its options.
+        options: Box<LaunchOptions>,
+        /// The id of the sender's API key.
+        key: Option<Arc<str>>,
+        /// The sender's trace context.
+        trace: Option<TraceContext>,
+    },
+    /// [`Command::Completed`] with actual costs or a throttle (S65, S67). Since format 2.
+    CompletedWithReport {
+        /// The job.
+        job: Box<str>,
+        /// The attempt that ended.
+        attempt: u32,
+        /// The exit code; 0 means success.
+        code: i32,
+        /// The executor's message, truncated to [`DESCRIPTION_BYTES_MAX`].
+        description: Box<str>,
+        /// The sender, if it is a worker.
+        from: Option<Holder>,
+        /// The costs and the throttle.
+        report: Box<Report>,
+    },
+    /// Starts or extends a backoff (S66). Since format 2.
+    BackOff {
+        /// The pool or bucket.
+        scope: Box<str>,
+        /// The duration in seconds.
+        for_s: u64,
+    },
+    /// Ends a backoff, if there is one (S66). Since format 2.
+    ClearBackoff {
+        /// The pool or bucket.
+        scope: Box<str>,
+    },
+    /// Charges a bucket without a job (S72). Since format 2.
+    Take(Box<Take>),
+    /// [`Command::PutEvent`] with a choice of inherited rates (S73). Since format 2.
+    PutEventWith {
+        /// The definition.
+        event: Box<Event>,
+        /// The required current revision; 0 means create only.
+        if_revision: Option<u64>,
+        /// Whether the `rate` limits of later places in S7 apply.
+        inherit_rates: bool,
+    },
+    /// [`Command::PutOverride`] with a count of up to 10^12 (S68). Since format 2.
+    PutLargeOverride {
+        /// The pool or bucket.
+        scope: Box<str>,
+        /// The override. Its own count is ignored.
+        sizes: Override,
+        /// The count.
+        count: u64,
     },
 }
 

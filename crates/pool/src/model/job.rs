@@ -6,6 +6,7 @@
 use crate::model::command::Parent;
 use crate::model::limits::Limit;
 use crate::model::outcome::Reason;
+use crate::model::quota::Settlement;
 use crate::model::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -315,7 +316,7 @@ pub enum Note {
         /// The attempt number.
         attempt: u32,
     },
-    /// The attempt was refunded and the job requeued.
+    /// The attempt ended and the job was requeued.
     PutBack {
         /// The attempt number.
         attempt: u32,
@@ -343,6 +344,15 @@ pub enum Note {
     Exited {
         /// The exit code.
         code: i32,
+    },
+    /// The executor reported an actual cost (S65). Since format 2.
+    Settled(Box<Settlement>),
+    /// The executor reported on a window that the job does not use (S65). Since format 2.
+    UnknownWindow(Box<str>),
+    /// The executor reported that it was throttled (S67). Since format 2.
+    Throttled {
+        /// The backoff, in seconds.
+        retry_after_s: u64,
     },
 }
 
@@ -388,6 +398,8 @@ pub enum PutBackCause {
     ServerOffline,
     /// The server is draining.
     ServerDraining,
+    /// The attempt was throttled (S67). Since format 2.
+    Throttled,
 }
 
 /// A limit mismatch between two jobs in a pool (S35).

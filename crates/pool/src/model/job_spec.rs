@@ -10,6 +10,7 @@ use crate::model::limits::{
     Align, JobLimit, Limit, LimitKind, Mode, RETRY_DELAY_S_MAX, RateLimit, Style,
 };
 use crate::model::outcome::Reason;
+use crate::model::rate::{Rate, saturate};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -57,7 +58,7 @@ pub struct Terms {
     pub on_start: Option<Box<StartAction>>,
 }
 
-/// The settings of a rate, as declared (S26).
+/// The settings of a rate, as declared (S26). Counts saturate; [`Rate`] has them in full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RateSettings {
     /// Maximum starts, or tokens refilled, per window.
@@ -117,11 +118,6 @@ pub struct Retry {
     pub backoff: u64,
 }
 
-/// Narrows a number that validation has already bounded far below `u32::MAX`.
-fn bounded(number: u64) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
-}
-
 impl Rules {
     /// Whether any of the job's rates aborts it when exhausted (S16).
     pub(crate) fn skips(&self) -> bool {
@@ -159,35 +155,26 @@ impl Rules {
                     rules.buckets.push(Bucket::of(rate));
                     queueable = true;
                 }
-                LimitKind::Time(time) => rules.time_s = Some(bounded(time.duration)),
+                LimitKind::Time(time) => rules.time_s = Some(saturate(time.duration)),
                 LimitKind::Retry(retry) => {
                     rules.retry = Some(Retry {
-                        amount: bounded(retry.amount),
+                        amount: saturate(retry.amount),
                         delay_s: retry.duration,
                         backoff: retry.backoff.unwrap_or(1),
                     });
                 }
             }
         }
-        rules.queue = queue.filter(|_| queueable).map(bounded);
+        rules.queue = queue.filter(|_| queueable).map(saturate);
         rules
     }
 
     fn take_job(&mut self, job: &JobLimit) {
-        self.amount = bounded(job.amount);
+        self.amount = saturate(job.amount);
         self.mode = job.mode;
-        self.weight = bounded(job.weight.unwrap_or(1));
+        self.weight = saturate(job.weight.unwrap_or(1));
         self.cap_key = job.cap_key.clone().filter(|key| !key.is_empty());
-        self.rate = job
-            .window
-            .filter(|_| job.rate > 0)
-            .map(|window| RateSettings {
-                rate: bounded(job.rate),
-                window_s: bounded(window),
-                style: job.style.unwrap_or_default(),
-                align: job.align.unwrap_or_default(),
-                burst: bounded(job.burst.unwrap_or(job.rate)),
-            });
+        self.rate = Rate::of_pool(job).map(Rate::narrow);
     }
 }
 
@@ -195,13 +182,7 @@ impl Bucket {
     fn of(rate: &RateLimit) -> Bucket {
         Bucket {
             name: bucket_name(&rate.key),
-            settings: RateSettings {
-                rate: bounded(rate.count),
-                window_s: bounded(rate.per_seconds),
-                style: rate.style.unwrap_or_default(),
-                align: Align::Utc,
-                burst: bounded(rate.burst.unwrap_or(rate.count)),
-            },
+            settings: Rate::of_bucket(rate).narrow(),
             mode: rate.mode.unwrap_or(Mode::Skip),
         }
     }

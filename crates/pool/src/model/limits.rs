@@ -15,10 +15,13 @@ use serde::{Deserialize, Serialize};
 /// Maximum concurrency or queue limit.
 pub const AMOUNT_MAX: u64 = 10_000_000;
 
-/// Maximum rate or burst.
+/// Maximum rate, burst or cost.
+pub const COUNT_MAX: u64 = 1_000_000_000_000;
+
+/// Maximum rate or burst in format 1.
 pub const RATE_MAX: u64 = 1_000_000;
 
-/// Maximum rate of a sliding window, which stores its history.
+/// Maximum rate of a sliding window in format 1, and the units that are timed exactly (S63).
 pub const SLIDING_RATE_MAX: u64 = 100_000;
 
 /// Maximum window length in seconds: seven days.
@@ -109,6 +112,24 @@ impl LimitKind {
             (LimitKind::Rate(one), LimitKind::Rate(two)) => one.key == two.key,
             (one, two) => core::mem::discriminant(one) == core::mem::discriminant(two),
         }
+    }
+
+    /// The field, value and bound of a count that is too large for format 1.
+    pub(crate) fn large_count(&self) -> Option<(&'static str, u64, u64)> {
+        let (field, count, style, burst) = match self {
+            LimitKind::Job(job) => ("rate", job.rate, job.style, job.burst),
+            LimitKind::Rate(rate) => ("count", rate.count, rate.style, rate.burst),
+            LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => return None,
+        };
+        let most = match style {
+            Some(Style::Sliding) => SLIDING_RATE_MAX,
+            _ => RATE_MAX,
+        };
+        let counts = [
+            (field, count, most),
+            ("burst", burst.unwrap_or(0), RATE_MAX),
+        ];
+        counts.into_iter().find(|(_, count, most)| count > most)
     }
 }
 
@@ -315,7 +336,7 @@ fn validate_job(job: &JobLimit) -> Result<(), InvalidField> {
     }
 }
 
-fn validate_rate(rate: &RateLimit) -> Result<(), InvalidField> {
+pub(crate) fn validate_rate(rate: &RateLimit) -> Result<(), InvalidField> {
     check_key("key", &rate.key)?;
     let style = rate.style.unwrap_or_default();
     validate_size(
@@ -338,17 +359,12 @@ fn validate_size(
     style: Style,
     burst: Option<u64>,
 ) -> Result<(), InvalidField> {
-    let most = if style == Style::Sliding {
-        SLIDING_RATE_MAX
-    } else {
-        RATE_MAX
-    };
-    within(rate_field, rate, least, most)?;
+    within(rate_field, rate, least, COUNT_MAX)?;
     if let Some(window) = window {
         within(window_field, window, 1, WINDOW_S_MAX)?;
     }
     match burst {
-        Some(burst) if style == Style::TokenBucket => within("burst", burst, 1, RATE_MAX),
+        Some(burst) if style == Style::TokenBucket => within("burst", burst, 1, COUNT_MAX),
         Some(burst) => Err(InvalidField::new(
             "burst",
             burst,

@@ -6,6 +6,7 @@
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
 use crate::model::job_spec::{Rules, Terms};
+use crate::model::quota::LaunchOptions;
 
 /// The budget until an operator sets one.
 pub const BUDGET_BYTES_DEFAULT: u64 = 2 << 30;
@@ -34,6 +35,10 @@ const SPEC_BYTES: usize = 2_048;
 const ITEM_BYTES: usize = 512;
 /// A target with its index entries.
 const TARGET_BYTES: usize = 256;
+/// A job's options with its tenant, or one cost with its meta log line.
+const OPTION_BYTES: usize = 256;
+/// The queue and head that an unfinished job with options may need.
+const QUEUE_BYTES: usize = 1_024;
 
 /// The memory budget and its use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +67,11 @@ pub(crate) fn job_bytes(job: &Job, terms: &Terms, rules: &Rules) -> u64 {
         )
     };
     (JOB_BYTES + retries.min(RETRIES_LOGGED_MAX) as usize * RETRY_BYTES + extra) as u64
+}
+
+pub(crate) fn options_bytes(job: &Job, options: &LaunchOptions) -> u64 {
+    let is_unfinished = !matches!(job.state, State::Ended(_));
+    ((1 + options.costs.len()) * OPTION_BYTES + usize::from(is_unfinished) * QUEUE_BYTES) as u64
 }
 
 pub(crate) fn spec_bytes(terms: &Terms) -> u64 {

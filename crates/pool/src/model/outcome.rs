@@ -278,6 +278,8 @@ pub enum Refusal {
         /// An event in the category, or an active job on the server.
         by: Box<str>,
     },
+    /// A take was denied (S72).
+    RateLimited,
 }
 
 impl Refusal {
@@ -308,6 +310,7 @@ impl Refusal {
             Refusal::UnknownCategory { .. } => "unknown_category",
             Refusal::RevisionConflict { .. } => "revision_conflict",
             Refusal::InUse { .. } => "in_use",
+            Refusal::RateLimited => "rate_limited",
         }
     }
 }

@@ -18,6 +18,10 @@ pub(crate) fn order(priority: i8, number: JobNumber) -> u64 {
     (by_priority << NUMBER_BITS) | number.0
 }
 
+pub(crate) fn priority_of(order: u64) -> i8 {
+    (127 - (order >> NUMBER_BITS) as i16) as i8
+}
+
 pub(crate) fn job_of(order: u64) -> JobNumber {
     JobNumber(order & ((1 << NUMBER_BITS) - 1))
 }
@@ -31,6 +35,9 @@ mod tests {
         assert!(order(1, JobNumber(9)) < order(0, JobNumber(1)));
         assert!(order(0, JobNumber(1)) < order(0, JobNumber(2)));
         assert!(order(-100, JobNumber(1)) > order(100, JobNumber((1 << NUMBER_BITS) - 1)));
+        for priority in [-100, 0, 100] {
+            assert_eq!(priority_of(order(priority, JobNumber(77))), priority);
+        }
         assert_eq!(job_of(order(-100, JobNumber(77))), JobNumber(77));
     }
 }

@@ -29,10 +29,7 @@ impl Pool {
     /// awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        if !self.index.candidates.is_empty()
-            || self.exceeds_finished_max()
-            || self.must_free_memory()
-        {
+        if self.has_leftover_heads() || self.exceeds_finished_max() || self.must_free_memory() {
             return Some(self.now());
         }
         let index = &self.index;

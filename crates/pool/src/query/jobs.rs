@@ -3,6 +3,7 @@
 use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::Terms;
 use crate::model::outcome::Standing;
+use crate::model::queue::QueueKey;
 use crate::model::queue_order::order_of;
 use crate::model::time::Instant;
 use crate::state::Pool;
@@ -142,7 +143,7 @@ impl Pool {
         Some(Pool::pool_name_of(view.job, &interned).into_owned())
     }
 
-    /// The number of jobs ahead of a queued job.
+    /// The number of jobs ahead of a queued job in its own queue (S69).
     #[must_use]
     pub fn position(&self, id: &str) -> Option<u64> {
         self.position_of(&self.job(id)?)
@@ -152,8 +153,9 @@ impl Pool {
     #[must_use]
     pub fn position_of(&self, view: &JobView<'_>) -> Option<u64> {
         let job = Some(view.job).filter(|job| matches!(job.state, State::Queued))?;
-        let known = self.index.scopes.get(&job.pool?)?;
-        Some(known.queue.rank(order_of(view.number, job)) as u64)
+        let queue = self.tenant_queue_of(view.number);
+        let queue = queue.unwrap_or(QueueKey::without_tenant(job.pool?));
+        Some(self.jobs_in(&queue)?.rank(order_of(view.number, job)) as u64)
     }
 
     /// Lists up to `jobs_max` jobs after the cursor in launch order, scanning at most `rows_max`

@@ -8,12 +8,16 @@ mod definitions;
 mod jobs;
 mod metrics;
 pub(crate) mod pools;
+mod rates;
 mod scopes;
+mod tenants;
 mod usage;
 
 pub use crate::model::stats::Stats;
 pub use definitions::Stored;
 pub use jobs::{JobCounts, JobFilter, JobView, JobsPage, LeaseView, StateKind};
 pub use pools::{PoolView, WindowView};
+pub use rates::{JobRate, WindowUsage};
 pub use scopes::ScopeView;
+pub use tenants::TenantView;
 pub use usage::UsageCursor;

@@ -5,9 +5,12 @@ use crate::model::id::is_bucket_name;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::job_spec::RateSettings;
 use crate::model::queue_order::job_of;
+use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::sync::Arc;
 use core::ops::Bound;
 
 /// The current state of a pool.
@@ -21,7 +24,7 @@ pub struct PoolView<'a> {
     pub waiting: u64,
     /// Jobs in `delayed`.
     pub delayed: u64,
-    /// The job at the head of the queue, and what it waits for.
+    /// The first of the pool's heads, and what it waits for.
     pub head: Option<(&'a str, Gate)>,
     /// The effective concurrency limit of the head, or else the newest job. `None` means unlimited.
     pub amount: Option<u32>,
@@ -35,7 +38,8 @@ pub struct PoolView<'a> {
     pub window: Option<WindowView<'a>>,
 }
 
-/// The current state of a rate window (S30).
+/// The current state of a rate window (S30). Counts saturate; [`Pool::window_usage`] has them in
+/// full.
 #[derive(Clone, Debug)]
 pub struct WindowView<'a> {
     /// The pool's or bucket's name.
@@ -61,11 +65,49 @@ pub(super) fn beyond(name: &str) -> (Bound<&str>, Bound<&str>) {
     (Bound::Excluded(name), Bound::Unbounded)
 }
 
+/// Merges two ascending sequences.
+fn merge<I: Iterator<Item = u64>>(one: I, other: I) -> impl Iterator<Item = u64> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    core::iter::from_fn(move || {
+        let is_first = |it: &u64| other.peek().is_none_or(|other| it < other);
+        one.next_if(is_first).or_else(|| other.next())
+    })
+}
+
 impl Pool {
     /// The name of a pool or bucket.
     #[must_use]
     pub fn scope_name(&self, number: ScopeNumber) -> Option<&str> {
         self.scopes.get(&number).map(|scope| &*scope.name)
+    }
+
+    /// The first-ranked head of a pool, and the gate that it waits for.
+    pub(crate) fn first_head(&self, pool: ScopeNumber) -> Option<(JobNumber, Gate)> {
+        if let Some(head) = self.scopes.get(&pool)?.head {
+            return Some((head.job, self.gate_of(head)));
+        }
+        let managed = &self.index.managed;
+        match managed.first_in(pool) {
+            Some(head) => Some((head.rank.job, managed.awaited_gate(head))),
+            // A job with its own pool waits behind an earlier job of its tenant (S69).
+            None => Some((
+                job_of(self.index.scopes.get(&pool)?.tenant_jobs.first()?),
+                Gate::Due,
+            )),
+        }
+    }
+
+    /// The spec of the pool's first head, or else of its newest job.
+    pub(super) fn shown_spec(&self, pool: ScopeNumber) -> Option<Arc<InternedSpec>> {
+        let running = &self.index.scopes.get(&pool)?.running;
+        let newest = || Some(JobNumber(running.nth(running.len().checked_sub(1)?)?));
+        match self.first_head(pool).map(|(job, _)| job).or_else(newest) {
+            Some(job) => Some(self.interned(self.jobs.get(&job)?)),
+            None => {
+                let terms = self.index.members.newest_spec(pool)?;
+                self.index.interner.get(terms).cloned()
+            }
+        }
     }
 
     pub(super) fn pool_view(&self, number: ScopeNumber, at: Instant) -> Option<PoolView<'_>> {
@@ -74,26 +116,15 @@ impl Pool {
         if is_bucket_name(&scope.name) {
             return None;
         }
-        let head = scope
-            .head
-            .and_then(|head| Some((self.jobs.get(&head.job)?, self.gate_of(head))));
-        let newest = || {
-            let last = known.running.len().checked_sub(1)?;
-            self.jobs.get(&JobNumber(known.running.nth(last)?))
-        };
-        let rules = match head.map(|(job, _)| job).or_else(newest) {
-            Some(job) => Some(self.interned(job)),
-            None => {
-                let terms = self.index.members.newest_spec(number);
-                terms.and_then(|terms| self.index.interner.get(terms).cloned())
-            }
-        };
+        let head = self.first_head(number);
+        let head = head.and_then(|(job, gate)| Some((self.jobs.get(&job)?, gate)));
+        let rules = self.shown_spec(number);
         let rules = rules.as_ref().map(|interned| &interned.rules);
         let own = rules.map_or(0, |rules| rules.amount);
         Some(PoolView {
             name: &scope.name,
             running: scope.running,
-            waiting: known.queue.len() as u64,
+            waiting: self.waiting_in(number) as u64,
             delayed: known.delayed,
             head: head.map(|(job, gate)| (&*job.id, gate)),
             amount: scope.amount_in_force(own),
@@ -119,17 +150,17 @@ impl Pool {
     pub(super) fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
         let at = at.max(self.now());
         let scope = self.scopes.get(&number)?;
-        let sizes = scope.sizes.as_ref();
-        let window = self.live_window(scope, at)?;
-        let shown = window.summary(sizes, at, &self.runs)?;
+        let sizes = self.rate_override(number, scope);
+        let window = self.live_window(number, scope, at)?;
+        let shown = window.summary(sizes, at, &self.history)?;
         Some(WindowView {
             name: &scope.name,
             number: window.number,
-            count: shown.count,
-            max: shown.max,
-            settings: window.settings.under(sizes),
+            count: saturate(shown.count),
+            max: saturate(shown.max),
+            settings: window.settings.under(sizes).narrow(),
             expires_at: shown.expires_at,
-            sizes,
+            sizes: scope.sizes.as_ref(),
             settings_differ: self.index.members.rates_differ(number, window.settings),
         })
     }
@@ -155,11 +186,12 @@ impl Pool {
         })
     }
 
-    /// The ids of the jobs that wait in a pool, in the queue's order.
+    /// The ids of the jobs that wait in a pool, by priority and launch order.
     pub fn queue(&self, name: &str) -> impl Iterator<Item = &str> {
         let number = self.index.scope_names.get(name);
         let known = number.and_then(|number| self.index.scopes.get(number));
-        let orders = known.map(|known| known.queue.iter()).into_iter().flatten();
+        let merged = known.map(|known| merge(known.queue.iter(), known.tenant_jobs.iter()));
+        let orders = merged.into_iter().flatten();
         orders
             .filter_map(|order| self.jobs.get(&job_of(order)))
             .map(|job| &*job.id)

@@ -3,8 +3,8 @@
 use super::jobs::JobView;
 use super::pools::{PoolView, beyond};
 use crate::model::job::{Difference, JobNumber, ScopeNumber};
-use crate::model::job_spec::Rules;
 use crate::model::limits::Style;
+use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::state::Pool;
@@ -91,30 +91,33 @@ impl Pool {
             allowance_after_reset: None,
         };
         let members = &self.index.members;
-        let head = scope.head.and_then(|head| self.jobs.get(&head.job));
+        let head = self.first_head(number);
+        let head = head.and_then(|(job, _)| self.jobs.get(&job));
         let terms = head.map(|job| job.terms);
         if let Some(terms) = terms.or_else(|| members.newest_spec(number))
             && let Some(spec) = self.index.interner.get(terms)
         {
             view.event = view.event.or(spec.terms.event.as_deref());
-            let differences = members.differences(number, terms, &spec.rules);
+            let differences = members.differences(number, terms, spec);
             view.differences = differences.into_iter().map(|(_, it)| it).collect();
-            if let Some((_, Gate::Rate(rate))) = view.pool.head {
-                view.allowance_after_reset = self.new_window_allowance(rate, &spec.rules);
-            }
+            view.allowance_after_reset = self.new_window_allowance(number).map(saturate);
         }
         Some(view)
     }
 
-    /// The starts allowed by a window that a job with these rules opens (S26).
-    fn new_window_allowance(&self, number: ScopeNumber, rules: &Rules) -> Option<u32> {
+    /// [`ScopeView::allowance_after_reset`] in 64 bits.
+    #[must_use]
+    pub fn allowance_after_reset(&self, pool: &str) -> Option<u64> {
+        self.new_window_allowance(*self.index.scope_names.get(pool)?)
+    }
+
+    /// The capacity of the window that the pool's head would open at the rate it waits for (S26).
+    fn new_window_allowance(&self, pool: ScopeNumber) -> Option<u64> {
+        let (head, Gate::Rate(number)) = self.first_head(pool)? else {
+            return None;
+        };
         let scope = self.scopes.get(&number)?;
-        let bucket = rules.buckets.iter().find(|it| it.name == scope.name);
-        let settings = bucket.map(|it| it.settings).or(rules.rate)?;
-        let settings = settings.under(scope.sizes.as_ref());
-        Some(match settings.style {
-            Style::Fixed | Style::Sliding => settings.rate,
-            Style::TokenBucket => settings.burst,
-        })
+        let rate = self.interned(self.jobs.get(&head)?).rate_at(&scope.name)?;
+        Some(rate.under(self.rate_override(number, scope)).capacity())
     }
 }

@@ -2,13 +2,15 @@
 
 use crate::collections::digest::hash_of;
 use crate::model::definitions::Override;
-use crate::model::job::{Job, JobNumber, KindNumber, ServerNumber, State};
+use crate::model::job::{Job, JobNumber, KindNumber, ScopeNumber, ServerNumber, State};
 use crate::model::outcome::{Refusal, Standing};
 use crate::model::queue_order::order_of;
+use crate::model::quota::LaunchOptions;
+use crate::model::rate::RateOverride;
 use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::server::Server;
 use crate::model::time::Instant;
-use crate::model::window::Window;
+use crate::model::window::meter::Meter;
 use crate::state::Pool;
 use crate::state::index::interner::InternedSpec;
 use alloc::sync::Arc;
@@ -89,13 +91,66 @@ impl Pool {
         before.map(|((_, begin), gate)| (*begin, *gate))
     }
 
-    /// The window of a scope, unless it has expired (S30).
-    pub(crate) fn live_window<'a>(&'a self, scope: &'a Scope, at: Instant) -> Option<&'a Window> {
+    /// The effect of a scope's override on its rate.
+    pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
         let sizes = scope.sizes.as_ref();
-        scope
-            .window
-            .as_ref()
-            .filter(|window| !window.is_expired(sizes, at, &self.runs))
+        let large_count = sizes.and_then(|_| self.large_overrides.get(&number));
+        RateOverride::new(sizes, large_count.copied())
+    }
+
+    /// The window of a scope, unless it has expired (S30).
+    pub(crate) fn live_window(
+        &self,
+        number: ScopeNumber,
+        scope: &Scope,
+        at: Instant,
+    ) -> Option<Meter> {
+        let window = Meter::from(scope.window.as_ref()?);
+        let sizes = self.rate_override(number, scope);
+        (!window.is_expired(sizes, at, &self.history)).then_some(window)
+    }
+
+    /// The end of a scope's backoff, if that is after `at` (S66).
+    pub(crate) fn backoff_of(&self, number: ScopeNumber, at: Instant) -> Option<Instant> {
+        let until = self.backoffs.get(&number).copied();
+        until.filter(|until| *until > at)
+    }
+
+    /// When the backoff of a pool or bucket ends, if it lasts beyond `at` (S66).
+    #[must_use]
+    pub fn backoff_until(&self, name: &str, at: Instant) -> Option<Instant> {
+        self.backoff_of(*self.index.scope_names.get(name)?, at.max(self.now()))
+    }
+
+    /// Whether an event keeps the `rate` limits of later places in S7 (S73).
+    #[must_use]
+    pub fn inherits_rates(&self, event: &str) -> bool {
+        let table = &self.events_without_inherited_rates;
+        table.len() == 0 || table.get(&event.into()).is_none()
+    }
+
+    /// The costs and tenant that a job was launched with.
+    #[must_use]
+    pub fn launch_options(&self, job: JobNumber) -> &LaunchOptions {
+        static NONE: LaunchOptions = LaunchOptions::NONE;
+        self.options_of(job).map_or(&NONE, |options| options)
+    }
+
+    pub(crate) fn options_of(&self, job: JobNumber) -> Option<&Arc<LaunchOptions>> {
+        let is_used = self.job_options.len() > 0;
+        is_used.then(|| self.job_options.get(&job))?
+    }
+
+    /// The count of a pool's or bucket's override, which [`Override::count`] may not hold (S68).
+    #[must_use]
+    pub fn override_count(&self, name: &str) -> Option<u64> {
+        self.named_rate_override(name).count
+    }
+
+    pub(crate) fn named_rate_override(&self, name: &str) -> RateOverride {
+        let number = self.index.scope_names.get(name);
+        let sizes = number.and_then(|it| Some(self.rate_override(*it, self.scopes.get(it)?)));
+        sizes.unwrap_or_default()
     }
 
     /// The override of a pool or bucket.

@@ -1,5 +1,6 @@
 //! The replicated state: tables, the indexes derived from them, and snapshots.
 
+pub(crate) mod applicant;
 pub(crate) mod index;
 mod lookup;
 pub(crate) mod snapshot;

@@ -5,11 +5,15 @@
 
 use crate::model::access::{JobOrigin, KeyHash, StoredKey};
 use crate::model::audit::{AuditRecord, AuditValues};
-use crate::model::format::{API_KEYS, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, SHARED_PARAMS};
+use crate::model::format::{
+    API_KEYS, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, QUOTAS, SHARED_PARAMS,
+};
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
 };
 use crate::model::job_spec::Terms;
+use crate::model::queue::{ManagedQueue, QueueKey};
+use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
 use crate::model::server::Server;
 use crate::model::time::Instant;
@@ -64,6 +68,22 @@ pub enum Row<'a> {
     JobOrigin(JobNumber, JobOrigin),
     /// The owner of a server.
     ServerOwner(ServerNumber, Arc<str>),
+    /// The units of a [`Row::Run`] that exceed 32 bits.
+    LargeRun(u64, Instant, u64),
+    /// The count of a large override.
+    LargeOverride(ScopeNumber, u64),
+    /// The end of a backoff.
+    Backoff(ScopeNumber, Instant),
+    /// The costs and tenant of a job.
+    JobOptions(JobNumber, Arc<LaunchOptions>),
+    /// How often a job was requeued by a throttle.
+    Throttles(JobNumber, u32),
+    /// A queue whose head is managed.
+    Queue(QueueKey, Cow<'a, ManagedQueue>),
+    /// The number of turns taken.
+    LastTurn(u64),
+    /// An event that drops inherited rates.
+    NoInheritedRates(Box<str>),
 }
 
 impl Row<'_> {
@@ -90,6 +110,14 @@ impl Row<'_> {
             | Row::KeysRequired(_)
             | Row::JobOrigin(..)
             | Row::ServerOwner(..) => API_KEYS,
+            Row::LargeRun(..)
+            | Row::LargeOverride(..)
+            | Row::Backoff(..)
+            | Row::JobOptions(..)
+            | Row::Throttles(..)
+            | Row::Queue(..)
+            | Row::LastTurn(_)
+            | Row::NoInheritedRates(_) => QUOTAS,
         }
     }
 }
@@ -133,7 +161,7 @@ impl Pool {
         self.scopes.begin_walk();
         self.jobs.begin_walk();
         self.params.begin_walk();
-        self.runs.begin_walk();
+        self.history.runs.begin_walk();
         self.segments.begin_walk();
         self.audit.begin_walk();
         self.audit_values.begin_walk();
@@ -145,6 +173,14 @@ impl Pool {
         self.keys_required.begin_walk();
         self.job_origins.begin_walk();
         self.server_owners.begin_walk();
+        self.history.large_runs.begin_walk();
+        self.large_overrides.begin_walk();
+        self.backoffs.begin_walk();
+        self.job_options.begin_walk();
+        self.throttles.begin_walk();
+        self.queues.begin_walk();
+        self.last_turn.begin_walk();
+        self.events_without_inherited_rates.begin_walk();
         let tables = [
             self.events.len(),
             self.categories.len(),
@@ -153,7 +189,7 @@ impl Pool {
             self.scopes.len(),
             self.jobs.len(),
             self.params.len(),
-            self.runs.len(),
+            self.history.runs.len(),
             self.segments.len(),
             self.audit.len(),
             self.audit_values.len(),
@@ -165,6 +201,14 @@ impl Pool {
             self.keys_required.len(),
             self.job_origins.len(),
             self.server_owners.len(),
+            self.history.large_runs.len(),
+            self.large_overrides.len(),
+            self.backoffs.len(),
+            self.job_options.len(),
+            self.throttles.len(),
+            self.queues.len(),
+            self.last_turn.len(),
+            self.events_without_inherited_rates.len(),
         ];
         let header = 1;
         Ok(header + tables.into_iter().map(|rows| rows as u64).sum::<u64>())
@@ -222,7 +266,7 @@ impl Pool {
             6 => self.params.walk(rows_max, |key, it| {
                 emit(&Row::Params(*key, Cow::Borrowed(it)));
             }),
-            7 => self.runs.walk(rows_max, |(window, at), starts| {
+            7 => self.history.runs.walk(rows_max, |(window, at), starts| {
                 emit(&Row::Run(*window, *at, *starts));
             }),
             8 => self.segments.walk(rows_max, |(class, begin), gate| {
@@ -255,9 +299,35 @@ impl Pool {
             17 => self.job_origins.walk(rows_max, |number, it| {
                 emit(&Row::JobOrigin(*number, it.clone()));
             }),
-            _ => self.server_owners.walk(rows_max, |number, it| {
+            18 => self.server_owners.walk(rows_max, |number, it| {
                 emit(&Row::ServerOwner(*number, Arc::clone(it)));
             }),
+            19 => self.history.large_runs.walk(rows_max, |(window, at), it| {
+                emit(&Row::LargeRun(*window, *at, *it));
+            }),
+            20 => self.large_overrides.walk(rows_max, |scope, count| {
+                emit(&Row::LargeOverride(*scope, *count));
+            }),
+            21 => self.backoffs.walk(rows_max, |scope, until| {
+                emit(&Row::Backoff(*scope, *until));
+            }),
+            22 => self.job_options.walk(rows_max, |number, it| {
+                emit(&Row::JobOptions(*number, Arc::clone(it)));
+            }),
+            23 => self.throttles.walk(rows_max, |number, count| {
+                emit(&Row::Throttles(*number, *count));
+            }),
+            24 => self.queues.walk(rows_max, |key, it| {
+                emit(&Row::Queue(key.clone(), Cow::Borrowed(it)));
+            }),
+            25 => self
+                .last_turn
+                .walk(rows_max, |(), turn| emit(&Row::LastTurn(*turn))),
+            _ => self
+                .events_without_inherited_rates
+                .walk(rows_max, |id, ()| {
+                    emit(&Row::NoInheritedRates(id.clone()));
+                }),
         }
     }
 
@@ -271,7 +341,7 @@ impl Pool {
         self.scopes.end_walk();
         self.jobs.end_walk();
         self.params.end_walk();
-        self.runs.end_walk();
+        self.history.runs.end_walk();
         self.segments.end_walk();
         self.audit.end_walk();
         self.audit_values.end_walk();
@@ -283,7 +353,15 @@ impl Pool {
         self.keys_required.end_walk();
         self.job_origins.end_walk();
         self.server_owners.end_walk();
+        self.history.large_runs.end_walk();
+        self.large_overrides.end_walk();
+        self.backoffs.end_walk();
+        self.job_options.end_walk();
+        self.throttles.end_walk();
+        self.queues.end_walk();
+        self.last_turn.end_walk();
+        self.events_without_inherited_rates.end_walk();
     }
 }
 
-const LAST_TABLE: u8 = 18;
+const LAST_TABLE: u8 = 26;

@@ -11,11 +11,13 @@ use crate::model::job::{
     Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
 };
 use crate::model::job_spec::Terms;
+use crate::model::queue::{ManagedQueue, QueueKey};
+use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
 use crate::model::server::Server;
 use crate::model::stats::Stats;
-use crate::model::time::Stamp;
-use crate::model::window::Runs;
+use crate::model::time::{Instant, Stamp};
+use crate::model::window::history::History;
 use crate::state::index::Index;
 use crate::state::snapshot::WalkState;
 use alloc::boxed::Box;
@@ -95,7 +97,7 @@ pub struct Pool {
     pub(crate) scopes: Table<ScopeNumber, Box<Scope>>,
     pub(crate) jobs: PagedTable<JobNumber, Job>,
     pub(crate) params: PagedTable<JobNumber, Params>,
-    pub(crate) runs: Runs,
+    pub(crate) history: History,
     /// The gate of each waiter class segment, keyed by class and first order.
     pub(crate) segments: Table<(KindNumber, u64), Gate>,
     pub(crate) audit: Table<u64, Box<AuditRecord>>,
@@ -113,6 +115,17 @@ pub struct Pool {
     pub(crate) keys_required: Table<(), bool>,
     pub(crate) job_origins: PagedTable<JobNumber, JobOrigin>,
     pub(crate) server_owners: Table<ServerNumber, Arc<str>>,
+    /// The counts that replace those of the scopes' overrides (S68).
+    pub(crate) large_overrides: Table<ScopeNumber, u64>,
+    /// When each backoff ends. One that has ended may await its sweep (S66).
+    pub(crate) backoffs: Table<ScopeNumber, Instant>,
+    pub(crate) job_options: PagedTable<JobNumber, Arc<LaunchOptions>>,
+    /// How often each job was requeued by a throttle (S67).
+    pub(crate) throttles: PagedTable<JobNumber, u32>,
+    pub(crate) queues: Table<QueueKey, ManagedQueue>,
+    /// At most one row: the number of turns taken (S69).
+    pub(crate) last_turn: Table<(), u64>,
+    pub(crate) events_without_inherited_rates: Table<Box<str>, ()>,
     pub(crate) index: Index,
     pub(crate) walk: Option<WalkState>,
     pub(crate) records_rate_checks: bool,
@@ -131,7 +144,7 @@ impl Pool {
             self.scopes.digest(),
             self.jobs.digest(),
             self.params.digest(),
-            self.runs.digest(),
+            self.history.runs.digest(),
             self.segments.digest(),
             self.audit.digest(),
             self.audit_values.digest(),
@@ -143,6 +156,14 @@ impl Pool {
             self.keys_required.digest(),
             self.job_origins.digest(),
             self.server_owners.digest(),
+            self.history.large_runs.digest(),
+            self.large_overrides.digest(),
+            self.backoffs.digest(),
+            self.job_options.digest(),
+            self.throttles.digest(),
+            self.queues.digest(),
+            self.last_turn.digest(),
+            self.events_without_inherited_rates.digest(),
         ]
         .into_iter()
         .fold(0, u64::wrapping_add)
@@ -157,7 +178,7 @@ impl Pool {
         self.scopes.seal();
         self.jobs.seal();
         self.params.seal();
-        self.runs.seal();
+        self.history.runs.seal();
         self.segments.seal();
         self.audit.seal();
         self.audit_values.seal();
@@ -169,6 +190,14 @@ impl Pool {
         self.keys_required.seal();
         self.job_origins.seal();
         self.server_owners.seal();
+        self.history.large_runs.seal();
+        self.large_overrides.seal();
+        self.backoffs.seal();
+        self.job_options.seal();
+        self.throttles.seal();
+        self.queues.seal();
+        self.last_turn.seal();
+        self.events_without_inherited_rates.seal();
     }
 
     /// Creates an empty state.

@@ -3,17 +3,24 @@
 use crate::model::access::ApiKey;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::time::Instant;
+
+pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
 
 /// The affected object before and after the command. `None` means that it does not exist.
 pub(super) enum Change<'a> {
-    Event(Option<&'a Event>, Option<&'a Event>),
+    /// With whether each version inherits rates.
+    Event(Option<(&'a Event, bool)>, Option<(&'a Event, bool)>),
     Category(Option<&'a Category>, Option<&'a Category>),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
     MemoryBudget(u64, u64),
     Key(Option<&'a ApiKey>, Option<&'a ApiKey>),
     KeysRequired(bool, bool),
-    Override(Option<&'a Override>, Option<&'a Override>),
+    /// With the full count of each version.
+    Override(Option<CountedOverride<'a>>, Option<CountedOverride<'a>>),
+    /// The end of the backoff that is cleared, if there is one.
+    ClearBackoff(Option<Instant>),
     Drain(&'a ServerDefinition),
     Members(&'a MemberChange),
     /// A reset of windows or statistics, which changes no definition.

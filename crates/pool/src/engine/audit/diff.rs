@@ -1,10 +1,10 @@
 //! Computes the before and after values of a change (S53).
 
-use super::change::Change;
+use super::change::{Change, CountedOverride};
 use crate::model::access::ApiKey;
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
-use crate::model::definitions::{Category, Event, Node, Override, ServerDefinition, Settings};
+use crate::model::definitions::{Category, Event, Node, ServerDefinition, Settings};
 use crate::model::limits::{Limit, LimitKind};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -63,6 +63,10 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new) => (old.map(override_fields), new.map(override_fields)),
+        Change::ClearBackoff(until) => (
+            until.and_then(|until| one(Field::ExpiresAt, Value::Instant(until))),
+            None,
+        ),
         Change::MemoryBudget(old, new) => (
             one(Field::MemoryBudget, number(old)),
             one(Field::MemoryBudget, number(new)),
@@ -87,7 +91,9 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
     }
 }
 
-fn event(event: &Event) -> Fields {
+fn event((event, inherits_rates): (&Event, bool)) -> Fields {
+    // The default is unset, so that records of other events do not list the field.
+    let inherits_rates = Some(inherits_rates).filter(|inherits| !inherits);
     vec![
         (Field::Title, text(&event.title)),
         (Field::Kind, Value::Kind(event.kind)),
@@ -104,6 +110,7 @@ fn event(event: &Event) -> Fields {
             Field::OnStart,
             optional(event.on_start.clone(), Value::StartAction),
         ),
+        (Field::InheritRates, optional(inherits_rates, Value::Bool)),
     ]
 }
 
@@ -157,9 +164,9 @@ fn api_key(key: &ApiKey) -> Fields {
     ]
 }
 
-fn override_fields(sizes: &Override) -> Fields {
+fn override_fields((sizes, count): CountedOverride<'_>) -> Fields {
     vec![
-        (Field::Count, optional(sizes.count, number)),
+        (Field::Count, optional(count, number)),
         (Field::Window, optional(sizes.window_s, number)),
         (Field::Amount, optional(sizes.amount, number)),
         (Field::ExpiresAt, optional(sizes.expires_at, Value::Instant)),

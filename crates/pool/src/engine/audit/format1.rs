@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 
 pub(super) fn describe(change: &Change<'_>) -> String {
     match *change {
-        Change::Event(old, Some(new)) => event_change(old, new),
+        Change::Event(old, Some((new, _))) => event_change(old.map(|(old, _)| old), new),
         Change::Category(old, Some(new)) => category_change(old, new),
         Change::Server(old, Some(new)) => server_change(old, new),
         Change::Settings(old, new) => settings_change(old, new),
-        Change::Override(_, Some(new)) => override_text(new),
-        Change::Override(Some(old), None) => format!("was: {}", override_text(old)),
+        Change::Override(_, Some((new, _))) => override_text(new),
+        Change::Override(Some((old, _)), None) => format!("was: {}", override_text(old)),
         Change::Override(None, None) => "none was set".into(),
         Change::Members(MemberChange::Added { peer, .. }) => {
             format!("reached by its peers at {peer}")

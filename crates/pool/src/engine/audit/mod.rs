@@ -14,6 +14,7 @@ use crate::model::audit::{
     ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX,
 };
 use crate::model::command::{Command, MemberChange};
+use crate::model::definitions::Event;
 use crate::model::format::AUDIT_VALUES;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
@@ -21,7 +22,10 @@ use crate::model::validation::truncate;
 use crate::state::Pool;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use change::Change;
+use change::{Change, CountedOverride};
+
+/// The action, target and change of an audited command.
+type Audited<'a> = (Action, Box<str>, Change<'a>);
 
 /// A record prepared before its command runs, while the old values still exist.
 struct Draft {
@@ -66,18 +70,39 @@ impl Pool {
         })
     }
 
-    /// The action, target and change of an audited command.
-    fn change_of<'a>(&'a self, command: &'a Command) -> Option<(Action, Box<str>, Change<'a>)> {
-        let event_of = |id| self.events.get(id).map(|stored| &stored.event);
+    fn audited_event(&self, id: &str) -> Option<(&Event, bool)> {
+        Some((&self.events.get(&id.into())?.event, self.inherits_rates(id)))
+    }
+
+    fn event_change<'a>(&'a self, event: &'a Event, inherits_rates: bool) -> Audited<'a> {
+        let change = Change::Event(self.audited_event(&event.id), Some((event, inherits_rates)));
+        (Action::PutEvent, event.id.clone(), change)
+    }
+
+    fn override_change<'a>(&'a self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
+        let old = self.override_of(scope);
+        let old = old.map(|sizes| (sizes, self.override_count(scope)));
+        let action = new.map_or(Action::DeleteOverride, |_| Action::PutOverride);
+        (action, scope.into(), Change::Override(old, new))
+    }
+
+    fn backoff_change(&self, scope: &str) -> Audited<'_> {
+        let change = Change::ClearBackoff(self.backoff_until(scope, self.now()));
+        (Action::ClearBackoff, scope.into(), change)
+    }
+
+    fn change_of<'a>(&'a self, command: &'a Command) -> Option<Audited<'a>> {
         let category_of = |id| self.categories.get(id).map(|stored| &stored.category);
         let server_of = |id: &str| Some(&self.server_named(id).ok()?.1.definition);
         Some(match command {
-            Command::PutEvent { event, .. } => {
-                let change = Change::Event(event_of(&event.id), Some(event));
-                (Action::PutEvent, event.id.clone(), change)
-            }
+            Command::PutEvent { event, .. } => self.event_change(event, true),
+            Command::PutEventWith {
+                event,
+                inherit_rates,
+                ..
+            } => self.event_change(event, *inherit_rates),
             Command::DeleteEvent { event, .. } => {
-                let change = Change::Event(event_of(event), None);
+                let change = Change::Event(self.audited_event(event), None);
                 (Action::DeleteEvent, event.clone(), change)
             }
             Command::PutCategory { category, .. } => {
@@ -113,13 +138,15 @@ impl Pool {
                 (Action::DrainServer, server.clone(), change)
             }
             Command::PutOverride { scope, sizes } => {
-                let change = Change::Override(self.override_of(scope), Some(sizes));
-                (Action::PutOverride, scope.clone(), change)
+                self.override_change(scope, Some((sizes, sizes.count.map(u64::from))))
             }
-            Command::DeleteOverride { scope } => {
-                let change = Change::Override(self.override_of(scope), None);
-                (Action::DeleteOverride, scope.clone(), change)
-            }
+            Command::PutLargeOverride {
+                scope,
+                sizes,
+                count,
+            } => self.override_change(scope, Some((sizes, Some(*count)))),
+            Command::DeleteOverride { scope } => self.override_change(scope, None),
+            Command::ClearBackoff { scope } => self.backoff_change(scope),
             Command::Reset { scope } => (Action::Reset, scope.clone(), Change::Reset),
             Command::ResetAll => (Action::ResetAll, "".into(), Change::Reset),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
@@ -140,6 +167,10 @@ impl Pool {
             Command::Takeover
             | Command::Launch(_)
             | Command::LaunchWith { .. }
+            | Command::LaunchWithOptions { .. }
+            | Command::CompletedWithReport { .. }
+            | Command::BackOff { .. }
+            | Command::Take(_)
             | Command::CreateKey(_)
             | Command::RequireKeys(_)
             | Command::ClaimServer { .. }
@@ -204,7 +235,7 @@ pub(crate) fn nested_actor() -> Refusal {
     Refusal::Invalid(InvalidField::new("command", "two actors", "one actor"))
 }
 
-fn membership_change(change: &MemberChange) -> (Action, Box<str>, Change<'_>) {
+fn membership_change(change: &MemberChange) -> Audited<'_> {
     let (action, node) = match *change {
         MemberChange::Added { node, .. } => (Action::AddMember, Some(node)),
         MemberChange::Removed { node } => (Action::RemoveMember, Some(node)),

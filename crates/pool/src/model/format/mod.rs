@@ -7,7 +7,7 @@ mod escaped;
 pub(crate) mod text;
 
 use crate::model::command::Command;
-use crate::model::limits::InvalidField;
+use crate::model::limits::{InvalidField, Limit};
 use crate::model::outcome::Refusal;
 use alloc::format;
 
@@ -41,6 +41,9 @@ pub const API_KEYS: u32 = 2;
 /// From this format on, a job keeps the trace context of its launch (S61).
 pub const TRACE_CONTEXT: u32 = 2;
 
+/// From this format on, there are costs, backoffs, tenants, takes and large counts (S62–S73).
+pub const QUOTAS: u32 = 2;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -50,6 +53,7 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Command::By { command, .. } => command.format(),
+            _ if self.large_count().is_some() => QUOTAS,
             Command::PutEvent { event, .. } => match &event.on_start {
                 Some(action) if action.url.starts_with("https://") => HTTPS_START_ACTIONS,
                 _ => FORMAT_FIRST,
@@ -88,6 +92,33 @@ impl Command {
             | Command::RevokeKey { .. }
             | Command::RequireKeys(_)
             | Command::ClaimServer { .. } => API_KEYS,
+            Command::LaunchWithOptions { .. }
+            | Command::CompletedWithReport { .. }
+            | Command::BackOff { .. }
+            | Command::ClearBackoff { .. }
+            | Command::Take(_)
+            | Command::PutEventWith { .. }
+            | Command::PutLargeOverride { .. } => QUOTAS,
+        }
+    }
+
+    /// The error of format 1 for a limit of this command that is too large (S3).
+    fn large_count(&self) -> Option<InvalidField> {
+        match self {
+            Command::By { command, .. } => command.large_count(),
+            Command::Launch(launch) => large_count("limits", &launch.limits),
+            Command::PutEvent { event, .. } => large_count("limits", &event.limits).or_else(|| {
+                event.nodes.iter().enumerate().find_map(|(at, node)| {
+                    Some(large_count("limits", &node.limits)?.under(&format!("nodes[{at}]")))
+                })
+            }),
+            Command::PutCategory { category, .. } => large_count("limits", &category.limits),
+            Command::PutSettings { settings, .. } => {
+                let workflow = &settings.universal_workflow_limits;
+                large_count("universal_limits.default", &settings.universal_event_limits)
+                    .or_else(|| large_count("universal_limits.workflow", workflow))
+            }
+            _ => None,
         }
     }
 
@@ -97,7 +128,16 @@ impl Command {
     /// The command needs a newer format.
     pub fn check_format(&self, current: u32) -> Result<(), Refusal> {
         require(self.format(), current)
+            .map_err(|refusal| self.large_count().map_or(refusal, Refusal::Invalid))
     }
+}
+
+fn large_count(path: &str, limits: &[Limit]) -> Option<InvalidField> {
+    limits.iter().enumerate().find_map(|(at, limit)| {
+        let (field, count, most) = limit.kind.large_count()?;
+        let allowed = format!("at most {most} until the cluster is on format {QUOTAS}");
+        Some(InvalidField::new(field, count, allowed).under(&format!("{path}[{at}]")))
+    })
 }
 
 fn require(needed: u32, current: u32) -> Result<(), Refusal> {

@@ -1,8 +1,8 @@
 //! Text that the state stores. It enters the digest, so no output here may change.
 
 use super::escaped::RANGES;
-use crate::model::job_spec::RateSettings;
 use crate::model::limits::{Align, Style};
+use crate::model::rate::Rate;
 use alloc::format;
 use alloc::string::{String, ToString};
 
@@ -14,11 +14,11 @@ pub(crate) const RATE: &str = "rate";
 pub(crate) const QUEUE_AMOUNT: &str = "queue amount";
 
 /// Describes a rate in a mismatch warning (S35).
-pub(crate) fn rate(rate: Option<RateSettings>) -> String {
+pub(crate) fn rate(rate: Option<Rate>) -> String {
     let Some(rate) = rate else {
         return "none".to_string();
     };
-    let size = format!("{} per {} s", rate.rate, rate.window_s);
+    let size = format!("{} per {} s", rate.count, rate.window_s);
     match (rate.style, rate.align) {
         (Style::Fixed, Align::Local) => format!("{size}, fixed, local"),
         (Style::Fixed, Align::Utc) => format!("{size}, fixed, utc"),
@@ -74,8 +74,8 @@ mod tests {
     #[test]
     fn mismatch_warnings_keep_their_wording() {
         let of = |style, align| {
-            rate(Some(RateSettings {
-                rate: 5,
+            rate(Some(Rate {
+                count: 5,
                 window_s: 60,
                 style,
                 align,

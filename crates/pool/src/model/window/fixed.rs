@@ -4,8 +4,8 @@
 //! that is unacceptable.
 
 use super::Opening;
-use crate::model::job_spec::RateSettings;
 use crate::model::limits::Align;
+use crate::model::rate::Rate;
 use crate::model::time::{Instant, Stamp, next_multiple};
 use serde::{Deserialize, Serialize};
 
@@ -18,30 +18,44 @@ pub struct Fixed {
     pub ends_at: Instant,
 }
 
-impl Fixed {
-    pub(super) fn open(effective: &RateSettings, stamp: &Stamp) -> Fixed {
-        Fixed {
+/// [`Fixed`] in 64 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FixedCounter {
+    pub(super) count: u64,
+    pub(super) ends_at: Instant,
+}
+
+impl From<Fixed> for FixedCounter {
+    fn from(Fixed { count, ends_at }: Fixed) -> FixedCounter {
+        let count = count.into();
+        FixedCounter { count, ends_at }
+    }
+}
+
+impl FixedCounter {
+    pub(super) fn narrow(self) -> Option<Fixed> {
+        Some(Fixed {
+            count: self.count.try_into().ok()?,
+            ends_at: self.ends_at,
+        })
+    }
+
+    pub(super) fn open(effective: &Rate, stamp: &Stamp) -> FixedCounter {
+        FixedCounter {
             count: 0,
             ends_at: boundary(effective, stamp),
         }
     }
 
-    pub(super) fn opening(&self, effective: &RateSettings) -> Opening {
-        if self.count < effective.rate {
+    pub(super) fn opening(&self, needed: u64, effective: &Rate) -> Opening {
+        if self.count.saturating_add(needed) <= effective.count {
             Opening::Open
-        } else if effective.rate == 0 {
-            Opening::Never
         } else {
             Opening::At(self.ends_at)
         }
     }
 
-    pub(super) fn reconfigure(
-        &mut self,
-        before: &RateSettings,
-        after: &RateSettings,
-        stamp: &Stamp,
-    ) {
+    pub(super) fn reconfigure(&mut self, before: &Rate, after: &Rate, stamp: &Stamp) {
         if before.window_s != after.window_s {
             self.ends_at = boundary(after, stamp);
         }
@@ -49,7 +63,7 @@ impl Fixed {
 }
 
 /// The next boundary for the effective window length.
-fn boundary(effective: &RateSettings, stamp: &Stamp) -> Instant {
+fn boundary(effective: &Rate, stamp: &Stamp) -> Instant {
     match (effective.align, effective.window_s) {
         (Align::Local, 1) => stamp.boundaries.second,
         (Align::Local, 60) => stamp.boundaries.minute,

@@ -6,12 +6,19 @@
 //!
 //! An override can shorten the counted period, but history is retained for the window's own length
 //! (S33). Rows older than that are ignored and deleted incrementally.
+//!
+//! A run may lie slightly in the future (S63). Charges join it until then, so a charge is always in
+//! the first run at or after its own time.
 
-use super::{Opening, Runs};
-use crate::model::job_spec::RateSettings;
+use super::Opening;
+use super::history::{END, History};
+use crate::model::limits::SLIDING_RATE_MAX;
+use crate::model::rate::Rate;
 use crate::model::time::Instant;
-use core::ops::Bound::{Excluded, Included};
 use serde::{Deserialize, Serialize};
+
+/// A window that counts many units rounds times up to this fraction of its length (S63).
+const SLICES: i64 = 100_000;
 
 /// Maximum stale rows deleted per start. Above 1, so that deletion outpaces insertion.
 const FORGET_PER_START_MAX: usize = 8;
@@ -27,71 +34,82 @@ pub struct Sliding {
     pub forgotten: Instant,
 }
 
-fn within(
-    window: u64,
-    after: Instant,
-    until: Instant,
-    runs: &Runs,
-) -> impl Iterator<Item = (Instant, u32)> {
-    // An inverted range would panic.
-    let until = until.max(after);
-    runs.range((Excluded((window, after)), Included((window, until))))
-        .map(|((_, at), starts)| (*at, *starts))
+/// [`Sliding`] in 64 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SlidingCounter {
+    counted: u64,
+    horizon: Instant,
+    forgotten: Instant,
 }
 
-/// Saturates, because a one-second override can accumulate seven days of history.
-fn sum(runs: impl Iterator<Item = (Instant, u32)>) -> u32 {
-    runs.fold(0, |sum, (_, starts)| sum.saturating_add(starts))
+fn sum(runs: impl Iterator<Item = (Instant, u64)>) -> u64 {
+    runs.fold(0, |sum, (_, units)| sum.saturating_add(units))
 }
 
-impl Sliding {
-    /// The latest retained start.
-    pub(super) fn newest(&self, window: u64, runs: &Runs) -> Option<Instant> {
-        let all = (window, Instant::EPOCH)..=(window, Instant::from_us(i64::MAX));
-        let newest = runs.range(all).next_back().map(|((_, at), _)| *at);
-        newest.filter(|at| *at > self.forgotten)
+impl From<Sliding> for SlidingCounter {
+    fn from(sliding: Sliding) -> SlidingCounter {
+        SlidingCounter {
+            counted: sliding.counted.into(),
+            horizon: sliding.horizon,
+            forgotten: sliding.forgotten,
+        }
+    }
+}
+
+impl SlidingCounter {
+    pub(super) fn narrow(self) -> Option<Sliding> {
+        Some(Sliding {
+            counted: self.counted.try_into().ok()?,
+            horizon: self.horizon,
+            forgotten: self.forgotten,
+        })
     }
 
-    pub(super) fn open(effective: &RateSettings, now: Instant) -> Sliding {
+    /// The latest retained run.
+    pub(super) fn newest(&self, window: u64, history: &History) -> Option<Instant> {
+        let newest = history.between(window, self.forgotten, END).next_back();
+        newest.map(|(at, _)| at)
+    }
+
+    pub(super) fn open(effective: &Rate, now: Instant) -> SlidingCounter {
         let horizon = now.plus_us(-effective.length_us());
-        Sliding {
+        SlidingCounter {
             counted: 0,
             horizon,
             forgotten: horizon,
         }
     }
 
-    /// Starts that count at `now`.
+    /// Units that count at `now`.
     pub(super) fn count_at(
         &self,
         window: u64,
-        effective: &RateSettings,
+        effective: &Rate,
         now: Instant,
-        runs: &Runs,
-    ) -> u32 {
+        history: &History,
+    ) -> u64 {
         let horizon = now.plus_us(-effective.length_us());
-        let left = within(window, self.horizon, horizon, runs);
+        let left = history.between(window, self.horizon, horizon);
         self.counted.saturating_sub(sum(left))
     }
 
     pub(super) fn opening(
         &self,
         window: u64,
-        effective: &RateSettings,
+        needed: u64,
+        effective: &Rate,
         now: Instant,
-        runs: &Runs,
+        history: &History,
     ) -> Opening {
-        let mut counted = self.count_at(window, effective, now, runs);
-        if counted < effective.rate {
+        let counted_max = effective.count.saturating_sub(needed);
+        let mut counted = self.count_at(window, effective, now, history);
+        if counted <= counted_max {
             return Opening::Open;
         }
-        if effective.rate == 0 {
-            return Opening::Never;
-        }
         let horizon = now.plus_us(-effective.length_us()).max(self.horizon);
-        for (at, starts) in within(window, horizon, now, runs) {
-            counted = counted.saturating_sub(starts);
-            if counted < effective.rate {
+        for (at, units) in history.between(window, horizon, END) {
+            counted = counted.saturating_sub(units);
+            if counted <= counted_max {
                 return Opening::At(at.plus_us(effective.length_us()));
             }
         }
@@ -99,68 +117,69 @@ impl Sliding {
     }
 
     /// Advances the count to `now`, and marks history older than `kept_us` as stale.
-    fn settle(
+    pub(super) fn advance(
         &mut self,
         window: u64,
-        effective: &RateSettings,
+        effective: &Rate,
         kept_us: i64,
         now: Instant,
-        runs: &Runs,
+        history: &History,
     ) {
-        self.counted = self.count_at(window, effective, now, runs);
+        self.counted = self.count_at(window, effective, now, history);
         self.horizon = self.horizon.max(now.plus_us(-effective.length_us()));
         self.forgotten = self.forgotten.max(now.plus_us(-kept_us));
     }
 
-    pub(super) fn take(
+    /// Adds units. The counter must have been advanced to `now`.
+    pub(super) fn charge(
         &mut self,
         window: u64,
-        effective: &RateSettings,
-        kept_us: i64,
+        cost: u64,
+        effective: &Rate,
         now: Instant,
-        runs: &mut Runs,
+        history: &mut History,
     ) {
-        self.settle(window, effective, kept_us, now, runs);
-        self.counted = self.counted.saturating_add(1);
-        if runs.change(&(window, now), |starts| *starts += 1).is_none() {
-            runs.insert((window, now), 1);
-        }
-        for _ in 0..FORGET_PER_START_MAX {
-            let rest = (window, Instant::EPOCH)..=(window, self.forgotten);
-            let Some(key) = runs.range(rest).next().map(|(key, _)| *key) else {
-                break;
+        let (at, units) = history.first_from(window, now).unwrap_or_else(|| {
+            let slice_us = match self.counted < SLIDING_RATE_MAX {
+                true => 1,
+                false => effective.length_us() / SLICES,
             };
-            runs.remove(&key);
+            (now.plus_us((-now.us()).rem_euclid(slice_us)), 0)
+        });
+        history.set(window, at, units.saturating_add(cost));
+        self.counted = self.counted.saturating_add(cost);
+        for _ in 0..FORGET_PER_START_MAX {
+            match history.first_from(window, Instant::EPOCH) {
+                Some((at, _)) if at <= self.forgotten => history.set(window, at, 0),
+                _ => break,
+            }
         }
     }
 
-    pub(super) fn refund(&mut self, window: u64, taken_at: Instant, runs: &mut Runs) {
-        let key = (window, taken_at);
-        let Some(starts) = runs.get(&key).copied() else {
+    /// Removes units that were charged at `taken_at`. Runs up to `stale_until` may be gone.
+    pub(super) fn refund(
+        &mut self,
+        window: u64,
+        (taken_at, refund): (Instant, u64),
+        stale_until: Instant,
+        history: &mut History,
+    ) {
+        let Some((at, units)) = history.first_from(window, taken_at) else {
             return;
         };
-        if starts == 1 {
-            runs.remove(&key);
-        } else {
-            runs.change(&key, |starts| *starts -= 1);
+        // If the charge's own run was deleted, this one belongs to later charges.
+        if at > taken_at && taken_at <= stale_until.max(self.forgotten) {
+            return;
         }
-        if taken_at > self.horizon {
-            self.counted = self.counted.saturating_sub(1);
+        history.set(window, at, units.saturating_sub(refund));
+        if at > self.horizon {
+            self.counted = self.counted.saturating_sub(refund);
         }
     }
 
-    /// Recounts the history for the new window length.
-    pub(super) fn reconfigure(
-        &mut self,
-        window: u64,
-        before: &RateSettings,
-        kept_us: i64,
-        after: &RateSettings,
-        now: Instant,
-        runs: &Runs,
-    ) {
-        self.settle(window, before, kept_us, now, runs);
+    /// Recounts the history for a new window length.
+    pub(super) fn recount(&mut self, window: u64, after: &Rate, now: Instant, history: &History) {
         self.horizon = now.plus_us(-after.length_us()).max(self.forgotten);
-        self.counted = sum(within(window, self.horizon, now, runs));
+        self.counted = sum(history.between(window, self.horizon, END));
     }
 }

@@ -4,11 +4,12 @@
 //! units. Exactly `rate` tokens therefore arrive per window, with no rounding drift. Only a change
 //! of window length rescales the units, rounding down (S33).
 //!
-//! The largest bucket, a million tokens over seven days, has 6·10^17 units and fits in 64 bits.
-//! Products with time use 128 bits.
+//! The largest bucket, 10^12 tokens over seven days, has 6·10^23 units. Rescaling multiplies that
+//! by up to 6·10^11, which still fits in 128 bits.
 
 use super::Opening;
-use crate::model::job_spec::RateSettings;
+use crate::model::limits::COUNT_MAX;
+use crate::model::rate::Rate;
 use crate::model::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -21,85 +22,111 @@ pub struct TokenBucket {
     pub at: Instant,
 }
 
+/// [`TokenBucket`] in 128 bits. The level is negative after an overrun (S65).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TokenCounter {
+    #[serde(with = "halves")]
+    units: i128,
+    at: Instant,
+}
+
+/// The state digest has no 128-bit integers.
+mod halves {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(units: &i128, serializer: S) -> Result<S::Ok, S::Error> {
+        ((*units >> 64) as i64, *units as u64).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<i128, D::Error> {
+        let (high, low) = <(i64, u64)>::deserialize(from)?;
+        Ok((i128::from(high) << 64) | i128::from(low))
+    }
+}
+
 /// Units of one token.
-fn token(effective: &RateSettings) -> u64 {
-    effective.length_us().unsigned_abs()
+fn token(effective: &Rate) -> i128 {
+    effective.length_us().into()
 }
 
 /// Units of a full bucket.
-fn capacity(effective: &RateSettings) -> u64 {
-    u64::from(effective.burst) * token(effective)
+fn capacity(effective: &Rate) -> i128 {
+    i128::from(effective.burst) * token(effective)
 }
 
-impl TokenBucket {
-    pub(super) fn open(effective: &RateSettings, now: Instant) -> TokenBucket {
-        TokenBucket {
+impl From<TokenBucket> for TokenCounter {
+    fn from(TokenBucket { units, at }: TokenBucket) -> TokenCounter {
+        let units = units.into();
+        TokenCounter { units, at }
+    }
+}
+
+impl TokenCounter {
+    pub(super) fn narrow(self) -> Option<TokenBucket> {
+        Some(TokenBucket {
+            units: self.units.try_into().ok()?,
+            at: self.at,
+        })
+    }
+
+    pub(super) fn open(effective: &Rate, now: Instant) -> TokenCounter {
+        TokenCounter {
             units: capacity(effective),
             at: now,
         }
     }
 
-    fn units_at(&self, effective: &RateSettings, now: Instant) -> u64 {
-        let elapsed_us = u128::from(now.since_us(self.at).unsigned_abs());
-        let refilled = u128::from(self.units) + elapsed_us * u128::from(effective.rate);
-        u64::try_from(refilled).map_or(capacity(effective), |units| units.min(capacity(effective)))
+    fn units_at(&self, effective: &Rate, now: Instant) -> i128 {
+        let refill = i128::from(now.since_us(self.at)) * i128::from(effective.count);
+        (self.units + refill).min(capacity(effective))
     }
 
-    /// Whole tokens at `now`.
-    pub(super) fn tokens_at(&self, effective: &RateSettings, now: Instant) -> u32 {
-        u32::try_from(self.units_at(effective, now) / token(effective)).unwrap_or(u32::MAX)
+    /// Whole tokens at `now`; 0 while the bucket owes some.
+    pub(super) fn tokens_at(&self, effective: &Rate, now: Instant) -> u64 {
+        u64::try_from(self.units_at(effective, now) / token(effective)).unwrap_or(0)
     }
 
     /// When the level reaches `units`, which may be in the past.
-    fn reaches(&self, units: u64, effective: &RateSettings) -> Option<Instant> {
-        let missing = units.saturating_sub(self.units);
-        if missing == 0 {
+    fn reaches(&self, units: i128, effective: &Rate) -> Option<Instant> {
+        if units <= self.units {
             return Some(self.at);
         }
-        let wait_us = missing.div_ceil(u64::from(effective.rate).max(1));
-        (effective.rate > 0).then(|| self.at.plus_us(i64::try_from(wait_us).unwrap_or(i64::MAX)))
+        let per_us = Some(u128::from(effective.count)).filter(|count| *count > 0)?;
+        let wait_us = units.abs_diff(self.units).div_ceil(per_us);
+        Some(self.at.plus_us(i64::try_from(wait_us).unwrap_or(i64::MAX)))
     }
 
-    pub(super) fn opening(&self, effective: &RateSettings, now: Instant) -> Opening {
-        if self.units_at(effective, now) >= token(effective) {
+    pub(super) fn opening(&self, needed: u64, effective: &Rate, now: Instant) -> Opening {
+        let needed = i128::from(needed) * token(effective);
+        if self.units_at(effective, now) >= needed {
             return Opening::Open;
         }
-        match self.reaches(token(effective), effective) {
-            Some(at) if effective.burst > 0 => Opening::At(at),
-            _ => Opening::Never,
-        }
+        // Instants are clamped, and a deadline that has passed would fire forever.
+        let at = self.reaches(needed, effective).filter(|at| *at > now);
+        at.map_or(Opening::Never, Opening::At)
     }
 
-    pub(super) fn full_at(&self, effective: &RateSettings) -> Instant {
+    pub(super) fn full_at(&self, effective: &Rate) -> Instant {
         self.reaches(capacity(effective), effective)
             .unwrap_or(Instant::from_us(i64::MAX))
     }
 
-    pub(super) fn take(&mut self, effective: &RateSettings, now: Instant) {
-        let units = self
-            .units_at(effective, now)
-            .saturating_sub(token(effective));
-        *self = TokenBucket { units, at: now };
-    }
-
-    pub(super) fn refund(&mut self, effective: &RateSettings, now: Instant) {
-        let units = self.units_at(effective, now) + token(effective);
-        *self = TokenBucket {
-            units: units.min(capacity(effective)),
+    /// Adds or removes whole tokens.
+    pub(super) fn add(&mut self, tokens: i128, effective: &Rate, now: Instant) {
+        let units = self.units_at(effective, now) + tokens * token(effective);
+        let debt_max = i128::from(COUNT_MAX) * token(effective);
+        *self = TokenCounter {
+            units: units.clamp(-debt_max, capacity(effective)),
             at: now,
         };
     }
 
-    pub(super) fn reconfigure(
-        &mut self,
-        before: &RateSettings,
-        after: &RateSettings,
-        now: Instant,
-    ) {
-        let units = u128::from(self.units_at(before, now));
-        let rescaled = units * u128::from(token(after)) / u128::from(token(before));
-        let units = u64::try_from(rescaled).map_or(capacity(after), |it| it.min(capacity(after)));
-        *self = TokenBucket { units, at: now };
+    pub(super) fn reconfigure(&mut self, before: &Rate, after: &Rate, now: Instant) {
+        let rescaled = (self.units_at(before, now) * token(after)).div_euclid(token(before));
+        *self = TokenCounter {
+            units: rescaled.min(capacity(after)),
+            at: now,
+        };
     }
 }
 
@@ -111,20 +138,20 @@ mod tests {
     /// Uses values that `f64` cannot represent exactly.
     #[test]
     fn nothing_is_rounded_however_large_the_bucket_is() {
-        let effective = RateSettings {
-            rate: 1,
+        let effective = Rate {
+            count: 1,
             window_s: 604_800,
             style: Style::TokenBucket,
             align: Align::Utc,
-            burst: 1_000_000,
+            burst: COUNT_MAX,
         };
         let full = capacity(&effective);
-        let bucket = TokenBucket {
+        let bucket = TokenCounter {
             units: full - 3,
             at: Instant::EPOCH,
         };
         let units = (0..5).map(|us| bucket.units_at(&effective, Instant::EPOCH.plus_us(us)));
-        let units: alloc::vec::Vec<u64> = units.collect();
+        let units: alloc::vec::Vec<i128> = units.collect();
         assert_eq!(units, [full - 3, full - 2, full - 1, full, full]);
         assert_eq!(bucket.full_at(&effective), Instant::EPOCH.plus_us(3));
     }

@@ -1,18 +1,29 @@
 //! Reference-counted job specs, so that jobs with the same spec share one copy.
 
 use crate::collections::sorted::SortedMap;
+use crate::model::command::{Executor, Parent};
 use crate::model::job::TermsNumber;
 use crate::model::job_spec::{Rules, Terms};
+use crate::model::limits::LimitKind;
 use crate::model::memory::spec_bytes;
+use crate::model::rate::Rate;
+use crate::state::index::lines::Resource;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 /// A job spec with the values derived from it.
 #[derive(Debug)]
 pub(crate) struct InternedSpec {
     pub(crate) terms: Arc<Terms>,
     pub(crate) rules: Rules,
+    /// The pool's rate in full, since `rules` saturates.
+    pub(crate) pool_rate: Option<Rate>,
+    /// The full rate of each bucket in `rules`.
+    bucket_rates: Vec<Rate>,
+    /// The buckets, then the servers unless the caller executes the job.
+    pub(crate) shared: Vec<Resource>,
     /// `cap:KEY` or `event:ID`, or `None` if each job has its own pool. A workflow child without a
     /// key uses its node's pool instead (S9).
     pub(crate) pool_name: Option<Box<str>>,
@@ -28,12 +39,50 @@ impl InternedSpec {
             (None, Some(event)) => Some(format!("event:{event}").into_boxed_str()),
             (None, None) => None,
         };
+        let (mut pool_rate, mut bucket_rates) = (None, Vec::new());
+        for sourced in &terms.limits {
+            match &sourced.limit.kind {
+                LimitKind::Job(job) => pool_rate = Rate::of_pool(job),
+                LimitKind::Rate(rate) => bucket_rates.push(Rate::of_bucket(rate)),
+                LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => {}
+            }
+        }
+        let buckets = rules.buckets.iter();
+        let buckets = buckets.map(|bucket| Resource::Bucket(Arc::from(&*bucket.name)));
+        let servers = (terms.executor == Executor::Server)
+            .then(|| Resource::Servers(Arc::from(&*terms.targets), rules.weight));
         InternedSpec {
             bytes: spec_bytes(&terms),
+            shared: buckets.chain(servers).collect(),
             terms,
             rules,
+            pool_rate,
+            bucket_rates,
             pool_name,
         }
+    }
+
+    /// Whether a job with this parent is in a `job:ID` pool (S9).
+    pub(crate) fn has_own_pool(&self, parent: Option<&Parent>) -> bool {
+        self.pool_name.is_none() && parent.is_none()
+    }
+
+    /// The name and rate of each bucket, in the job's order.
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (&str, Rate)> {
+        let names = self.rules.buckets.iter().map(|bucket| &*bucket.name);
+        names.zip(self.bucket_rates.iter().copied())
+    }
+
+    /// The name and rate of each window of a job in this pool, in S12 order.
+    pub(crate) fn windows<'a>(&'a self, pool: &'a str) -> impl Iterator<Item = (&'a str, Rate)> {
+        let own = self.pool_rate.map(|rate| (pool, rate));
+        own.into_iter().chain(self.buckets())
+    }
+
+    /// The declared rate of a bucket that the job uses, or else of its pool.
+    pub(crate) fn rate_at(&self, scope: &str) -> Option<Rate> {
+        let bucket = self.buckets().find(|(name, _)| *name == scope);
+        bucket.map(|(_, rate)| rate).or(self.pool_rate)
     }
 }
 

@@ -7,14 +7,15 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::format::text;
 use crate::model::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
-use crate::model::job_spec::{RateSettings, Rules};
 use crate::model::limits::{Align, Style};
+use crate::model::rate::Rate;
+use crate::state::index::interner::InternedSpec;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 /// The settings that all jobs in a pool should share.
-fn pool_settings(rules: &Rules) -> (u32, Option<RateSettings>, Option<u32>) {
-    (rules.amount, rules.rate, rules.queue)
+fn pool_settings(spec: &InternedSpec) -> (u32, Option<Rate>, Option<u32>) {
+    (spec.rules.amount, spec.pool_rate, spec.rules.queue)
 }
 
 /// Unfinished jobs by pool and spec.
@@ -22,7 +23,7 @@ fn pool_settings(rules: &Rules) -> (u32, Option<RateSettings>, Option<u32>) {
 pub(crate) struct Members {
     jobs: SortedMap<(ScopeNumber, TermsNumber), Ranked>,
     amounts: SortedSet<(ScopeNumber, u32, TermsNumber)>,
-    rates: SortedSet<(ScopeNumber, Option<RateSettings>, TermsNumber)>,
+    rates: SortedSet<(ScopeNumber, Option<Rate>, TermsNumber)>,
     queues: SortedSet<(ScopeNumber, u32, TermsNumber)>,
 }
 
@@ -65,13 +66,13 @@ impl Members {
         &mut self,
         pool: ScopeNumber,
         terms: TermsNumber,
-        rules: &Rules,
+        spec: &InternedSpec,
         job: JobNumber,
     ) {
         let jobs = self.jobs.entry((pool, terms)).or_default();
         jobs.insert(job.0);
         if jobs.len() == 1 {
-            let (amount, rate, queue) = pool_settings(rules);
+            let (amount, rate, queue) = pool_settings(spec);
             self.amounts.insert((pool, amount, terms));
             self.rates.insert((pool, rate, terms));
             self.queues.extend(queue.map(|queue| (pool, queue, terms)));
@@ -82,7 +83,7 @@ impl Members {
         &mut self,
         pool: ScopeNumber,
         terms: TermsNumber,
-        rules: &Rules,
+        spec: &InternedSpec,
         job: JobNumber,
     ) {
         let Some(jobs) = self.jobs.get_mut(&(pool, terms)) else {
@@ -91,7 +92,7 @@ impl Members {
         jobs.remove(job.0);
         if jobs.is_empty() {
             self.jobs.remove(&(pool, terms));
-            let (amount, rate, queue) = pool_settings(rules);
+            let (amount, rate, queue) = pool_settings(spec);
             self.amounts.remove(&(pool, amount, terms));
             self.rates.remove(&(pool, rate, terms));
             if let Some(queue) = queue {
@@ -101,15 +102,15 @@ impl Members {
     }
 
     /// Whether any job in the pool has a different rate.
-    pub(crate) fn rates_differ(&self, pool: ScopeNumber, rate: RateSettings) -> bool {
+    pub(crate) fn rates_differ(&self, pool: ScopeNumber, rate: Rate) -> bool {
         self.differing_rate(pool, Some(rate)).is_some()
     }
 
     fn differing_rate(
         &self,
         pool: ScopeNumber,
-        ours: Option<RateSettings>,
-    ) -> Option<(Option<RateSettings>, TermsNumber)> {
+        ours: Option<Rate>,
+    ) -> Option<(Option<Rate>, TermsNumber)> {
         let all = (pool, None, TERMS_MIN)..=(pool, Some(RATE_MAX), TERMS_MAX);
         let mut ends = self.rates.range(all);
         let found = [ends.next(), ends.next_back()];
@@ -126,13 +127,13 @@ impl Members {
         &self,
         pool: ScopeNumber,
         terms: TermsNumber,
-        rules: &Rules,
+        spec: &InternedSpec,
     ) -> Vec<(JobNumber, Difference)> {
         let mut found = Vec::new();
         if self.only_spec(pool).is_none_or(|only| only == Some(terms)) {
             return found;
         }
-        let (amount, rate, queue) = pool_settings(rules);
+        let (amount, rate, queue) = pool_settings(spec);
         let mut warn = |what: &str, ours: String, theirs: String, terms: TermsNumber| {
             if let Some(job) = self.any(pool, terms) {
                 let difference = Difference {
@@ -165,12 +166,12 @@ impl Members {
 }
 
 /// The upper bound for range scans.
-const RATE_MAX: RateSettings = RateSettings {
-    rate: u32::MAX,
+const RATE_MAX: Rate = Rate {
+    count: u64::MAX,
     window_s: u32::MAX,
     style: Style::TokenBucket,
     align: Align::Utc,
-    burst: u32::MAX,
+    burst: u64::MAX,
 };
 
 /// The pool's lowest or highest value, if it differs from `ours`.

@@ -4,6 +4,8 @@ pub(crate) mod demand;
 pub(crate) mod fleet;
 pub(crate) mod interner;
 pub(crate) mod job_ids;
+pub(crate) mod lines;
+pub(crate) mod managed;
 pub(crate) mod members;
 pub(crate) mod queue_ages;
 pub(crate) mod usage;
@@ -13,11 +15,13 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::access::{ApiKey, KeyHash};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
+use crate::model::queue::QueueKey;
 use crate::model::time::Instant;
 use crate::state::index::demand::DemandIndex;
 use crate::state::index::fleet::Fleet;
 use crate::state::index::interner::Interner;
 use crate::state::index::job_ids::JobIds;
+use crate::state::index::managed::ManagedHeads;
 use crate::state::index::members::Members;
 use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::usage::Usage;
@@ -72,6 +76,12 @@ pub(crate) struct Index {
     pub(crate) override_ends: SortedSet<(Instant, ScopeNumber)>,
     /// Scopes with an override.
     pub(crate) overrides: SortedSet<ScopeNumber>,
+    /// Backoffs by end time.
+    pub(crate) backoff_ends: SortedSet<(Instant, ScopeNumber)>,
+    pub(crate) backoff_names: SortedMap<Box<str>, ScopeNumber>,
+    /// The orders of queued jobs that have a tenant.
+    pub(crate) tenant_queues: SortedMap<QueueKey, Ranked>,
+    pub(crate) managed: ManagedHeads,
     pub(crate) queue_ages: QueueAges,
     pub(crate) demand: DemandIndex,
     pub(crate) classes: WaiterClasses,
@@ -88,8 +98,12 @@ pub(crate) struct Index {
 /// The derived data of one scope.
 #[derive(Debug, Default)]
 pub(crate) struct ScopeIndex {
-    /// The orders of queued jobs.
+    /// The orders of queued jobs without a tenant.
     pub(crate) queue: Ranked,
+    /// The orders of queued jobs with a tenant.
+    pub(crate) tenant_jobs: Ranked,
+    /// The number of tenant queues that the pool owns.
+    pub(crate) tenants: u64,
     /// The numbers of starting and active jobs.
     pub(crate) running: Ranked,
     pub(crate) delayed: u64,

@@ -1,0 +1,67 @@
+//! Starts, extends, clears and sweeps backoffs (S66).
+
+use crate::engine::context::SWEPT_PER_ENTRY_MAX;
+use crate::engine::definitions::check_count;
+use crate::model::id::check_scope_name;
+use crate::model::job::ScopeNumber;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::quota::{BACKOFFS_MAX, check_backoff};
+use crate::model::time::Instant;
+use crate::state::Pool;
+
+impl Pool {
+    pub(super) fn back_off(&mut self, name: &str, for_s: u64) -> Result<Outcome, Refusal> {
+        check_backoff(name, for_s).map_err(Refusal::Invalid)?;
+        let scope = self.index.scope_names.get(name);
+        let before = scope.and_then(|scope| self.backoffs.get(scope)).copied();
+        check_count(before.is_some(), self.backoffs.len(), BACKOFFS_MAX)?;
+        let until = self.now().plus_s(for_s);
+        if before.is_some_and(|before| before >= until) {
+            return Ok(Outcome::Done);
+        }
+        let scope = self.scope_of(name);
+        if let Some(before) = before {
+            self.index.backoff_ends.remove(&(before, scope));
+        }
+        self.insert_backoff(scope, until);
+        self.refresh_rate(scope);
+        self.recheck_own_gates(scope);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn insert_backoff(&mut self, scope: ScopeNumber, until: Instant) {
+        self.backoffs.insert(scope, until);
+        self.index.backoff_ends.insert((until, scope));
+        let name = self.scopes.get(&scope).map(|it| (it.name.clone(), scope));
+        self.index.backoff_names.extend(name);
+    }
+
+    pub(super) fn clear_backoff(&mut self, name: &str) -> Result<Outcome, Refusal> {
+        check_scope_name("id", name).map_err(Refusal::Invalid)?;
+        if let Some(scope) = self.index.scope_names.get(name).copied() {
+            self.remove_backoff(scope);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Removes a bounded number of ended backoffs. Their waiters have deadlines of their own.
+    pub(super) fn sweep_backoffs(&mut self) {
+        for _ in 0..SWEPT_PER_ENTRY_MAX {
+            match self.index.backoff_ends.first().copied() {
+                Some((until, scope)) if until <= self.now() => self.remove_backoff(scope),
+                _ => break,
+            }
+        }
+    }
+
+    fn remove_backoff(&mut self, scope: ScopeNumber) {
+        if let Some(until) = self.backoffs.remove(&scope) {
+            self.index.backoff_ends.remove(&(until, scope));
+            if let Some(row) = self.scopes.get(&scope) {
+                self.index.backoff_names.remove(&row.name);
+            }
+            self.refresh_rate(scope);
+            self.drop_unused_scope(scope);
+        }
+    }
+}

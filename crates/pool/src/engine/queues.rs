@@ -1,0 +1,119 @@
+//! Adds jobs to queues, removes them, and keeps each queue's head up to date (S19, S69).
+
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue_order::{job_of, order_of};
+use crate::model::scope::{Gate, Head, Waits};
+use crate::state::Pool;
+
+impl Pool {
+    pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) {
+        self.set_queued(number, pool, true);
+    }
+
+    pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
+        self.set_queued(number, pool, false);
+    }
+
+    fn set_queued(&mut self, number: JobNumber, pool: ScopeNumber, waits: bool) {
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        let order = order_of(number, job);
+        let interned = self.interned(job);
+        let tenant_queue = self.tenant_queue_of(number);
+        let Some(known) = self.index.scopes.get_mut(&pool) else {
+            return;
+        };
+        let jobs = match tenant_queue {
+            Some(_) => &mut known.tenant_jobs,
+            None => &mut known.queue,
+        };
+        if waits && jobs.insert(order) {
+            self.index.queue_ages.add(job);
+        } else if !waits && jobs.remove(order) {
+            self.index.queue_ages.remove(job);
+        } else {
+            return;
+        }
+        self.index.demand.update(waits, &interned, (order, pool));
+        if let Some(queue) = tenant_queue {
+            let first = self.index_tenant_job(&queue, order, waits);
+            self.refresh_managed(&queue, first, true);
+        }
+        self.refresh_head(pool);
+    }
+
+    /// The queue of a job that has a tenant and a pool.
+    pub(crate) fn tenant_queue_of(&self, number: JobNumber) -> Option<QueueKey> {
+        self.options_of(number)?.tenant.as_ref()?;
+        Some(self.applicant(number)?.queue)
+    }
+
+    /// Adds a job to a tenant's queue or removes it. Returns the order of the first job.
+    pub(super) fn index_tenant_job(
+        &mut self,
+        queue: &QueueKey,
+        order: u64,
+        waits: bool,
+    ) -> Option<u64> {
+        let jobs = self.index.tenant_queues.entry(queue.clone()).or_default();
+        let was_empty = jobs.is_empty();
+        if waits {
+            jobs.insert(order);
+        } else {
+            jobs.remove(order);
+        }
+        let first = jobs.first();
+        if first.is_none() {
+            self.index.tenant_queues.remove(queue);
+        }
+        if let QueueOwner::Pool(pool) = queue.owner
+            && let Some(known) = self.index.scopes.get_mut(&pool)
+        {
+            known.tenants = known.tenants + u64::from(was_empty) - u64::from(first.is_none());
+        }
+        first
+    }
+
+    /// The order of the pool's first job without a tenant, and whether it is a managed head (S64).
+    pub(super) fn first_without_tenant(&self, pool: ScopeNumber) -> Option<(u64, bool)> {
+        let known = self.index.scopes.get(&pool)?;
+        let first = known.queue.first()?;
+        let options = self.options_of(job_of(first));
+        let has_costs = options.is_some_and(|options| !options.costs.is_empty());
+        Some((first, has_costs || !known.tenant_jobs.is_empty()))
+    }
+
+    pub(crate) fn has_tenant_jobs(&self, pool: ScopeNumber) -> bool {
+        let known = self.index.scopes.get(&pool);
+        known.is_some_and(|known| !known.tenant_jobs.is_empty())
+    }
+
+    /// Updates the head of the pool's queue without a tenant. A new head is due for evaluation.
+    fn refresh_head(&mut self, pool: ScopeNumber) {
+        let (managed, first) = match self.first_without_tenant(pool) {
+            Some((first, true)) => (Some(first), None),
+            other => (None, other.map(|(first, _)| first)),
+        };
+        if managed.is_some() || self.queues.len() > 0 {
+            let has_turns = self.has_tenant_jobs(pool);
+            self.refresh_managed(&QueueKey::without_tenant(pool), managed, has_turns);
+        }
+        let head = self.scopes.get(&pool).and_then(|scope| scope.head);
+        if head.map(|head| head.job) == first.map(job_of) {
+            return;
+        }
+        if let Some(head) = head {
+            self.register(pool, head, false);
+        }
+        let head = first.map(|order| Head {
+            job: job_of(order),
+            waits: Waits::Alone(Gate::Due),
+        });
+        self.scopes.change(&pool, |scope| scope.head = head);
+        if let Some(head) = head {
+            self.register(pool, head, true);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The stored state of queues whose head is managed, and the rank of heads (S64, S69).
+
+use crate::model::job::{JobNumber, ScopeNumber, TermsNumber};
+use crate::model::queue_order::{job_of, order, priority_of};
+use crate::model::scope::Gate;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Identifies a queue.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct QueueKey {
+    /// Whose jobs the queue holds.
+    pub owner: QueueOwner,
+    /// `None` for the jobs without a tenant.
+    pub tenant: Option<Arc<str>>,
+}
+
+/// The jobs that are divided into queues by tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum QueueOwner {
+    /// The jobs of a pool.
+    Pool(ScopeNumber),
+    /// Jobs with this spec that each have their own pool. Without a common queue, a tenant would
+    /// have one head per job.
+    Spec(TermsNumber),
+}
+
+/// A non-empty queue whose head is managed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagedQueue {
+    /// The first job.
+    pub head: JobNumber,
+    /// The gate that blocked the head, or [`Gate::Due`].
+    pub gate: Gate,
+    /// The turn at each priority. Without one, the launch order applies.
+    pub turns: Vec<(i8, Turn)>,
+}
+
+/// A position after all jobs launched and turns taken before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Turn {
+    /// The last job launched.
+    pub after: JobNumber,
+    /// The turn's number in the cluster, from 1.
+    pub sequence: u64,
+}
+
+/// The order of heads across queues. Lower ranks go first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    /// The queue order of the job, or of the one that its turn follows.
+    position: u64,
+    sequence: u64,
+    pub(crate) job: JobNumber,
+}
+
+impl QueueKey {
+    pub(crate) fn without_tenant(pool: ScopeNumber) -> QueueKey {
+        QueueKey {
+            owner: QueueOwner::Pool(pool),
+            tenant: None,
+        }
+    }
+}
+
+impl ManagedQueue {
+    pub(crate) fn turn_at(&self, priority: i8) -> Option<Turn> {
+        let found = self.turns.iter().find(|(at, _)| *at == priority);
+        found.map(|(_, turn)| *turn)
+    }
+}
+
+impl Rank {
+    /// The rank of the job at `queue_order`, whose queue has this turn.
+    pub(crate) fn new(queue_order: u64, turn: Option<Turn>) -> Rank {
+        Rank {
+            position: turn.map_or(queue_order, |it| order(priority_of(queue_order), it.after)),
+            sequence: turn.map_or(0, |it| it.sequence),
+            job: job_of(queue_order),
+        }
+    }
+
+    /// The lowest rank of a priority.
+    pub(crate) fn first_of(priority: i8) -> Rank {
+        Rank::new(order(priority, JobNumber(0)), None)
+    }
+
+    pub(crate) fn priority(self) -> i8 {
+        priority_of(self.position)
+    }
+
+    /// Jobs without a turn precede this rank if their queue order is below the result.
+    pub(crate) fn order_bound(self) -> u64 {
+        self.position + u64::from(self.sequence > 0)
+    }
+}

@@ -1,0 +1,142 @@
+//! Rate settings in 64 bits, and the effect of an override on them (S26, S33).
+
+use crate::model::definitions::Override;
+use crate::model::job_spec::RateSettings;
+use crate::model::limits::{Align, JobLimit, RateLimit, SLIDING_RATE_MAX, Style};
+use crate::model::time::SECOND_US;
+
+/// The settings of a rate. [`RateSettings`] is the same in 32 bits, as format 1 stores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Rate {
+    /// Maximum units, or tokens refilled, per window.
+    pub count: u64,
+    /// The window, in seconds.
+    pub window_s: u32,
+    /// The algorithm.
+    pub style: Style,
+    /// The time zone of the window boundaries.
+    pub align: Align,
+    /// The token bucket's capacity. Equals `count` for other styles.
+    pub burst: u64,
+}
+
+/// The part of an override that affects a rate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RateOverride {
+    pub(crate) count: Option<u64>,
+    window_s: Option<u32>,
+    /// Whether the count may exceed the format 1 bound of sliding windows (S68).
+    is_large: bool,
+}
+
+/// Narrows a number to 32 bits, saturating.
+pub(crate) fn saturate(number: u64) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+impl RateOverride {
+    /// `large_count` replaces the override's own count.
+    pub(crate) fn new(sizes: Option<&Override>, large_count: Option<u64>) -> RateOverride {
+        sizes.map_or_else(RateOverride::default, |sizes| RateOverride {
+            count: large_count.or(sizes.count.map(u64::from)),
+            window_s: sizes.window_s,
+            is_large: large_count.is_some(),
+        })
+    }
+
+    /// Whether the override sets the count or window, not just the concurrency.
+    pub(crate) fn is_set(self) -> bool {
+        self.count.is_some() || self.window_s.is_some()
+    }
+}
+
+impl Rate {
+    /// The rate of a `job` limit, if it has one (S2).
+    pub(crate) fn of_pool(job: &JobLimit) -> Option<Rate> {
+        let window_s = job.window.filter(|_| job.rate > 0)?;
+        Some(Rate {
+            count: job.rate,
+            window_s: saturate(window_s),
+            style: job.style.unwrap_or_default(),
+            align: job.align.unwrap_or_default(),
+            burst: job.burst.unwrap_or(job.rate),
+        })
+    }
+
+    /// The rate of a `rate` limit (S5).
+    pub(crate) fn of_bucket(limit: &RateLimit) -> Rate {
+        Rate {
+            count: limit.count,
+            window_s: saturate(limit.per_seconds),
+            style: limit.style.unwrap_or_default(),
+            align: Align::Utc,
+            burst: limit.burst.unwrap_or(limit.count),
+        }
+    }
+
+    /// The units of an unused window.
+    #[must_use]
+    pub fn capacity(&self) -> u64 {
+        match self.style {
+            Style::Fixed | Style::Sliding => self.count,
+            Style::TokenBucket => self.burst,
+        }
+    }
+
+    /// Applies an override (S33). A window that is not a second, minute, hour or day long is
+    /// aligned to UTC.
+    pub(crate) fn under(mut self, sizes: RateOverride) -> Rate {
+        if let Some(count) = sizes.count {
+            self.count = count;
+            if self.style == Style::Sliding && !sizes.is_large {
+                self.count = count.min(SLIDING_RATE_MAX);
+            }
+            self.burst = count;
+        }
+        if let Some(window_s) = sizes.window_s {
+            self.window_s = window_s;
+            if !matches!(window_s, 1 | 60 | 3_600 | 86_400) {
+                self.align = Align::Utc;
+            }
+        }
+        self
+    }
+
+    /// The length of the window in microseconds.
+    pub(crate) fn length_us(&self) -> i64 {
+        i64::from(self.window_s) * SECOND_US
+    }
+
+    /// The same settings in 32 bits, saturating.
+    pub(crate) fn narrow(self) -> RateSettings {
+        RateSettings {
+            rate: saturate(self.count),
+            window_s: self.window_s,
+            style: self.style,
+            align: self.align,
+            burst: saturate(self.burst),
+        }
+    }
+}
+
+impl From<RateSettings> for Rate {
+    fn from(settings: RateSettings) -> Rate {
+        Rate {
+            count: settings.rate.into(),
+            window_s: settings.window_s,
+            style: settings.style,
+            align: settings.align,
+            burst: settings.burst.into(),
+        }
+    }
+}
+
+impl RateSettings {
+    /// Applies an override (S33). For counts above the bounds of format 1, use
+    /// [`Pool::rate_under_override`](crate::Pool::rate_under_override).
+    #[must_use]
+    pub fn under(self, sizes: Option<&Override>) -> RateSettings {
+        let sizes = RateOverride::new(sizes, None);
+        Rate::from(self).under(sizes).narrow()
+    }
+}

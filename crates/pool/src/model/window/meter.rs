@@ -1,0 +1,227 @@
+//! The working copy of a window, with the operations that all three styles share.
+
+use super::Opening;
+use super::fixed::FixedCounter;
+use super::history::History;
+use super::sliding::SlidingCounter;
+use super::token_bucket::TokenCounter;
+use crate::model::job::JobNumber;
+use crate::model::limits::Style;
+use crate::model::rate::{Rate, RateOverride};
+use crate::model::time::{Instant, Stamp};
+use serde::{Deserialize, Serialize};
+
+/// A [`Window`](super::Window) with 64-bit numbers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Meter {
+    pub(crate) number: u64,
+    pub(crate) settings: Rate,
+    pub(super) newest: JobNumber,
+    pub(super) counter: Counter,
+}
+
+/// Stored in large windows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Counter {
+    Fixed(FixedCounter),
+    Sliding(SlidingCounter),
+    TokenBucket(TokenCounter),
+}
+
+/// A start, overrun or take to charge.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Charge {
+    /// The job, or for a take the last job launched.
+    pub(crate) job: JobNumber,
+    /// A take counts as newer than every job (S72).
+    pub(crate) is_take: bool,
+    pub(crate) settings: Rate,
+    pub(crate) cost: u64,
+}
+
+/// The values reported for a window (S30).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WindowSummary {
+    pub(crate) count: u64,
+    pub(crate) max: u64,
+    pub(crate) expires_at: Option<Instant>,
+}
+
+impl Meter {
+    /// Opens a window without applying its first charge.
+    pub(crate) fn open(number: u64, first: &Charge, sizes: RateOverride, stamp: &Stamp) -> Meter {
+        let effective = first.settings.under(sizes);
+        let counter = match effective.style {
+            Style::Fixed => Counter::Fixed(FixedCounter::open(&effective, stamp)),
+            Style::Sliding => Counter::Sliding(SlidingCounter::open(&effective, stamp.at)),
+            Style::TokenBucket => Counter::TokenBucket(TokenCounter::open(&effective, stamp.at)),
+        };
+        Meter {
+            number,
+            settings: first.settings,
+            newest: first.job,
+            counter,
+        }
+    }
+
+    /// How long a sliding window retains its history (S33).
+    fn kept_us(&self, effective: &Rate) -> i64 {
+        effective.length_us().max(self.settings.length_us())
+    }
+
+    /// When the window expires without further starts: at its boundary, when its history ages out,
+    /// or when its bucket is full. A token bucket with an overridden rate never expires.
+    pub(crate) fn expires_at(&self, sizes: RateOverride, history: &History) -> Option<Instant> {
+        let effective = self.settings.under(sizes);
+        match &self.counter {
+            Counter::Fixed(fixed) => Some(fixed.ends_at),
+            Counter::Sliding(sliding) => {
+                let newest = sliding.newest(self.number, history);
+                Some(newest.map_or(Instant::EPOCH, |at| at.plus_us(self.kept_us(&effective))))
+            }
+            Counter::TokenBucket(_) if sizes.is_set() => None,
+            Counter::TokenBucket(bucket) => Some(bucket.full_at(&effective)),
+        }
+    }
+
+    /// When the full rate is available again without further starts, if ever.
+    pub(crate) fn replenished_at(&self, sizes: RateOverride, history: &History) -> Option<Instant> {
+        let effective = self.settings.under(sizes);
+        match &self.counter {
+            Counter::Fixed(fixed) => Some(fixed.ends_at),
+            Counter::Sliding(sliding) => {
+                let newest = sliding.newest(self.number, history)?;
+                Some(newest.plus_us(effective.length_us()))
+            }
+            Counter::TokenBucket(bucket) => {
+                (effective.count > 0).then(|| bucket.full_at(&effective))
+            }
+        }
+    }
+
+    /// A window is expired from its expiry time on, inclusive (S30).
+    pub(crate) fn is_expired(&self, sizes: RateOverride, now: Instant, history: &History) -> bool {
+        self.expires_at(sizes, history)
+            .is_some_and(|expires_at| expires_at <= now)
+    }
+
+    /// When a start of this cost is allowed. The override's count must be at least the cost.
+    pub(crate) fn opening(
+        &self,
+        cost: u64,
+        sizes: RateOverride,
+        now: Instant,
+        history: &History,
+    ) -> Opening {
+        let effective = self.settings.under(sizes);
+        // Another job may have opened the window with a lower capacity (S62).
+        let needed = cost.min(effective.capacity());
+        match &self.counter {
+            Counter::Fixed(fixed) => fixed.opening(needed, &effective),
+            Counter::Sliding(sliding) => {
+                sliding.opening(self.number, needed, &effective, now, history)
+            }
+            Counter::TokenBucket(bucket) => bucket.opening(needed, &effective, now),
+        }
+    }
+
+    /// Applies a charge. A busy sliding window or token bucket may never expire, so it adopts the
+    /// settings of its newest job if the style matches (S26).
+    pub(crate) fn charge(
+        &mut self,
+        charge: &Charge,
+        sizes: RateOverride,
+        stamp: &Stamp,
+        history: &mut History,
+    ) {
+        let Charge { settings, cost, .. } = *charge;
+        let adopts_settings = (charge.is_take || charge.job > self.newest)
+            && settings.style == self.settings.style
+            && settings.style != Style::Fixed
+            && settings != self.settings;
+        if adopts_settings {
+            self.reconfigure(settings, sizes, sizes, stamp, history);
+        }
+        self.newest = self.newest.max(charge.job);
+        let effective = self.settings.under(sizes);
+        let kept_us = self.kept_us(&effective);
+        match &mut self.counter {
+            Counter::Fixed(fixed) => fixed.count = fixed.count.saturating_add(cost),
+            Counter::Sliding(sliding) => {
+                sliding.advance(self.number, &effective, kept_us, stamp.at, history);
+                sliding.charge(self.number, cost, &effective, stamp.at, history);
+            }
+            Counter::TokenBucket(bucket) => bucket.add(-i128::from(cost), &effective, stamp.at),
+        }
+    }
+
+    /// Returns units that were charged at `taken_at` (S31, S65).
+    pub(crate) fn refund(
+        &mut self,
+        (taken_at, units): (Instant, u64),
+        sizes: RateOverride,
+        now: Instant,
+        history: &mut History,
+    ) {
+        let effective = self.settings.under(sizes);
+        let stale_until = now.plus_us(-self.kept_us(&effective));
+        match &mut self.counter {
+            Counter::Fixed(fixed) => fixed.count = fixed.count.saturating_sub(units),
+            Counter::Sliding(sliding) => {
+                sliding.refund(self.number, (taken_at, units), stale_until, history);
+            }
+            Counter::TokenBucket(bucket) => bucket.add(i128::from(units), &effective, now),
+        }
+    }
+
+    /// Changes the settings or override while keeping the usage (S26, S33).
+    pub(crate) fn reconfigure(
+        &mut self,
+        settings: Rate,
+        sizes_before: RateOverride,
+        sizes: RateOverride,
+        stamp: &Stamp,
+        history: &History,
+    ) {
+        let before = self.settings.under(sizes_before);
+        let after = settings.under(sizes);
+        let kept_us = self.kept_us(&before);
+        match &mut self.counter {
+            Counter::Fixed(fixed) => fixed.reconfigure(&before, &after, stamp),
+            Counter::Sliding(sliding) => {
+                sliding.advance(self.number, &before, kept_us, stamp.at, history);
+                sliding.recount(self.number, &after, stamp.at, history);
+            }
+            Counter::TokenBucket(bucket) => bucket.reconfigure(&before, &after, stamp.at),
+        }
+        self.settings = settings;
+    }
+
+    /// Returns `None` for a sliding window that counts no starts, even if it retains history during
+    /// an override (S33).
+    pub(crate) fn summary(
+        &self,
+        sizes: RateOverride,
+        now: Instant,
+        history: &History,
+    ) -> Option<WindowSummary> {
+        let effective = self.settings.under(sizes);
+        let (count, expires_at) = match &self.counter {
+            Counter::Fixed(fixed) => (fixed.count, Some(fixed.ends_at)),
+            Counter::Sliding(sliding) => {
+                let count = sliding.count_at(self.number, &effective, now, history);
+                let count = Some(count).filter(|count| *count > 0)?;
+                (count, Some(self.replenished_at(sizes, history)?))
+            }
+            Counter::TokenBucket(bucket) => (
+                bucket.tokens_at(&effective, now),
+                self.expires_at(sizes, history),
+            ),
+        };
+        Some(WindowSummary {
+            count,
+            max: effective.capacity(),
+            expires_at,
+        })
+    }
+}

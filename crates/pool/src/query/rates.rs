@@ -1,0 +1,142 @@
+//! Views of rates in 64 bits, with costs, holds and backoffs.
+
+use super::jobs::JobView;
+use super::pools::beyond;
+use crate::model::command::Launch;
+use crate::model::limits::Style;
+use crate::model::quota::LaunchOptions;
+use crate::model::rate::Rate;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The counts of an open window (S30).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WindowUsage {
+    /// The units counted, or the whole tokens left in a token bucket.
+    pub count: u64,
+    /// The effective rate, or the burst of a token bucket.
+    pub max: u64,
+    /// The effective settings.
+    pub rate: Rate,
+    /// The units left.
+    pub remaining: u64,
+}
+
+/// One window of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobRate {
+    /// The pool or bucket.
+    pub window: String,
+    /// The units that a start takes (S62).
+    pub cost: u64,
+    /// The effective settings of the open window, or of the one that the job would open.
+    pub rate: Rate,
+    /// The units left, even during a backoff.
+    pub remaining: u64,
+    /// The end of the backoff, if there is one (S66).
+    pub backoff_until: Option<Instant>,
+    /// The id of an earlier job that holds the rate (S64).
+    pub reserved_by: Option<Arc<str>>,
+}
+
+impl Pool {
+    /// The counts of the window that [`Pool::window`] returns.
+    #[must_use]
+    pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
+        let at = at.max(self.now());
+        let number = *self.index.scope_names.get(name)?;
+        let scope = self.scopes.get(&number)?;
+        let sizes = self.rate_override(number, scope);
+        let window = self.live_window(number, scope, at)?;
+        let shown = window.summary(sizes, at, &self.history)?;
+        Some(WindowUsage {
+            count: shown.count,
+            max: shown.max,
+            rate: window.settings.under(sizes),
+            remaining: match window.settings.style {
+                Style::Fixed | Style::Sliding => shown.max.saturating_sub(shown.count),
+                Style::TokenBucket => shown.count,
+            },
+        })
+    }
+
+    /// [`PoolView::rate`](super::PoolView::rate) in 64 bits.
+    #[must_use]
+    pub fn pool_rate(&self, name: &str) -> Option<Rate> {
+        self.shown_spec(*self.index.scope_names.get(name)?)?
+            .pool_rate
+    }
+
+    /// Applies the override of a pool or bucket, if it has one (S33).
+    #[must_use]
+    pub fn rate_under_override(&self, name: &str, declared: Rate) -> Rate {
+        declared.under(self.named_rate_override(name))
+    }
+
+    /// Lists the backoffs that last beyond `at` after the cursor, in name order.
+    pub fn backoffs(&self, after: &str, at: Instant) -> impl Iterator<Item = (&str, Instant)> {
+        let at = at.max(self.now());
+        let names = self.index.backoff_names.range::<str, _>(beyond(after));
+        names.filter_map(move |(name, number)| Some((&**name, self.backoff_of(*number, at)?)))
+    }
+
+    /// The windows of a job in S12 order. Empty until its limits are resolved.
+    #[must_use]
+    pub fn job_rates(&self, view: &JobView<'_>, at: Instant) -> Vec<JobRate> {
+        let interned = self.interned(view.job);
+        if interned.pool_rate.is_none() && interned.rules.buckets.is_empty() {
+            return Vec::new();
+        }
+        let name = Pool::pool_name_of(view.job, &interned);
+        let pool = view.job.pool.unwrap_or_default();
+        self.rates_of(&self.applicant_in(pool, view.number, view.job), &name, at)
+    }
+
+    /// The windows that a launch's job has or would have. Empty if the launch would be rejected.
+    #[must_use]
+    pub fn launch_rates(
+        &self,
+        launch: &Launch,
+        options: &LaunchOptions,
+        at: Instant,
+    ) -> Vec<JobRate> {
+        if let Some(known) = self.job(&launch.id) {
+            return self.job_rates(&known, at);
+        }
+        let Ok(resolved) = self.resolve_launch(launch, options, None) else {
+            return Vec::new();
+        };
+        let job = self.prospect(launch, options, &resolved);
+        self.rates_of(&job, &resolved.pool_name, at)
+    }
+
+    fn rates_of(&self, it: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
+        let reserved_by = |name: &str| {
+            let holder = self
+                .index
+                .managed
+                .rate_holder(*self.index.scope_names.get(name)?);
+            let holder = holder.filter(|holder| holder.rank < self.rank_of(it))?;
+            Some(Arc::clone(&self.jobs.get(&holder.rank.job)?.id))
+        };
+        let describe = |(name, declared): (&str, Rate)| {
+            let usage = self.window_usage(name, at);
+            let rate = usage.map_or_else(|| self.rate_under_override(name, declared), |it| it.rate);
+            JobRate {
+                window: name.into(),
+                cost: it.cost_of(name),
+                rate,
+                remaining: usage.map_or(rate.capacity(), |it| it.remaining),
+                backoff_until: self.backoff_until(name, at),
+                reserved_by: reserved_by(name),
+            }
+        };
+        it.interned.windows(pool).map(describe).collect()
+    }
+}

@@ -1,0 +1,135 @@
+//! Everything that gates need to know about one job, and the queue that it belongs to.
+
+use crate::collections::ranked::Ranked;
+use crate::model::job::{Job, JobNumber, ScopeNumber, TermsNumber};
+use crate::model::limits::Mode;
+use crate::model::queue::{QueueKey, QueueOwner, Rank};
+use crate::model::queue_order::{job_of, order_of, priority_of};
+use crate::model::quota::LaunchOptions;
+use crate::model::scope::Gate;
+use crate::state::Pool;
+use crate::state::index::interner::InternedSpec;
+use alloc::sync::Arc;
+
+/// A real or hypothetical job whose limits are resolved.
+#[derive(Clone, Debug)]
+pub(crate) struct Applicant {
+    /// A pool that does not exist yet has number 0.
+    pub(crate) pool: ScopeNumber,
+    pub(crate) interned: Arc<InternedSpec>,
+    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) queue: QueueKey,
+    /// The job's sort key in its queue.
+    pub(crate) order: u64,
+    /// Whether the job was requeued (S15).
+    pub(crate) put_back: bool,
+}
+
+impl Applicant {
+    /// Describes a job that was never requeued. `own_pool_spec` is set if its pool is `job:ID`.
+    pub(crate) fn new(
+        pool: ScopeNumber,
+        interned: Arc<InternedSpec>,
+        options: Option<Arc<LaunchOptions>>,
+        own_pool_spec: Option<TermsNumber>,
+        order: u64,
+    ) -> Applicant {
+        let tenant = options.as_ref().and_then(|it| it.tenant.clone());
+        let shared = own_pool_spec.filter(|_| tenant.is_some());
+        let owner = shared.map_or(QueueOwner::Pool(pool), QueueOwner::Spec);
+        Applicant {
+            pool,
+            interned,
+            options,
+            queue: QueueKey { owner, tenant },
+            order,
+            put_back: false,
+        }
+    }
+
+    pub(crate) fn number(&self) -> JobNumber {
+        job_of(self.order)
+    }
+
+    /// The units that a start takes from a pool's or bucket's window (S62).
+    pub(crate) fn cost_of(&self, window: &str) -> u64 {
+        self.options.as_ref().map_or(1, |it| it.cost_of(window))
+    }
+}
+
+impl Pool {
+    /// Returns `None` for a job without a pool: it is unresolved or has ended.
+    pub(crate) fn applicant(&self, number: JobNumber) -> Option<Applicant> {
+        let job = self.jobs.get(&number)?;
+        Some(self.applicant_in(job.pool?, number, job))
+    }
+
+    pub(crate) fn applicant_in(
+        &self,
+        pool: ScopeNumber,
+        number: JobNumber,
+        job: &Job,
+    ) -> Applicant {
+        let interned = self.interned(job);
+        let options = self.options_of(number).cloned();
+        let spec = interned
+            .has_own_pool(job.parent.as_deref())
+            .then_some(job.terms);
+        Applicant {
+            put_back: job.put_back,
+            ..Applicant::new(pool, interned, options, spec, order_of(number, job))
+        }
+    }
+
+    /// The job's rank among heads, if it were one (S64).
+    pub(crate) fn rank_of(&self, it: &Applicant) -> Rank {
+        let queue = self.queues.get(&it.queue);
+        let turn = queue.and_then(|queue| queue.turn_at(priority_of(it.order)));
+        Rank::new(it.order, turn)
+    }
+
+    /// The orders of the jobs in a queue.
+    pub(crate) fn jobs_in(&self, queue: &QueueKey) -> Option<&Ranked> {
+        match queue {
+            QueueKey {
+                owner: QueueOwner::Pool(pool),
+                tenant: None,
+            } => self.index.scopes.get(pool).map(|known| &known.queue),
+            _ => self.index.tenant_queues.get(queue),
+        }
+    }
+
+    /// The head of a queue, and the gate that last blocked it.
+    pub(crate) fn head_of(&self, queue: &QueueKey) -> Option<(JobNumber, Gate)> {
+        if let Some(managed) = self.queues.get(queue) {
+            return Some((managed.head, managed.gate));
+        }
+        match (queue.owner, &queue.tenant) {
+            (QueueOwner::Pool(pool), None) => {
+                let head = self.scopes.get(&pool)?.head?;
+                Some((head.job, self.gate_of(head)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The number of queued jobs in a pool, of all tenants.
+    pub(crate) fn waiting_in(&self, pool: ScopeNumber) -> usize {
+        let known = self.index.scopes.get(&pool);
+        known.map_or(0, |known| known.queue.len() + known.tenant_jobs.len())
+    }
+
+    /// The mode of the job's limit at this gate, if it is a rate.
+    pub(crate) fn mode_at(&self, it: &Applicant, gate: Gate) -> Option<Mode> {
+        let rules = &it.interned.rules;
+        match gate {
+            Gate::Rate(scope) if scope == it.pool => rules.rate.and(rules.mode),
+            Gate::Rate(scope) => {
+                let name = &self.scopes.get(&scope)?.name;
+                let bucket = rules.buckets.iter().find(|bucket| bucket.name == *name);
+                bucket.map(|bucket| bucket.mode)
+            }
+            Gate::Due | Gate::Slot | Gate::Server => None,
+        }
+    }
+}
