@@ -196,6 +196,8 @@ fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
             .env("CARGO_TARGET_DIR", root.join(COPY_TARGET))
             // A fault changes a few lines, so incremental builds pay off even in CI.
             .env("CARGO_INCREMENTAL", "1")
+            // The failure is expected, so a minimal example is not needed.
+            .env("PROPTEST_MAX_SHRINK_TIME", "1")
             .env("CARGO_BUILD_BUILD_DIR", root.join(BUILD_DIRECTORY));
         command
     };

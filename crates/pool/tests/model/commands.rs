@@ -1,10 +1,11 @@
 //! The model's job commands and their outcomes.
 
-use crate::history::{Fact, Job, Model, Number, Phase, Plan};
+use crate::history::{Fact, Job, Lease, Model, Number, Phase, Plan};
 use crate::job_spec;
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
 use fermata_pool::limits::DURATION_S_MAX;
 use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::quota::{LaunchOptions, Report};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
@@ -24,7 +25,10 @@ type Concerned = Result<(Number, bool), &'static str>;
 impl Model {
     pub(crate) fn command(&mut self, command: &Command) -> Answer {
         let concerned = match command {
-            Command::Launch(launch) => self.launch(launch),
+            Command::Launch(launch) => self.launch(launch, &LaunchOptions::NONE),
+            Command::LaunchWithOptions {
+                launch, options, ..
+            } => self.launch(launch, options),
             Command::Started { job, attempt, from } => self.started(job, *attempt, from.as_ref()),
             Command::Completed {
                 job,
@@ -32,7 +36,15 @@ impl Model {
                 code,
                 from,
                 ..
-            } => self.completed(job, *attempt, *code, from.as_ref()),
+            } => self.completed(job, *attempt, *code, from.as_ref(), &Report::default()),
+            Command::CompletedWithReport {
+                job,
+                attempt,
+                code,
+                from,
+                report,
+                ..
+            } => self.completed(job, *attempt, *code, from.as_ref(), report),
             Command::Cancel { job } => self.cancel(job),
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from)
@@ -59,9 +71,9 @@ impl Model {
         self.job_named(id).ok_or("unknown_job")
     }
 
-    fn launch(&mut self, launch: &Launch) -> Concerned {
+    fn launch(&mut self, launch: &Launch, options: &LaunchOptions) -> Concerned {
         if let Some(job) = self.job_named(&launch.id) {
-            let same = job.request == launch;
+            let same = job.request == launch && job.plan.options == *options;
             return if same {
                 Ok((job.number, true))
             } else {
@@ -74,7 +86,7 @@ impl Model {
         if self.unfinished().len() >= self.settings().unfinished_max as usize {
             return Err("cluster_full");
         }
-        let plan = self.plan(launch)?;
+        let plan = self.plan(launch, options)?;
         let limits = self.resolve(launch, &plan);
         let queue_alone =
             job_spec::non_zero_queue(&limits).is_some() && job_spec::queue(&limits).is_none();
@@ -82,6 +94,13 @@ impl Model {
             return Err("invalid_request");
         }
         let number = self.jobs().len();
+        let mut job = Job::launched(number, launch, &plan, Lease::default());
+        job.limits = Some(&limits);
+        let rates = job_spec::rates(&job);
+        let mut named = options.costs.iter().map(|cost| &*cost.window);
+        if !job_spec::costs_fit(&job) || named.any(|name| rates.iter().all(|it| *it.0 != *name)) {
+            return Err("invalid_request");
+        }
         let resolves_now = !plan.first_start;
         self.push(Fact::Launched {
             job: number,
@@ -102,7 +121,11 @@ impl Model {
     }
 
     /// The snapshot of a launch's definition (S9, S10).
-    fn plan(&self, launch: &Launch) -> Result<Plan, &'static str> {
+    pub(crate) fn plan(
+        &self,
+        launch: &Launch,
+        options: &LaunchOptions,
+    ) -> Result<Plan, &'static str> {
         let mut node_event = None;
         let mut node_limits = Vec::new();
         if let Some(parent) = &launch.parent {
@@ -148,6 +171,7 @@ impl Model {
             workflow,
             lease_s: lease_s.unwrap_or(self.settings().lease_s),
             event: name,
+            options: options.clone(),
         })
     }
 
@@ -185,7 +209,14 @@ impl Model {
         }
     }
 
-    fn completed(&mut self, id: &str, attempt: u32, code: i32, from: Option<&Holder>) -> Concerned {
+    fn completed(
+        &mut self,
+        id: &str,
+        attempt: u32,
+        code: i32,
+        from: Option<&Holder>,
+        report: &Report,
+    ) -> Concerned {
         let job = self.known(id)?;
         self.check_sender(&job, from)?;
         let number = job.number;
@@ -197,7 +228,7 @@ impl Model {
             Phase::Delayed(_) | Phase::Queued => Err("stale_attempt"),
             Phase::Starting => Err("not_active"),
             Phase::Active => {
-                self.end(number, Ok(code));
+                self.report(number, code, report);
                 Ok((number, false))
             }
         }

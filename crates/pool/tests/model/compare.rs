@@ -92,6 +92,11 @@ fn jobs(model: &Model, pool: &Pool) -> Differs {
             job.plan.params.as_deref(),
             view.params,
         )?;
+        same(
+            format!("throttles of {id}"),
+            job.throttles,
+            pool.throttles(view.number),
+        )?;
         same(format!("retries of {id}"), job.retries, view.job.retries)?;
         if !job.is_final() {
             same(format!("timeouts of {id}"), job.timeouts, view.job.timeouts)?;
@@ -154,8 +159,10 @@ fn queues(model: &Model, pool: &Pool) -> Differs {
         same(format!("running in {name}"), model.running(name), running)?;
         let head = heads
             .iter()
-            .find(|head| job_spec::pool_of(&jobs[**head]) == *name);
-        let gate = head.map(|head| (jobs[*head].id(), model.waits_for(*head)));
+            .find(|head| job_spec::pool_of(&jobs[head.job]) == *name);
+        // A job with its own pool may wait behind the head of another pool (S69).
+        let first = head.map(|head| head.job).or(queue.first().copied());
+        let gate = first.map(|first| (jobs[first].id(), model.waits_for(first)));
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
                 pool_scope::Gate::Due => None,
@@ -167,6 +174,15 @@ fn queues(model: &Model, pool: &Pool) -> Differs {
             };
             (id, gate)
         });
+        let gate = match (head, gate, &found) {
+            // A head that is held back shows the gate of one of its holders (S64).
+            (Some(head), Some((id, None)), Some((_, Some(shown))))
+                if model.held_against(&jobs[head.job]).contains(shown) =>
+            {
+                Some((id, Some(shown.clone())))
+            }
+            (_, gate, _) => gate,
+        };
         same(format!("head of {name}"), gate, found)?;
     }
     for view in pool.pools("", Instant::EPOCH) {
@@ -192,12 +208,23 @@ fn windows(model: &Model, pool: &Pool) -> Differs {
             .window(scope, Instant::EPOCH)
             .ok_or("a listed window")?;
         let what = |what: &str| format!("{what} of {scope}");
-        same(what("count"), window.count(), found.count as usize)?;
-        same(what("max"), window.max(), found.max)?;
+        let usage = pool.window_usage(scope, Instant::EPOCH);
+        let counts = usage.map(|usage| (usage.count, usage.max));
+        same(
+            what("count and max"),
+            Some((window.count(), window.max())),
+            counts,
+        )?;
         same(what("length"), window.window_s(), found.settings.window_s)?;
         same(what("style"), window.settings.style, found.settings.style)?;
         same(what("expires_at"), window.expires_at(), found.expires_at)?;
     }
+    let scopes = model.scopes();
+    let backoffs = scopes
+        .iter()
+        .filter_map(|it| Some((&**it, model.backoff(it)?)));
+    let found = pool.backoffs("", Instant::EPOCH);
+    same("backoffs", Vec::from_iter(backoffs), Vec::from_iter(found))?;
     let overrides: Vec<_> = model
         .scopes()
         .into_iter()
@@ -271,6 +298,7 @@ fn stats(model: &Model, pool: &Pool) -> Differs {
     let stats = pool.stats();
     let taken = |fact: &Fact| match fact {
         Fact::Started(start) => start.taken.len() as u64,
+        Fact::Charged { job: None, .. } => 1,
         _ => 0,
     };
     let counted = [

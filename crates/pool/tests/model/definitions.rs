@@ -103,7 +103,7 @@ impl Model {
             | Command::DeleteOverride { .. }
             | Command::ResetStats
             | Command::RaiseFormat { .. } => self.told(command),
-            _ => Answer::Done,
+            other => self.quota_command(other),
         };
         self.examine_queues();
         answer

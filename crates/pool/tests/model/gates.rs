@@ -1,7 +1,8 @@
 //! The model's admission and scheduling (S12, S16–S21).
 
-use crate::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, override_change};
+use crate::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Start, override_change};
 use crate::job_spec;
+use crate::turns::{Head, queue_of, queues_by_snapshot};
 use crate::windows::Opening;
 use fermata_pool::command::{Algo, Command, Executor};
 use fermata_pool::limits::Mode;
@@ -24,6 +25,13 @@ impl Blocked {
     }
 }
 
+fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
+    let mut rates = job_spec::rates(job).into_iter();
+    let rate = rates.find(|(scope, ..)| gate == Gate::Rate(scope.clone()));
+    let mode = rate.and_then(|(_, _, mode)| mode);
+    Blocked { gate, mode }
+}
+
 /// The members of a pool among these jobs.
 fn members<'a>(jobs: &'a [Job<'a>], pool: &'a str) -> impl Iterator<Item = &'a Job<'a>> {
     jobs.iter()
@@ -31,7 +39,7 @@ fn members<'a>(jobs: &'a [Job<'a>], pool: &'a str) -> impl Iterator<Item = &'a J
 }
 
 /// Whether a fact wakes the head even if its gate stays closed (S32, S33).
-fn wakes(fact: &Fact, gate: &Gate, pool: &str) -> bool {
+pub(crate) fn wakes(fact: &Fact, gate: &Gate, pool: &str) -> bool {
     let changed = match fact {
         Fact::Reset(scope) => Some(&**scope).filter(|_| *gate != Gate::Slot),
         other => override_change(other).map(|(scope, _)| scope),
@@ -87,18 +95,11 @@ impl Model {
                 .sum();
             max_jobs.is_none_or(|max_jobs| used + weight <= u64::from(max_jobs))
         };
-        let named = |id: &str, groups: &[Box<str>]| {
-            let targets = &job.plan.targets;
-            targets.is_empty()
-                || targets
-                    .iter()
-                    .any(|target| **target == *id || groups.contains(target))
-        };
         self.servers()
             .iter()
             .filter(|server| server.online && !server.draining && server.definition.enabled)
             .map(|server| server.definition)
-            .filter(|it| named(&it.id, &it.groups) && room(&it.id, it.max_jobs))
+            .filter(|it| job.targets(it) && room(&it.id, it.max_jobs))
             .map(|it| Box::from(&*it.id))
             .collect()
     }
@@ -167,25 +168,18 @@ impl Model {
     /// The first gate that blocks the job (S12).
     pub(crate) fn first_blocked(&self, number: Number) -> Option<Blocked> {
         let job = self.job(number);
-        if !self.slot_is_open(&job) {
-            return Some(Blocked {
-                gate: Gate::Slot,
-                mode: None,
-            });
-        }
-        for (scope, settings, mode) in job_spec::rates(&job) {
-            if self.opening(&scope, &settings) != Opening::Open {
-                let gate = Gate::Rate(scope);
-                return Some(Blocked { gate, mode });
-            }
-        }
-        if self.has_server(&job) {
-            return None;
-        }
-        Some(Blocked {
-            gate: Gate::Server,
-            mode: None,
-        })
+        let pool = job_spec::pool_of(&job);
+        let buckets = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);
+        let buckets = buckets.filter(|scope| *scope != pool);
+        let rates = [pool.clone()].into_iter().chain(buckets).map(Gate::Rate);
+        let mut gates = [Gate::Slot].into_iter().chain(rates).chain([Gate::Server]);
+        let closed = gates.find(|gate| !self.is_open(&job, gate));
+        let held = || {
+            self.held_against(&job)
+                .into_iter()
+                .find(|it| *it != Gate::Server)
+        };
+        Some(blocked_at(&job, closed.or_else(held)?))
     }
 
     /// The gate that last blocked a head, or `None` if it is due for evaluation (S20, S32, S33).
@@ -195,13 +189,14 @@ impl Model {
         let pool = job_spec::pool_of(job);
         let displaces = |other: &Number| {
             let other = &jobs[*other];
-            other.order() < job.order() && job_spec::pool_of(other) == pool
+            other.order() < job.order() && queue_of(other) == queue_of(job)
         };
         let mut gate: Option<&Gate> = None;
         for fact in &self.facts {
             match fact {
                 Fact::Blocked { job, gate: shut } if *job == number => gate = Some(shut),
                 Fact::Started(start) if start.job == number => gate = None,
+                Fact::Due(job) if *job == number => gate = None,
                 Fact::Queued(other) | Fact::PutBack { job: other, .. } if displaces(other) => {
                     gate = None;
                 }
@@ -212,49 +207,33 @@ impl Model {
         gate.cloned()
     }
 
-    fn is_open(&self, number: Number, gate: &Gate) -> bool {
-        let job = self.job(number);
+    /// Whether a gate is open for the job, apart from any hold.
+    pub(crate) fn is_open(&self, job: &Job<'_>, gate: &Gate) -> bool {
         match gate {
-            Gate::Slot => self.slot_is_open(&job),
-            Gate::Server => self.has_server(&job),
-            Gate::Rate(scope) => {
-                let settings = job_spec::rates(&job)
-                    .into_iter()
-                    .find(|(it, _, _)| it == scope)
-                    .map(|(_, settings, _)| settings)
-                    .expect("it waits for a rate of its own");
-                self.opening(scope, &settings) == Opening::Open
-            }
+            Gate::Slot => self.slot_is_open(job),
+            Gate::Server => self.has_server(job),
+            Gate::Rate(scope) => self.opening_for(job, scope) == Opening::Open,
         }
     }
 
-    /// Every pool's first waiting job.
-    pub(crate) fn heads(&self) -> Vec<Number> {
-        let jobs = self.jobs();
-        let mut heads: Vec<(Scope, &Job<'_>)> = Vec::new();
-        for job in jobs.iter().filter(|job| job.phase == Phase::Queued) {
-            if job.limits.is_none() {
-                continue;
-            }
-            let pool = job_spec::pool_of(job);
-            match heads.iter_mut().find(|(it, _)| *it == pool) {
-                Some((_, head)) if head.order() < job.order() => {}
-                Some((_, head)) => *head = job,
-                None => heads.push((pool, job)),
-            }
+    /// Whether a head is evaluated now, unless an earlier one is (S20, S64).
+    fn is_candidate(&self, head: &Head, job: &Job<'_>, holds: &[(Head, Gate)]) -> bool {
+        let held = || self.held_among(holds, job);
+        match (self.waits_for(head.job), head.is_managed) {
+            (None, true) => held().is_empty(),
+            (None, false) => true,
+            (Some(_), true) => false,
+            (Some(gate), false) => self.is_open(job, &gate) && !held().contains(&gate),
         }
-        heads.sort_by_key(|(_, job)| job.order());
-        heads.iter().map(|(_, job)| job.number).collect()
     }
 
     /// Evaluates heads until no candidate remains (S20).
     pub(crate) fn examine_queues(&mut self) {
         loop {
-            let due = self.heads().into_iter().find(|head| {
-                let gate = self.waits_for(*head);
-                gate.is_none_or(|gate| self.is_open(*head, &gate))
-            });
-            match due {
+            self.wake_holders();
+            let (jobs, holds) = (self.jobs(), self.holds());
+            let is_candidate = |head: &Head| self.is_candidate(head, &jobs[head.job], &holds);
+            match self.heads().into_iter().find(is_candidate) {
                 Some(head) => self.consider_head(head),
                 None => return,
             }
@@ -267,21 +246,24 @@ impl Model {
         event.is_some_and(|event| self.event(event).is_none())
     }
 
-    fn consider_head(&mut self, number: Number) {
+    fn consider_head(&mut self, head: Head) {
+        let number = head.job;
         if self.event_is_missing(number) {
             return self.end(number, Err(Reason::EventMissing));
         }
         match self.first_blocked(number) {
-            None => self.start(number),
+            None => {
+                self.start(number);
+                if head.is_managed {
+                    self.take_turn(number);
+                }
+            }
             Some(shut) if shut.mode == Some(Mode::Skip) && !self.job(number).put_back => {
                 self.end(number, Err(Reason::RateLimited));
             }
             Some(shut) => {
                 self.throttle(Some(&shut));
-                self.push(Fact::Blocked {
-                    job: number,
-                    gate: shut.gate,
-                });
+                self.block(number, shut);
             }
         }
     }
@@ -299,6 +281,9 @@ impl Model {
         }
         if self.job(number).limits.is_none() {
             self.fix_limits(number);
+            if !job_spec::costs_fit(&self.job(number)) {
+                return self.end(number, Err(Reason::RateLimited));
+            }
         }
         let shut = self.first_blocked(number);
         let job = self.job(number);
@@ -308,11 +293,12 @@ impl Model {
             .queue(&pool)
             .into_iter()
             .filter(|other| *other != number && jobs[*other].order() < job.order())
+            .filter(|other| queue_of(&jobs[*other]) == queue_of(&job) && !queues_by_snapshot(&job))
             .collect();
         if job.put_back {
             return match shut {
                 None if ahead.is_empty() => self.start(number),
-                shut => self.enqueue(number, ahead.is_empty(), shut),
+                shut => self.enqueue(number, shut),
             };
         }
         let skipped = shut.as_ref().is_some_and(|it| it.mode == Some(Mode::Skip));
@@ -325,29 +311,29 @@ impl Model {
         let waiting = self.queue(&pool);
         let waiting = waiting.iter().filter(|other| **other != number).count();
         match job_spec::queue(job.limits.expect("resolved")) {
-            Some(most) if waiting < most as usize => self.enqueue(number, ahead.is_empty(), shut),
+            Some(most) if waiting < most as usize => self.enqueue(number, shut),
             Some(_) => self.end(number, Err(Reason::QueueFull)),
             None => match shut {
                 Some(shut) if shut.mode == Some(Mode::Wait) => {
-                    self.enqueue(number, ahead.is_empty(), Some(shut));
+                    self.enqueue(number, Some(shut));
                 }
                 Some(shut) => self.end(number, Err(shut.reason())),
                 None => {
                     let head = self.first_blocked(ahead[0]).expect("the head cannot start");
-                    self.end(number, Err(head.reason()));
+                    match blocked_at(&job, head.gate.clone()).mode {
+                        Some(Mode::Wait) => self.enqueue(number, None),
+                        _ => self.end(number, Err(head.reason())),
+                    }
                 }
             },
         }
     }
 
-    fn enqueue(&mut self, number: Number, is_head: bool, shut: Option<Blocked>) {
+    fn enqueue(&mut self, number: Number, shut: Option<Blocked>) {
         self.push(Fact::Queued(number));
         self.throttle(shut.as_ref());
-        if let Some(shut) = shut.filter(|_| is_head) {
-            self.push(Fact::Blocked {
-                job: number,
-                gate: shut.gate,
-            });
+        if let Some(shut) = shut.filter(|_| self.heads().iter().any(|head| head.job == number)) {
+            self.block(number, shut);
         }
     }
 
@@ -359,24 +345,8 @@ impl Model {
         let rates = job_spec::rates(&job);
         let mut taken = Vec::new();
         for (scope, settings, _) in rates {
-            match self.window(&scope) {
-                None => {
-                    self.push(Fact::Opened {
-                        scope: scope.clone(),
-                        settings,
-                    });
-                    taken.push((scope, self.openings()));
-                }
-                Some(window) => {
-                    if window.takes_settings_of(number, settings) {
-                        self.push(Fact::Settled {
-                            scope: scope.clone(),
-                            settings,
-                        });
-                    }
-                    taken.push((scope, window.number));
-                }
-            }
+            let window = self.prepare_window(&scope, settings, number);
+            taken.push((scope, window));
         }
         let at = self.now();
         let deadline = at.plus_s(u64::from(self.settings().start_timeout_s));
@@ -404,9 +374,8 @@ impl Model {
             instants.extend(self.override_of(&scope).and_then(|sizes| sizes.expires_at));
         }
         for head in self.heads() {
-            if let Some(Gate::Rate(scope)) = self.waits_for(head)
-                && let Some(window) = self.window(&scope)
-                && let Opening::At(at) = window.opening()
+            if let Some(Gate::Rate(scope)) = self.waits_for(head.job)
+                && let Opening::At(at) = self.opening_for(&self.job(head.job), &scope)
             {
                 instants.push(at);
             }

@@ -1,12 +1,13 @@
 //! The model's only state: a list of facts. Every query scans it from the start.
 
+use crate::turns::Queue;
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
     Settings,
 };
 use fermata_pool::limits::Limit;
 use fermata_pool::outcome::Reason;
-use fermata_pool::terms::RateSettings;
+use fermata_pool::quota::{LaunchOptions, Rate};
 use fermata_pool::time::{Boundaries, Instant};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -38,6 +39,7 @@ pub(crate) struct Plan {
     pub(crate) first_start: bool,
     pub(crate) workflow: bool,
     pub(crate) lease_s: u32,
+    pub(crate) options: LaunchOptions,
 }
 
 /// One start, with the windows that it took from.
@@ -96,17 +98,43 @@ pub(crate) enum Fact {
         job: Number,
         gate: Gate,
     },
+    /// A head no longer waits for its gate (S64).
+    Due(Number),
+    /// A bucket or the server gate woke its holder (S70).
+    Contended(Gate),
+    /// Queues took one new turn at a priority (S69, S70).
+    Turn(Vec<Queue>, i8),
+    TurnLost(Queue, i8),
+    /// A backoff's end changed, or it was cleared (S66).
+    Backoff(Scope, Option<Instant>),
+    /// An overrun of a job, or a take (S65, S72).
+    Charged {
+        scope: Scope,
+        units: u64,
+        job: Option<Number>,
+    },
+    /// A settlement returned a surplus (S65).
+    Surplus {
+        job: Number,
+        attempt: u32,
+        scope: Scope,
+        units: u64,
+    },
+    /// A job was requeued by a throttle (S67).
+    SentBack(Number),
+    /// The latest version of an event drops inherited rates (S73).
+    DropsRates(Box<str>),
     /// A job had to wait for a rate (S44).
     Throttled,
     /// A window opened. Windows are numbered in this order.
     Opened {
         scope: Scope,
-        settings: RateSettings,
+        settings: Rate,
     },
     /// A window's settings became those of a later job (S26).
     Settled {
         scope: Scope,
-        settings: RateSettings,
+        settings: Rate,
     },
     Started(Start),
     Confirmed(Number),
@@ -157,7 +185,10 @@ pub(crate) struct Job<'a> {
     pub(crate) phase: Phase,
     /// Requeued and retried jobs are exempt from queue limits and `skip`.
     pub(crate) put_back: bool,
+    /// False while a new job awaits admission, although its phase is `Queued`.
+    pub(crate) in_queue: bool,
     pub(crate) attempt: u32,
+    pub(crate) throttles: u32,
     pub(crate) timeouts: u32,
     pub(crate) retries: u32,
     /// The attempt that is starting or active, or the last.
@@ -196,7 +227,12 @@ impl Lease {
 }
 
 impl<'a> Job<'a> {
-    fn launched(number: Number, request: &'a Launch, plan: &'a Plan, lease: Lease) -> Job<'a> {
+    pub(crate) fn launched(
+        number: Number,
+        request: &'a Launch,
+        plan: &'a Plan,
+        lease: Lease,
+    ) -> Job<'a> {
         Job {
             number,
             request,
@@ -204,7 +240,9 @@ impl<'a> Job<'a> {
             limits: None,
             phase: Phase::Queued,
             put_back: false,
+            in_queue: false,
             attempt: 0,
+            throttles: 0,
             timeouts: 0,
             retries: 0,
             start: None,
@@ -234,6 +272,14 @@ impl<'a> Job<'a> {
     pub(crate) fn server(&self) -> Option<&str> {
         let start = self.start.filter(|_| self.is_running())?;
         start.server.as_deref()
+    }
+
+    /// Whether the job's targets name this server (S18).
+    pub(crate) fn targets(&self, server: &ServerDefinition) -> bool {
+        let targets = &self.plan.targets;
+        let names =
+            |target: &str| *target == *server.id || server.groups.iter().any(|it| **it == *target);
+        targets.is_empty() || targets.iter().any(|target| names(target))
     }
 
     /// The sort key in the queue (S19).
@@ -273,10 +319,6 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    pub(crate) fn push(&mut self, fact: Fact) {
-        self.facts.push(fact);
-    }
-
     /// The index of the entry that is applied, its instant and its boundaries.
     pub(crate) fn entry(&self) -> (u64, Instant, Boundaries) {
         let last = self.facts.iter().rev().find_map(|fact| match fact {
@@ -336,10 +378,13 @@ impl Model {
                     differing,
                 } => jobs[*job].warnings.push((what, differing)),
                 Fact::Delayed { job, due } => jobs[*job].phase = Phase::Delayed(*due),
-                Fact::Queued(job) => jobs[*job].phase = Phase::Queued,
+                Fact::Queued(job) => {
+                    (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Queued, true);
+                }
+                Fact::SentBack(job) => jobs[*job].throttles += 1,
                 Fact::Started(start) => {
                     let job = &mut jobs[start.job];
-                    job.phase = Phase::Starting;
+                    (job.phase, job.in_queue) = (Phase::Starting, false);
                     job.attempt = start.attempt;
                     job.start = Some(start);
                     job.stop = None;
@@ -351,14 +396,14 @@ impl Model {
                 }
                 Fact::PutBack { job, timeout } => {
                     let job = &mut jobs[*job];
-                    job.phase = Phase::Queued;
+                    (job.phase, job.in_queue) = (Phase::Queued, true);
                     job.put_back = true;
                     job.timeouts += u32::from(*timeout);
                 }
                 Fact::ToldToStop { job, reason } => jobs[*job].stop = Some(*reason),
                 Fact::Retried { job, due } => {
                     let job = &mut jobs[*job];
-                    job.phase = Phase::Delayed(*due);
+                    (job.phase, job.in_queue) = (Phase::Delayed(*due), false);
                     job.put_back = true;
                     job.retries += 1;
                     job.timeouts = 0;
@@ -366,7 +411,7 @@ impl Model {
                 }
                 Fact::Ended { job, result, code } => {
                     jobs[*job].code = *code;
-                    jobs[*job].phase = Phase::Ended(*result);
+                    (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Ended(*result), false);
                     jobs[*job].ended_at = now;
                 }
                 Fact::Forgotten(job) => jobs[*job].forgotten = true,
@@ -558,7 +603,9 @@ fn named<'a, 'b>(servers: &'a mut [Server<'b>], id: &str) -> Option<&'a mut Serv
 /// The override that a fact sets or removes.
 pub(crate) fn override_change(fact: &Fact) -> Option<(&str, Option<&Override>)> {
     match fact {
-        Fact::Told(Command::PutOverride { scope, sizes }) => Some((scope, Some(sizes))),
+        Fact::Told(
+            Command::PutOverride { scope, sizes } | Command::PutLargeOverride { scope, sizes, .. },
+        ) => Some((scope, Some(sizes))),
         Fact::Told(Command::DeleteOverride { scope }) => Some((scope, None)),
         Fact::OverrideRanOut(scope) => Some((scope, None)),
         _ => None,

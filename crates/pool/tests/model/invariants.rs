@@ -2,9 +2,10 @@
 
 use crate::history::{Fact, Model, Number, Phase, Scope, Start, override_change};
 use crate::job_spec;
+use crate::turns::queue_of;
 use crate::windows::Opening;
 use fermata_pool::limits::Style;
-use fermata_pool::terms::RateSettings;
+use fermata_pool::quota::Rate;
 use fermata_pool::time::Instant;
 
 type Holds = Result<(), String>;
@@ -43,8 +44,8 @@ fn no_job_is_lost(model: &Model) -> Holds {
         }
     }
     for head in model.heads() {
-        if model.first_blocked(head).is_none() {
-            return Err(format!("{} waits, but could start", jobs[head].id()));
+        if model.first_blocked(head.job).is_none() {
+            return Err(format!("{} waits, but could start", jobs[head.job].id()));
         }
     }
     Ok(())
@@ -87,8 +88,9 @@ fn refunds_are_of_unconfirmed_starts_and_once(model: &Model) -> Holds {
 /// excluded, because they refill while the token is out.
 struct Kept {
     scope: Scope,
-    settings: RateSettings,
-    starts: Vec<Instant>,
+    settings: Rate,
+    /// The time and units of each start, less any surplus.
+    starts: Vec<(Instant, u64)>,
     gave_back: bool,
 }
 
@@ -96,6 +98,7 @@ fn kept_openings(model: &Model) -> Vec<Kept> {
     let mut openings: Vec<Option<Kept>> = Vec::new();
     let mut overridden: Vec<&str> = Vec::new();
     let mut now = Instant::EPOCH;
+    let jobs = model.jobs();
     for fact in &model.facts {
         if let Some((scope, _)) = override_change(fact) {
             overridden.push(scope);
@@ -116,14 +119,28 @@ fn kept_openings(model: &Model) -> Vec<Kept> {
             }
             Fact::Started(start) => {
                 for (scope, opening) in &start.taken {
-                    let given_back = |fact: &Fact| {
-                        matches!(fact, Fact::Refunded { job, attempt, scope: it }
-                            if (*job, *attempt, it) == (start.job, start.attempt, scope))
-                    };
-                    let given_back = model.facts.iter().any(given_back);
-                    if let Some(kept) = &mut openings[opening - 1] {
-                        kept.gave_back |= given_back;
-                        kept.starts.extend(Some(now).filter(|_| !given_back));
+                    let cost = jobs[start.job].plan.options.cost_of(scope);
+                    let charge = (start.job, start.attempt, scope);
+                    let returned = model.facts.iter().find_map(|fact| match fact {
+                        Fact::Refunded {
+                            job,
+                            attempt,
+                            scope,
+                        } if (*job, *attempt, scope) == charge => Some(cost),
+                        Fact::Surplus {
+                            job,
+                            attempt,
+                            scope,
+                            units,
+                        } if (*job, *attempt, scope) == charge => Some(*units),
+                        _ => None,
+                    });
+                    // A job may exceed a window that another job opened (S62).
+                    let kept = &mut openings[opening - 1];
+                    kept.take_if(|kept| cost > job_spec::capacity(&kept.settings));
+                    if let Some(kept) = kept {
+                        kept.gave_back |= returned.is_some();
+                        kept.starts.push((now, cost - returned.unwrap_or(0)));
                     }
                 }
             }
@@ -146,17 +163,19 @@ fn every_opening_keeps_its_rate(model: &Model) -> Holds {
         ..
     } in kept_openings(model)
     {
-        let length_us = i64::from(settings.window_s) * 1_000_000;
-        for (first, from) in starts.iter().enumerate() {
-            for (last, to) in starts.iter().enumerate().skip(first) {
-                let count = (last - first + 1) as i64;
-                let passed_us = to.since_us(*from);
+        let length_us = i128::from(settings.window_s) * 1_000_000;
+        for (first, (from, _)) in starts.iter().enumerate() {
+            for (last, (to, _)) in starts.iter().enumerate().skip(first) {
+                let count = starts[first..=last].iter().map(|it| i128::from(it.1));
+                let count: i128 = count.sum();
+                let passed_us = i128::from(to.since_us(*from));
                 let most = match settings.style {
-                    Style::Fixed => i64::from(settings.rate),
-                    Style::Sliding if passed_us < length_us => i64::from(settings.rate),
+                    Style::Fixed => i128::from(settings.count),
+                    Style::Sliding if passed_us < length_us => i128::from(settings.count),
                     Style::Sliding => continue,
                     Style::TokenBucket => {
-                        i64::from(settings.burst) + i64::from(settings.rate) * passed_us / length_us
+                        i128::from(settings.burst)
+                            + i128::from(settings.count) * passed_us / length_us
                     }
                 };
                 if count > most {
@@ -175,11 +194,12 @@ fn nobody_is_overtaken(before: &Model, start: &Start) -> Holds {
     let jobs = before.jobs();
     let job = &jobs[start.job];
     let ahead = jobs.iter().find(|other| {
-        other.phase == Phase::Queued
+        other.in_queue
             && other.number != job.number
             && other.limits.is_some()
             && other.order() < job.order()
             && job_spec::pool_of(other) == job_spec::pool_of(job)
+            && queue_of(other) == queue_of(job)
     });
     ahead.map_or(Ok(()), |ahead| {
         Err(format!("{} overtakes {}", job.id(), ahead.id()))
@@ -194,13 +214,11 @@ fn concurrency_has_room(before: &Model, start: &Start) -> Holds {
     if amount.is_some_and(|amount| running >= amount as usize) {
         return Err(format!("{} starts as one too many", job.id()));
     }
-    let shut = job_spec::rates(&job)
-        .into_iter()
-        .find(|(scope, settings, _)| {
-            let held = before.override_of(scope).and_then(|sizes| sizes.count) == Some(0);
-            held || before.opening(scope, settings) == Opening::Never
-        });
-    shut.map_or(Ok(()), |(scope, ..)| {
+    let rates = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);
+    let shut = rates.chain([job_spec::pool_of(&job)]).find(|scope| {
+        before.backoff(scope).is_some() || before.opening_for(&job, scope) == Opening::Never
+    });
+    shut.map_or(Ok(()), |scope| {
         Err(format!("{} starts while {scope} is held", job.id()))
     })
 }

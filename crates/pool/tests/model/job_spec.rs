@@ -3,7 +3,7 @@
 use crate::history::{Job, Model, Number, Plan, Scope};
 use fermata_pool::command::Launch;
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, RateLimit, RetryLimit, Style};
-use fermata_pool::terms::RateSettings;
+use fermata_pool::quota::Rate;
 
 /// The first enabled limit of each type, for `rate` of each key, in the order of the lists.
 pub(crate) fn first_of_each(lists: &[&[Limit]]) -> Vec<Limit> {
@@ -52,29 +52,29 @@ pub(crate) fn weight(limits: &[Limit]) -> u32 {
 }
 
 /// The rate of the job's pool, if it has one.
-pub(crate) fn pool_rate(limits: &[Limit]) -> Option<RateSettings> {
+pub(crate) fn pool_rate(limits: &[Limit]) -> Option<Rate> {
     let job = job_limit(limits).filter(|job| job.rate > 0)?;
-    Some(RateSettings {
-        rate: small(job.rate),
+    Some(Rate {
+        count: job.rate,
         window_s: small(job.window.expect("a window with a rate")),
         style: job.style.unwrap_or(Style::Fixed),
         align: job.align.unwrap_or(Align::Local),
-        burst: small(job.burst.unwrap_or(job.rate)),
+        burst: job.burst.unwrap_or(job.rate),
     })
 }
 
-fn bucket_rate(rate: &RateLimit) -> RateSettings {
-    RateSettings {
-        rate: small(rate.count),
+pub(crate) fn bucket_rate(rate: &RateLimit) -> Rate {
+    Rate {
+        count: rate.count,
         window_s: small(rate.per_seconds),
         style: rate.style.unwrap_or(Style::Fixed),
         align: Align::Utc,
-        burst: small(rate.burst.unwrap_or(rate.count)),
+        burst: rate.burst.unwrap_or(rate.count),
     }
 }
 
 /// A job's rates and their modes in S12 order. Without a mode, the queue limit decides.
-pub(crate) fn rates(job: &Job<'_>) -> Vec<(Scope, RateSettings, Option<Mode>)> {
+pub(crate) fn rates(job: &Job<'_>) -> Vec<(Scope, Rate, Option<Mode>)> {
     let limits = job.limits.expect("resolved");
     let mut rates = Vec::new();
     if let Some(settings) = pool_rate(limits) {
@@ -89,6 +89,20 @@ pub(crate) fn rates(job: &Job<'_>) -> Vec<(Scope, RateSettings, Option<Mode>)> {
         }
     }
     rates
+}
+
+pub(crate) fn capacity(rate: &Rate) -> u64 {
+    match rate.style {
+        Style::TokenBucket => rate.burst,
+        Style::Fixed | Style::Sliding => rate.count,
+    }
+}
+
+/// Whether each cost is within the declared capacity (S62).
+pub(crate) fn costs_fit(job: &Job<'_>) -> bool {
+    let fits =
+        |(scope, rate, _): &(Scope, Rate, _)| job.plan.options.cost_of(scope) <= capacity(rate);
+    rates(job).iter().all(fits)
 }
 
 /// The queue limit, where it counts (S4).
@@ -166,13 +180,22 @@ impl Model {
         } else {
             &settings.universal_event_limits
         };
-        first_of_each(&[
-            &request.limits,
-            event.map_or(&[], |(event, _)| &event.limits),
-            &plan.node_limits,
-            category.map_or(&[], |(category, _)| &category.limits),
-            universal,
-        ])
+        let mut lists = [
+            request.limits.clone(),
+            event.map_or(Vec::new(), |(event, _)| event.limits.clone()),
+            plan.node_limits.clone(),
+            category.map_or(Vec::new(), |(category, _)| category.limits.clone()),
+            universal.clone(),
+        ];
+        let with_rates = match event {
+            _ if plan.options.drops_inherited_rates => 1,
+            Some((event, _)) if !self.inherits_rates(&event.id) => 2,
+            _ => lists.len(),
+        };
+        for list in &mut lists[with_rates..] {
+            list.retain(|limit| !matches!(limit.kind, LimitKind::Rate(_)));
+        }
+        first_of_each(&lists.each_ref().map(Vec::as_slice))
     }
 
     /// Each mismatched setting, with the pool's unfinished jobs that differ in it.

@@ -5,9 +5,9 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`rules`], [`commands`] and [`definitions`]. [`world`] and [`crowd`] generate scenarios from
-//! [`strategies`], and [`proposer`] turns them into entries. [`compare`], [`invariants`] and
-//! [`predictions`] check the results.
+//! [`turns`], [`quotas`], [`rules`], [`commands`] and [`definitions`]. [`world`], [`crowd`] and
+//! [`vendors`] generate scenarios from [`strategies`], and [`proposer`] turns them into entries.
+//! [`compare`], [`invariants`] and [`predictions`] check the results.
 //!
 //! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
 //! failure is shrunk and prints how to reproduce it.
@@ -27,10 +27,13 @@ mod invariants;
 mod job_spec;
 mod predictions;
 mod proposer;
+mod quotas;
 mod rules;
 #[path = "../../examples/run_cases/scenario.rs"]
 mod scenario;
 mod strategies;
+mod turns;
+mod vendors;
 mod windows;
 mod world;
 
@@ -55,6 +58,8 @@ const CROWDS: u64 = 500;
 const ENTRIES_PER_SNAPSHOT: usize = 7;
 /// Default number of rival scenarios.
 const RIVALS: u64 = 400;
+/// Default number of scenarios with costs, backoffs and tenants.
+const VENDORS: u64 = 200;
 /// How often the predictions for all waiting jobs are checked.
 const ENTRIES_PER_PREDICTION: usize = 25;
 /// The same interval for rival scenarios.
@@ -272,6 +277,25 @@ fn rivals_of_a_fixed_seed_agree() {
 fn random_rivals_agree() {
     let (seed, stories) = any_seed(RIVALS);
     run_scenarios("random_rivals", &crowd::rivals(), seed, stories);
+}
+
+fn vendor_scenario() -> impl Strategy<Value = Scenario> {
+    vendors::with_quotas(proptest::prop_oneof![
+        2 => world::scenario(),
+        4 => crowd::scenario(),
+        1 => crowd::rivals(),
+    ])
+}
+
+#[test]
+fn vendors_of_a_fixed_seed_agree() {
+    run_scenarios("random_vendors", &vendor_scenario(), 1, VENDORS);
+}
+
+#[test]
+fn random_vendors_agree() {
+    let (seed, stories) = any_seed(VENDORS);
+    run_scenarios("random_vendors", &vendor_scenario(), seed, stories);
 }
 
 /// Runs the independently written case files through both implementations.

@@ -13,6 +13,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::{Command, Entry, Launch};
 use fermata_pool::outcome::{Applied, JobOutcome, Move, Outcome, Reason, Refusal, Standing};
 use fermata_pool::query::{JobFilter, StateKind};
+use fermata_pool::quota::LaunchOptions;
 use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use std::collections::BTreeMap;
@@ -31,11 +32,7 @@ impl Model {
     /// When one more start is allowed by a rate, if nothing but time happens.
     fn next_start(&self, scope: &str, calendar: Calendar<'_>) -> Option<Instant> {
         let sizes = self.override_of(scope);
-        let opening = |model: &Model| match model.window(scope) {
-            Some(window) => window.opening(),
-            None if model.override_of(scope).and_then(|it| it.count) == Some(0) => Opening::Never,
-            None => Opening::Open,
-        };
+        let opening = |model: &Model| model.opening(scope, 1);
         let ends = sizes.and_then(|sizes| sizes.expires_at);
         match opening(self) {
             Opening::Open => return Some(self.now()),
@@ -375,23 +372,31 @@ fn admitted(mut future: Future<'_>, launch: &Launch, calendar: Calendar<'_>) -> 
 /// Dry-runs an entry's launches. Returns `None` if the entry has other commands, follows a pending
 /// deadline, or is late.
 pub(crate) fn rehearse(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing, Refusal>>> {
+    let none = LaunchOptions::NONE;
     let launches = entry.commands.iter().map(|command| match command {
-        Command::Launch(launch) => Some(&**launch),
+        Command::Launch(launch) => Some((&**launch, &none)),
+        Command::LaunchWithOptions {
+            launch, options, ..
+        } => Some((&**launch, &**options)),
         _ => None,
     });
-    let launches: Vec<&Launch> = launches.collect::<Option<_>>()?;
+    let launches: Vec<(&Launch, &LaunchOptions)> = launches.collect::<Option<_>>()?;
     let at = entry.stamp.at;
     let is_owed = pool.next_deadline().is_some_and(|next| next <= at);
     if launches.is_empty() || is_owed || at < pool.stamp().at || entry.claim != pool.claim() {
         return None;
     }
     let calendar = |_| entry.stamp.boundaries;
-    let rehearsal = pool.rehearse(&launches, at, &calendar);
+    let rehearsal = pool.rehearse_with(&launches, at, &calendar);
     let mut rehearsal = rehearsal.expect("a story is small");
     let mut told = Vec::new();
-    for launch in launches {
-        told.push(rehearsal.would(launch).map(|why| why.standing));
-        rehearsal.launch(launch);
+    for (launch, options) in launches {
+        told.push(
+            rehearsal
+                .would_with(launch, options)
+                .map(|why| why.standing),
+        );
+        rehearsal.launch_with(launch, options);
     }
     Some(told)
 }

@@ -78,7 +78,7 @@ impl Proposer {
         for wish in &turn.wishes {
             let ahead = commands
                 .iter()
-                .filter(|it| matches!(it, Command::Launch(_)));
+                .filter(|it| matches!(it, Command::Launch(_) | Command::LaunchWithOptions { .. }));
             let next = launched + ahead.count();
             commands.extend(command(wish, model, next, at));
         }
@@ -170,6 +170,9 @@ fn command(wish: &Operation, model: &Model, next: usize, at: Instant) -> Option<
     };
     Some(match wish {
         Operation::Plain(command) => command.clone(),
+        Operation::WithQuotas(plain, additions) => {
+            additions.apply(command(plain, model, next, at)?, model)
+        }
         Operation::Launch(_, _) if next >= JOBS_MAX => return None,
         Operation::Launch(launch, parent) => {
             let mut launch = launch.clone();

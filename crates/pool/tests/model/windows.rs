@@ -1,22 +1,38 @@
 //! Derives rate windows from the history.
 
-use crate::history::{Fact, Model, Number, Scope, override_change};
-use fermata_pool::command::Override;
+use crate::history::{Fact, Job, Model, Number, Scope, override_change};
+use crate::job_spec;
+use fermata_pool::command::{Command, Override};
 use fermata_pool::limits::{Align, Style};
-use fermata_pool::terms::RateSettings;
+use fermata_pool::quota::{LaunchOptions, Rate};
 use fermata_pool::time::{Boundaries, Instant};
+
+/// Units that a window counts.
+#[derive(Clone, Debug)]
+struct Charge {
+    /// The attempt, if this is a start.
+    start: Option<(Number, u32)>,
+    at: Instant,
+    /// The time from which a sliding window counts it (S63).
+    counts_from: Instant,
+    units: u64,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     pub(crate) number: usize,
-    pub(crate) settings: RateSettings,
+    pub(crate) settings: Rate,
     pub(crate) sizes: Option<Override>,
+    /// The count of a large override (S68).
+    large_count: Option<u64>,
     /// The time that this state refers to.
     pub(crate) at: Instant,
     /// Where a fixed window ends.
     end: Instant,
-    /// The unrefunded starts. A sliding window has only those that it retains.
-    pub(crate) starts: Vec<(Number, u32, Instant)>,
+    /// The unrefunded charges. A sliding window has only those that it retains.
+    charges: Vec<Charge>,
+    /// A sliding window no longer knows the charges up to this time.
+    forgotten: Instant,
     /// The tokens of a bucket, in units of 1/(length in µs) of a token.
     tokens: i128,
     /// The latest launched of the jobs that started in it.
@@ -38,7 +54,7 @@ fn length_us(window_s: u32) -> i128 {
 /// The instant at which something in µs is reached, rounded up to a whole µs.
 fn after(at: Instant, units: i128, per_us: i128) -> Instant {
     let us = (units + per_us - 1) / per_us;
-    at.plus_us(us.try_into().expect("an allowed duration"))
+    at.plus_us(us.try_into().unwrap_or(i64::MAX))
 }
 
 /// Where the window that holds `at` ends (S24, S25).
@@ -56,20 +72,22 @@ fn boundary(at: Instant, window_s: u32, align: Align, boundaries: &Boundaries) -
 }
 
 impl Window {
-    /// The effective rate.
-    pub(crate) fn rate(&self) -> u32 {
+    fn override_count(&self) -> Option<u64> {
         let count = self.sizes.as_ref().and_then(|sizes| sizes.count);
-        match self.settings.style {
-            // The bound of S3 also applies to overrides.
-            Style::Sliding => count.unwrap_or(self.settings.rate).min(100_000),
-            Style::Fixed | Style::TokenBucket => count.unwrap_or(self.settings.rate),
+        self.large_count.or(count.map(u64::from))
+    }
+
+    /// The effective rate.
+    fn rate(&self) -> u64 {
+        match (self.settings.style, self.override_count()) {
+            (Style::Sliding, Some(count)) if self.large_count.is_none() => count.min(100_000),
+            (_, count) => count.unwrap_or(self.settings.count),
         }
     }
 
     /// The effective burst.
-    pub(crate) fn burst(&self) -> u32 {
-        let count = self.sizes.as_ref().and_then(|sizes| sizes.count);
-        count.unwrap_or(self.settings.burst)
+    fn burst(&self) -> u64 {
+        self.override_count().unwrap_or(self.settings.burst)
     }
 
     /// The effective length.
@@ -92,11 +110,40 @@ impl Window {
     /// A sliding window retains starts for the longer of its own and its effective length (S33).
     fn forget_starts(&mut self) {
         if self.settings.style == Style::Sliding {
-            let keep_s = u64::from(self.window_s().max(self.settings.window_s));
-            let at = self.at;
-            self.starts
-                .retain(|(_, _, start)| start.plus_s(keep_s) > at);
+            let keep_us = i64::from(self.window_s().max(self.settings.window_s)) * 1_000_000;
+            self.forgotten = self.forgotten.max(self.at.plus_us(-keep_us));
+            self.charges.retain(|it| it.counts_from > self.forgotten);
         }
+    }
+
+    fn charge(&mut self, start: Option<(Number, u32)>, units: u64, newest: Option<Number>) {
+        let ahead = self.charges.iter().map(|it| it.counts_from).max();
+        let slice_us = i64::from(self.window_s()) * 10;
+        let counts_from = match ahead.filter(|ahead| *ahead >= self.at) {
+            Some(ahead) => ahead,
+            None if self.settings.style != Style::Sliding || self.count() < 100_000 => self.at,
+            None => Instant::from_us((self.at.us() + slice_us - 1) / slice_us * slice_us),
+        };
+        self.charges.push(Charge {
+            start,
+            at: self.at,
+            counts_from,
+            units,
+        });
+        self.newest = self.newest.max(newest);
+        let token = length_us(self.window_s());
+        self.tokens = (self.tokens - i128::from(units) * token).max(-1_000_000_000_000 * token);
+    }
+
+    fn refund(&mut self, start: (Number, u32), units: u64) {
+        for charge in &mut self.charges {
+            if charge.start == Some(start) && charge.at > self.forgotten {
+                charge.units -= units;
+            }
+        }
+        self.charges.retain(|charge| charge.units > 0);
+        self.tokens += i128::from(units) * length_us(self.window_s());
+        self.tokens = self.tokens.min(self.capacity());
     }
 
     /// Changes the settings or the override, at the present instant of the window.
@@ -106,7 +153,7 @@ impl Window {
         let now = self.window_s();
         if before != now {
             self.end = boundary(self.at, now, self.settings.align, boundaries);
-            self.tokens = self.tokens * length_us(now) / length_us(before);
+            self.tokens = (self.tokens * length_us(now)).div_euclid(length_us(before));
         }
         self.tokens = self.tokens.min(self.capacity());
         self.forget_starts();
@@ -121,34 +168,34 @@ impl Window {
     fn is_expired(&self) -> bool {
         match self.settings.style {
             Style::Fixed => self.end <= self.at,
-            Style::Sliding => self.starts.is_empty(),
+            Style::Sliding => self.charges.is_empty(),
             Style::TokenBucket => !self.is_overridden() && self.tokens == self.capacity(),
         }
     }
 
-    /// When each counted start leaves a sliding window, in order.
-    fn leaving(&self) -> Vec<Instant> {
+    /// When the units of each counted charge leave a sliding window, in order.
+    fn leaving(&self) -> Vec<(Instant, u64)> {
         let length_s = u64::from(self.window_s());
-        let leave = |(_, _, start): &(Number, u32, Instant)| start.plus_s(length_s);
-        let mut leaving: Vec<Instant> = self.starts.iter().map(leave).collect();
-        leaving.retain(|leave| *leave > self.at);
+        let leave = |charge: &Charge| (charge.counts_from.plus_s(length_s), charge.units);
+        let mut leaving: Vec<(Instant, u64)> = self.charges.iter().map(leave).collect();
+        leaving.retain(|(leaves, _)| *leaves > self.at);
         leaving.sort();
         leaving
     }
 
-    /// The starts that count; of a bucket, its whole tokens.
-    pub(crate) fn count(&self) -> usize {
+    /// The units that count; of a bucket, its whole tokens.
+    pub(crate) fn count(&self) -> u64 {
         match self.settings.style {
-            Style::Fixed => self.starts.len(),
-            Style::Sliding => self.leaving().len(),
+            Style::Fixed => self.charges.iter().map(|charge| charge.units).sum(),
+            Style::Sliding => self.leaving().iter().map(|(_, units)| units).sum(),
             Style::TokenBucket => {
-                let whole = self.tokens / length_us(self.window_s());
+                let whole = self.tokens.max(0) / length_us(self.window_s());
                 whole.try_into().expect("an allowed burst")
             }
         }
     }
 
-    pub(crate) fn max(&self) -> u32 {
+    pub(crate) fn max(&self) -> u64 {
         match self.settings.style {
             Style::Fixed | Style::Sliding => self.rate(),
             Style::TokenBucket => self.burst(),
@@ -163,7 +210,7 @@ impl Window {
     pub(crate) fn expires_at(&self) -> Option<Instant> {
         match self.settings.style {
             Style::Fixed => Some(self.end),
-            Style::Sliding => self.leaving().last().copied(),
+            Style::Sliding => self.leaving().last().map(|(at, _)| *at),
             Style::TokenBucket if self.is_overridden() => None,
             Style::TokenBucket => Some(after(
                 self.at,
@@ -173,24 +220,22 @@ impl Window {
         }
     }
 
-    /// When one more start is allowed (S29).
-    pub(crate) fn opening(&self) -> Opening {
-        if self.rate() == 0 {
-            return Opening::Never;
-        }
-        let max = self.rate() as usize;
+    /// When a start of this cost is allowed (S29, S62).
+    fn opening(&self, cost: u64) -> Opening {
+        let needed = cost.min(self.max());
         match self.settings.style {
-            Style::Fixed if self.starts.len() < max => Opening::Open,
+            Style::Fixed | Style::Sliding if self.count() + needed <= self.rate() => Opening::Open,
             Style::Fixed => Opening::At(self.end),
             Style::Sliding => {
-                let leaving = self.leaving();
-                match leaving.len().checked_sub(max) {
-                    None => Opening::Open,
-                    Some(too_many) => Opening::At(leaving[too_many]),
-                }
+                let mut count = self.count();
+                let fits = self.leaving().into_iter().find(|(_, units)| {
+                    count -= units;
+                    count + needed <= self.rate()
+                });
+                Opening::At(fits.expect("an empty window has room").0)
             }
             Style::TokenBucket => {
-                let missing = length_us(self.window_s()) - self.tokens;
+                let missing = i128::from(needed) * length_us(self.window_s()) - self.tokens;
                 if missing <= 0 {
                     Opening::Open
                 } else {
@@ -201,7 +246,7 @@ impl Window {
     }
 
     /// True where a start by this job changes the settings (S26).
-    pub(crate) fn takes_settings_of(&self, job: Number, settings: RateSettings) -> bool {
+    pub(crate) fn takes_settings_of(&self, job: Number, settings: Rate) -> bool {
         self.settings.style != Style::Fixed
             && self.settings.style == settings.style
             && self.settings != settings
@@ -213,7 +258,8 @@ impl Model {
     /// The open window of a pool or bucket, shown or not.
     pub(crate) fn window(&self, name: &str) -> Option<Window> {
         let mut window: Option<Window> = None;
-        let mut sizes: Option<&Override> = None;
+        let mut sizes: (Option<&Override>, Option<u64>) = (None, None);
+        let mut options: Vec<&LaunchOptions> = Vec::new();
         let (mut now, mut boundaries) = (Instant::EPOCH, Boundaries::default());
         let mut openings = 0;
         for fact in &self.facts {
@@ -221,9 +267,11 @@ impl Model {
             if let Some((scope, change)) = override_change(fact)
                 && *scope == *name
             {
-                sizes = change;
+                sizes = (change, large_count(fact));
                 if let Some(window) = &mut window {
-                    window.resize(&boundaries, |it| it.sizes = change.cloned());
+                    window.resize(&boundaries, |it| {
+                        (it.sizes, it.large_count) = (change.cloned(), sizes.1);
+                    });
                     may_expire = true;
                 }
             }
@@ -237,6 +285,7 @@ impl Model {
                         may_expire = true;
                     }
                 }
+                Fact::Launched { plan, .. } => options.push(&plan.options),
                 Fact::Opened { scope, settings } => {
                     openings += 1;
                     if **scope == *name {
@@ -249,22 +298,33 @@ impl Model {
                     }
                 }
                 Fact::Started(start) if start.taken.iter().any(|(it, _)| **it == *name) => {
+                    let (job, units) = (start.job, options[start.job].cost_of(name));
                     if let Some(window) = &mut window {
-                        window.starts.push((start.job, start.attempt, now));
-                        window.newest = window.newest.max(Some(start.job));
-                        window.tokens -= length_us(window.window_s());
+                        window.charge(Some((job, start.attempt)), units, Some(job));
+                    }
+                }
+                Fact::Charged { scope, units, job } if **scope == *name => {
+                    if let Some(window) = &mut window {
+                        window.charge(None, *units, job.or(options.len().checked_sub(1)));
                     }
                 }
                 Fact::Refunded {
                     job,
                     attempt,
                     scope,
+                }
+                | Fact::Surplus {
+                    job,
+                    attempt,
+                    scope,
+                    ..
                 } if **scope == *name => {
+                    let units = match fact {
+                        Fact::Surplus { units, .. } => *units,
+                        _ => options[*job].cost_of(name),
+                    };
                     if let Some(window) = &mut window {
-                        let same = |(a, b, _): &(Number, u32, Instant)| (a, b) == (job, attempt);
-                        window.starts.retain(|start| !same(start));
-                        window.tokens += length_us(window.window_s());
-                        window.tokens = window.tokens.min(window.capacity());
+                        window.refund((*job, *attempt), units);
                         may_expire = true;
                     }
                 }
@@ -284,12 +344,12 @@ impl Model {
         self.facts.iter().filter(opened).count()
     }
 
-    /// Every pool or bucket in which a window was ever opened or an override set.
+    /// Every pool or bucket in which a window was ever opened, or an override or backoff set.
     pub(crate) fn scopes(&self) -> Vec<Scope> {
         let mut scopes: Vec<Scope> = Vec::new();
         for fact in &self.facts {
             match fact {
-                Fact::Opened { scope, .. } => scopes.push(scope.clone()),
+                Fact::Opened { scope, .. } | Fact::Backoff(scope, _) => scopes.push(scope.clone()),
                 other => {
                     scopes.extend(override_change(other).map(|(scope, _)| Scope::from(scope)));
                 }
@@ -300,23 +360,45 @@ impl Model {
         scopes
     }
 
-    /// When the scope's rate next admits a job with these settings.
-    pub(crate) fn opening(&self, scope: &str, settings: &RateSettings) -> Opening {
-        if let Some(window) = self.window(scope) {
-            return window.opening();
+    pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
+        let is_change = |fact: &&Fact| override_change(fact).is_some_and(|it| it.0 == name);
+        let large = self.facts.iter().rfind(is_change).and_then(large_count);
+        large.or(self.override_of(name)?.count.map(u64::from))
+    }
+
+    /// When the scope's rate next admits a start of this cost.
+    pub(crate) fn opening(&self, scope: &str, cost: u64) -> Opening {
+        if self.override_count(scope).is_some_and(|count| count < cost) {
+            return Opening::Never;
         }
-        let count = self.override_of(scope).and_then(|sizes| sizes.count);
-        match count.unwrap_or(settings.rate) {
-            0 => Opening::Never,
-            _ => Opening::Open,
+        let opening = self.window(scope).map(|window| window.opening(cost));
+        match (opening.unwrap_or(Opening::Open), self.backoff(scope)) {
+            (Opening::Open, Some(until)) => Opening::At(until),
+            (Opening::At(at), Some(until)) => Opening::At(at.max(until)),
+            (opening, _) => opening,
         }
+    }
+
+    /// When the job's pool or bucket next admits it. Without a rate, only a backoff matters (S66).
+    pub(crate) fn opening_for(&self, job: &Job<'_>, scope: &str) -> Opening {
+        if job_spec::rates(job).iter().any(|(it, ..)| **it == *scope) {
+            return self.opening(scope, job.plan.options.cost_of(scope));
+        }
+        self.backoff(scope).map_or(Opening::Open, Opening::At)
+    }
+}
+
+fn large_count(fact: &Fact) -> Option<u64> {
+    match fact {
+        Fact::Told(Command::PutLargeOverride { count, .. }) => Some(*count),
+        _ => None,
     }
 }
 
 fn opened(
     number: usize,
-    settings: RateSettings,
-    sizes: Option<&Override>,
+    settings: Rate,
+    (sizes, large): (Option<&Override>, Option<u64>),
     now: Instant,
     boundaries: &Boundaries,
 ) -> Window {
@@ -326,7 +408,9 @@ fn opened(
         sizes: sizes.cloned(),
         at: now,
         end: now,
-        starts: Vec::new(),
+        large_count: large,
+        charges: Vec::new(),
+        forgotten: Instant::EPOCH,
         tokens: 0,
         newest: None,
     };

@@ -6,6 +6,7 @@
 use crate::strategies::{
     guard, holder, id, limits, priority, put_event, put_server, scope, settings, targets,
 };
+use crate::vendors::Additions;
 use fermata_pool::command::{Category, Command, EventKind, Executor, Holder, Launch, Override};
 use proptest::option::weighted;
 use proptest::prelude::*;
@@ -88,6 +89,8 @@ pub(crate) enum Operation {
     Cancel(u8),
     CallerSeen(u8),
     LeaseExpired(u8),
+    /// Another operation with costs, a tenant, a report or large counts added.
+    WithQuotas(Box<Operation>, Additions),
     /// An override with a relative expiry in milliseconds.
     Override {
         scope: Box<str>,

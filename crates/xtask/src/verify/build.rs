@@ -20,6 +20,7 @@ const ARGUMENTS: &[&str] = &[
     // The examples that `verify` runs, and the client's. Clippy checks the others.
     "--example=run_cases",
     "--example=chaos",
+    "--example=vendor",
     "--example=launch",
     "--example=permit",
     "--example=worker",

@@ -39,8 +39,9 @@ const SEEDS: &[&str] = &[
     "--",
     "--twice=1",
 ];
-const SEED_RANGES: [(&str, &str); 3] = [
+const SEED_RANGES: [(&str, &str); 4] = [
     ("faults", "8..208"),
+    ("quotas", "1..51"),
     ("standard", "1..51"),
     ("wan", "1..51"),
 ];
@@ -269,7 +270,16 @@ fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
             timeout: TEST_TIMEOUT,
         }
     });
-    Ok(jobs.collect())
+    let mut command = environment::for_test(build.binary("vendor")?);
+    command.env("FERMATA_BIN", fermata);
+    let vendor = Job {
+        name: "scripts/vendor-example".to_owned(),
+        command,
+        kind: Kind::Check,
+        load: Load::Exclusive,
+        timeout: TEST_TIMEOUT,
+    };
+    Ok(jobs.chain([vendor]).collect())
 }
 
 fn case_files(root: &Path) -> io::Result<Vec<PathBuf>> {
