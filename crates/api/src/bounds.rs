@@ -43,7 +43,9 @@ pub const WAIT_S_MAX: u64 = 3_600;
 pub const AMOUNT_MAX: u64 = 10_000_000;
 /// Maximum units per window, capacity of a token bucket, and cost (S3, S62). A cluster on format 1
 /// allows 1,000,000.
-pub const RATE_MAX: u64 = 1_000_000_000_000;
+pub const COUNT_MAX: u64 = 1_000_000_000_000;
+/// Maximum starts per window, and maximum capacity of a token bucket, in format 1 (S3).
+pub const RATE_MAX: u64 = 1_000_000;
 /// Maximum windows in the `cost` of a launch or completion (S62).
 pub const COSTS_MAX: usize = 16;
 /// Longest backoff of a pool or bucket, in seconds (S66).

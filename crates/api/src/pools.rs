@@ -121,7 +121,7 @@ pub struct Override {
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "integer::optional::<_, _, 0, { bounds::RATE_MAX }>"
+        deserialize_with = "integer::optional::<_, _, 0, { bounds::COUNT_MAX }>"
     )]
     pub count: Option<u64>,
     /// Replaces the window length, in seconds.

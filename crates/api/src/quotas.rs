@@ -9,7 +9,7 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds::{BACKOFF_S_MAX, COSTS_MAX, RATE_MAX, WINDOW_S_MAX};
+use crate::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, WINDOW_S_MAX};
 use crate::excerpt::excerpt;
 use crate::integer;
 use crate::limits::Style;
@@ -98,7 +98,7 @@ impl BackoffView {
 #[non_exhaustive]
 pub struct TakeRequest {
     /// Maximum units per window.
-    #[serde(deserialize_with = "integer::number::<_, _, 1, RATE_MAX>")]
+    #[serde(deserialize_with = "integer::number::<_, _, 1, COUNT_MAX>")]
     pub count: u64,
     /// Length of the window in seconds.
     #[serde(deserialize_with = "integer::number::<_, _, 1, WINDOW_S_MAX>")]
@@ -110,14 +110,14 @@ pub struct TakeRequest {
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "integer::optional::<_, _, 1, RATE_MAX>"
+        deserialize_with = "integer::optional::<_, _, 1, COUNT_MAX>"
     )]
     pub burst: Option<u64>,
     /// The units to take; 1 by default.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "integer::optional::<_, _, 1, RATE_MAX>"
+        deserialize_with = "integer::optional::<_, _, 1, COUNT_MAX>"
     )]
     pub cost: Option<u64>,
 }
@@ -209,7 +209,7 @@ impl TenantView {
     }
 }
 
-/// Deserializes at most [`COSTS_MAX`] costs by window id, each from `MIN` to [`RATE_MAX`].
+/// Deserializes at most [`COSTS_MAX`] costs by window id, each from `MIN` to [`COUNT_MAX`].
 pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
     deserializer: D,
 ) -> Result<BTreeMap<String, u64>, D::Error> {
@@ -217,7 +217,7 @@ pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
 
     impl<'de, const MIN: u64> Deserialize<'de> for Amount<MIN> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            integer::number::<_, _, MIN, RATE_MAX>(deserializer).map(Self)
+            integer::number::<_, _, MIN, COUNT_MAX>(deserializer).map(Self)
         }
     }
 

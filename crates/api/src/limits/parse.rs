@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::{Align, JobLimit, Limit, Mode, QueueLimit, RateLimit, RetryLimit, Style, TimeLimit};
 use crate::bounds::{
-    AMOUNT_MAX, BACKOFF_MAX, DURATION_S_MAX, RATE_MAX, RETRIES_MAX, WEIGHT_MAX, WINDOW_S_MAX,
+    AMOUNT_MAX, BACKOFF_MAX, COUNT_MAX, DURATION_S_MAX, RETRIES_MAX, WEIGHT_MAX, WINDOW_S_MAX,
 };
 use crate::decode::NOT_INTEGER;
 use crate::integer::MaybeInteger;
@@ -60,8 +60,8 @@ impl LimitType {
         match (self, field) {
             (Self::Retry, "amount") => (0, RETRIES_MAX),
             (_, "amount") => (0, AMOUNT_MAX),
-            (_, "rate") => (0, RATE_MAX),
-            (_, "count" | "burst") => (1, RATE_MAX),
+            (_, "rate") => (0, COUNT_MAX),
+            (_, "count" | "burst") => (1, COUNT_MAX),
             (_, "window" | "per_seconds") => (1, WINDOW_S_MAX),
             (_, "weight") => (1, WEIGHT_MAX),
             (Self::Retry, "duration") => (0, DURATION_S_MAX),

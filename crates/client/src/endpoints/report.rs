@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, ID_BYTES_MAX, KEY_BYTES_MAX, RATE_MAX};
+use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, ID_BYTES_MAX, KEY_BYTES_MAX};
 use fermata_api::excerpt::excerpt;
 use fermata_api::extended::ExtendedCompletion;
 use fermata_api::problem::ErrorCode;
@@ -87,7 +87,7 @@ impl Report {
         }
         let costs = self.cost.into_iter().take(COSTS_MAX);
         self.cost = costs
-            .map(|(window, amount)| (window, amount.min(RATE_MAX)))
+            .map(|(window, amount)| (window, amount.min(COUNT_MAX)))
             .collect();
         if let Some(throttled) = &mut self.throttled {
             throttled.retry_after_s = throttled.retry_after_s.clamp(1, BACKOFF_S_MAX);

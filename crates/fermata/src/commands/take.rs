@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fermata_api::bounds::{DURATION_S_MAX, RATE_MAX};
+use fermata_api::bounds::{COUNT_MAX, DURATION_S_MAX};
 use fermata_api::quotas::{TakeRequest, TakeView};
 use fermata_client::{Client, ClientError, Take};
 use tokio::time::{Instant, sleep};
@@ -40,10 +40,10 @@ pub(crate) struct TakeArgs {
     #[arg(long, value_enum, value_name = "STYLE")]
     style: Option<StyleArg>,
     /// Token bucket capacity [default: the number of units per window]
-    #[arg(long, value_name = "NUMBER", value_parser = number(1..=RATE_MAX))]
+    #[arg(long, value_name = "NUMBER", value_parser = number(1..=COUNT_MAX))]
     burst: Option<u64>,
     /// Units to take [default: 1]
-    #[arg(long, value_name = "NUMBER", value_parser = number(1..=RATE_MAX))]
+    #[arg(long, value_name = "NUMBER", value_parser = number(1..=COUNT_MAX))]
     cost: Option<u64>,
     /// Retry a denied take for up to this time. Waiting takes are not served in order
     #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]

@@ -1,6 +1,6 @@
 //! The flags for a launch's costs and tenant (S62, S69, S73).
 
-use fermata_api::bounds::{COSTS_MAX, RATE_MAX};
+use fermata_api::bounds::{COSTS_MAX, COUNT_MAX};
 use fermata_api::extended::ExtendedLaunch;
 use fermata_api::jobs::LaunchRequest;
 use fermata_api::limits::Limit;
@@ -86,5 +86,5 @@ fn cost(text: &str, least: u64) -> Result<(Option<String>, u64), String> {
         Some((window, amount)) => (Some(pool(window)?), amount),
         None => (None, text),
     };
-    Ok((window, number(least..=RATE_MAX)(amount)?))
+    Ok((window, number(least..=COUNT_MAX)(amount)?))
 }

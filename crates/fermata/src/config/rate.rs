@@ -1,6 +1,6 @@
 //! Parses `--rate` and `--style`.
 
-use fermata_api::bounds::{RATE_MAX, WINDOW_S_MAX};
+use fermata_api::bounds::{COUNT_MAX, WINDOW_S_MAX};
 use fermata_api::limits::Style;
 
 use super::duration::parse_s;
@@ -43,13 +43,13 @@ pub(crate) fn rate(text: &str) -> Result<Rate, String> {
             _ => parse_s(window),
         };
         Some(Rate {
-            starts: starts.filter(|starts| (1..=RATE_MAX).contains(starts))?,
+            starts: starts.filter(|starts| (1..=COUNT_MAX).contains(starts))?,
             window_s: window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))?,
         })
     };
     read().ok_or_else(|| {
         format!(
-            "expected 1 to {RATE_MAX} starts per window of 1 to {WINDOW_S_MAX} s (7 days), \
+            "expected 1 to {COUNT_MAX} starts per window of 1 to {WINDOW_S_MAX} s (7 days), \
              such as 100/60, 100/1m or 5/1h"
         )
     })

@@ -169,7 +169,8 @@ fn the_bounds_of_the_contract_are_those_of_the_rules() {
     use fermata_api::bounds;
     use fermata_pool::limits as rules;
     assert_eq!(bounds::AMOUNT_MAX, rules::AMOUNT_MAX);
-    assert_eq!(bounds::RATE_MAX, rules::COUNT_MAX);
+    assert_eq!(bounds::COUNT_MAX, rules::COUNT_MAX);
+    assert_eq!(bounds::RATE_MAX, rules::RATE_MAX);
     assert_eq!(bounds::COSTS_MAX, fermata_pool::quota::COSTS_MAX);
     assert_eq!(bounds::BACKOFF_S_MAX, fermata_pool::quota::BACKOFF_S_MAX);
     assert_eq!(bounds::WINDOW_S_MAX, rules::WINDOW_S_MAX);

@@ -30,23 +30,23 @@ const LIMITS: [(&str, &str, &[&str]); 5] = [
 /// Schema, field, minimum and maximum.
 const RANGES: &[(&str, &str, u64, u64)] = &[
     ("JobLimit", "amount", 0, bounds::AMOUNT_MAX),
-    ("JobLimit", "rate", 0, bounds::RATE_MAX),
+    ("JobLimit", "rate", 0, bounds::COUNT_MAX),
     ("JobLimit", "weight", 1, bounds::WEIGHT_MAX),
     ("QueueLimit", "amount", 0, bounds::AMOUNT_MAX),
-    ("RateLimit", "count", 1, bounds::RATE_MAX),
+    ("RateLimit", "count", 1, bounds::COUNT_MAX),
     ("RateLimit", "per_seconds", 1, bounds::WINDOW_S_MAX),
     ("RetryLimit", "amount", 0, bounds::RETRIES_MAX),
     ("RetryLimit", "backoff", 1, bounds::BACKOFF_MAX),
     ("LaunchRequest", "delay_s", 0, bounds::DURATION_S_MAX),
     ("LaunchRequest", "lease_s", 1, bounds::DURATION_S_MAX),
     ("Override", "amount", 0, bounds::AMOUNT_MAX),
-    ("Override", "count", 0, bounds::RATE_MAX),
+    ("Override", "count", 0, bounds::COUNT_MAX),
     ("Override", "window_s", 1, bounds::WINDOW_S_MAX),
     ("BackoffRequest", "for_s", 1, bounds::BACKOFF_S_MAX),
     ("Throttled", "retry_after_s", 1, bounds::BACKOFF_S_MAX),
-    ("TakeRequest", "burst", 1, bounds::RATE_MAX),
-    ("TakeRequest", "cost", 1, bounds::RATE_MAX),
-    ("TakeRequest", "count", 1, bounds::RATE_MAX),
+    ("TakeRequest", "burst", 1, bounds::COUNT_MAX),
+    ("TakeRequest", "cost", 1, bounds::COUNT_MAX),
+    ("TakeRequest", "count", 1, bounds::COUNT_MAX),
     ("TakeRequest", "per_seconds", 1, bounds::WINDOW_S_MAX),
     ("ServerBody", "max_jobs", 1, bounds::WEIGHT_MAX),
     (
@@ -148,7 +148,11 @@ impl Schemas {
         for (name, minimum) in COSTS {
             let cost = &mut all[name]["properties"]["cost"];
             cost["maxProperties"] = json!(bounds::COSTS_MAX);
-            set_range(&mut cost["additionalProperties"], minimum, bounds::RATE_MAX);
+            set_range(
+                &mut cost["additionalProperties"],
+                minimum,
+                bounds::COUNT_MAX,
+            );
         }
         for (name, tag, required) in LIMITS {
             all[name]["properties"]["type"] = json!({"type": "string", "enum": [tag]});

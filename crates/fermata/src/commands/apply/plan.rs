@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fermata_api::bounds::RATE_MAX;
 use fermata_api::extended::ExtendedEvent;
 use fermata_api::limits::{Limit, Style};
 use fermata_api::problem::{ErrorCode, Problem};
@@ -16,9 +17,8 @@ use crate::output::printer::Format;
 
 /// The format that `inherit_rates` and large counts need (S3, S73).
 const QUOTAS: u32 = 2;
-/// The largest counts of earlier formats.
-const OLD_RATE_MAX: u64 = 1_000_000;
-const OLD_SLIDING_RATE_MAX: u64 = 100_000;
+/// The largest count of a sliding window in earlier formats.
+const SLIDING_RATE_MAX: u64 = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -68,7 +68,7 @@ pub(super) async fn plan(
         let change = compare(old, definition).and_then(|change| match &change.new {
             new if state_format < QUOTAS && limits(new).into_iter().any(has_large_count) => {
                 let detail = format!(
-                    "a count above {OLD_RATE_MAX}, or {OLD_SLIDING_RATE_MAX} in a sliding window, \
+                    "a count above {RATE_MAX}, or {SLIDING_RATE_MAX} in a sliding window, \
                      needs format {QUOTAS}; see `fermata cluster status`"
                 );
                 Err(Problem::new(ErrorCode::InvalidRequest, detail))
@@ -174,8 +174,8 @@ fn has_large_count(limit: &Limit) -> bool {
         Limit::Queue(_) | Limit::Time(_) | Limit::Retry(_) => return false,
     };
     let most = match style {
-        Some(Style::Sliding) => OLD_SLIDING_RATE_MAX,
-        _ => OLD_RATE_MAX,
+        Some(Style::Sliding) => SLIDING_RATE_MAX,
+        _ => RATE_MAX,
     };
     count.max(burst.unwrap_or(0)) > most
 }

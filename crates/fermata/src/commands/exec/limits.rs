@@ -1,7 +1,7 @@
 //! Converts the flags of `fermata exec` to launch limits (S2, S4).
 
 use clap::ValueEnum;
-use fermata_api::bounds::{AMOUNT_MAX, RATE_MAX};
+use fermata_api::bounds::{AMOUNT_MAX, COUNT_MAX};
 use fermata_api::limits::{Align, JobLimit, Limit, Mode, QueueLimit, Style};
 
 use crate::config::arguments::{key, number};
@@ -45,7 +45,7 @@ pub(super) struct LimitArgs {
         long,
         value_name = "NUMBER",
         requires = "rate",
-        value_parser = number(1..=RATE_MAX)
+        value_parser = number(1..=COUNT_MAX)
     )]
     burst: Option<u64>,
     /// Maximum queue length; further commands are rejected
