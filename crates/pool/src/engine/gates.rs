@@ -12,7 +12,6 @@ use crate::model::outcome::Reason;
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::model::window::Opening;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::fleet::Request;
@@ -74,7 +73,7 @@ impl Pool {
         if !self.has_slot(it) {
             return Err(self.blocked_at(it, Gate::Slot));
         }
-        if self.opening_for(it, it.pool, at) != Opening::Open {
+        if !self.is_open_for(it, it.pool, at) {
             return Err(self.blocked_at(it, Gate::Rate(it.pool)));
         }
         Ok(())
@@ -106,7 +105,7 @@ impl Pool {
         for bucket in &interned.rules.buckets {
             let cost = options.map_or(1, |options| options.cost_of(&bucket.name));
             if let Some(number) = self.index.scope_names.get(&*bucket.name)
-                && self.rate_opening(*number, cost, at) != Opening::Open
+                && !self.is_rate_open(*number, cost, at)
             {
                 return Err(Blocked {
                     gate: Gate::Rate(*number),

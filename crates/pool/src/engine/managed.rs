@@ -11,7 +11,6 @@ use crate::model::job::JobNumber;
 use crate::model::queue::{ManagedQueue, QueueKey, Rank};
 use crate::model::queue_order::{job_of, order, priority_of};
 use crate::model::scope::Gate;
-use crate::model::window::Opening;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::lines::Resource;
@@ -163,9 +162,7 @@ impl Pool {
     pub(super) fn has_opened_for(&self, head: &ManagedHead) -> bool {
         match head.status {
             Status::Holds(Gate::Slot, _) => self.has_slot(&head.job),
-            Status::Holds(Gate::Rate(scope), _) => {
-                self.opening_for(&head.job, scope, self.now()) == Opening::Open
-            }
+            Status::Holds(Gate::Rate(scope), _) => self.is_open_for(&head.job, scope, self.now()),
             Status::Holds(Gate::Server, _) => self.server_for(&head.job.interned).is_some(),
             Status::Holds(Gate::Due, _) | Status::Due | Status::Oversized(_) => false,
         }

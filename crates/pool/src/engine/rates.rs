@@ -36,6 +36,18 @@ impl Pool {
         opening.not_before(self.backoff_of(number, at))
     }
 
+    /// Whether [`Pool::rate_opening`] is `at`, which is cheaper to tell than a later time.
+    pub(crate) fn is_rate_open(&self, number: ScopeNumber, cost: u64, at: Instant) -> bool {
+        let Some(scope) = self.scopes.get(&number) else {
+            return true;
+        };
+        let sizes = self.rate_override(number, scope);
+        let window = self.live_window(number, scope, at);
+        sizes.count.is_none_or(|count| cost <= count)
+            && self.backoff_of(number, at).is_none()
+            && window.is_none_or(|it| it.is_open(cost, sizes, at, &self.history))
+    }
+
     /// The units that the job takes from its pool or one of its buckets. `None` if it has no rate
     /// in its pool (S34).
     pub(crate) fn cost_at(&self, it: &Applicant, scope: ScopeNumber) -> Option<u64> {
@@ -51,6 +63,14 @@ impl Pool {
         match self.cost_at(it, scope) {
             Some(cost) => self.rate_opening(scope, cost, at),
             None => Opening::Open.not_before(self.backoff_of(scope, at)),
+        }
+    }
+
+    /// Whether [`Pool::opening_for`] is `at`.
+    pub(crate) fn is_open_for(&self, it: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
+        match self.cost_at(it, scope) {
+            Some(cost) => self.is_rate_open(scope, cost, at),
+            None => self.backoff_of(scope, at).is_none(),
         }
     }
 

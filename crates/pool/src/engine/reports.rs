@@ -134,8 +134,7 @@ impl Pool {
         if cost.amount > charged {
             let scope = self.scope_of(&cost.window);
             let overrun = Charge {
-                job: number,
-                is_take: false,
+                job: Some(number),
                 settings: windows.rates[position].1,
                 cost: cost.amount - charged,
             };

@@ -25,16 +25,17 @@
 
 use crate::engine::context::ApplyContext;
 use crate::engine::gates::Blocked;
+use crate::model::format::QUOTAS;
 use crate::model::job::{JobNumber, KindNumber, ScopeNumber, ServerNumber};
 use crate::model::limits::Mode;
 use crate::model::outcome::{RateOutcome, Reason};
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Head, Waits};
-use crate::model::window::Opening;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::WakeSource;
 use crate::state::index::interner::InternedSpec;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -54,8 +55,9 @@ struct ParkedClass {
 #[derive(Debug, Default)]
 struct Pass {
     parked: Vec<ParkedClass>,
-    /// Servers that found no candidate, possibly because its class was parked.
-    idle: Vec<ServerNumber>,
+    /// Servers whose best candidate may be in a parked class. Format 1 lists only those that found
+    /// no other candidate.
+    servers: BTreeSet<ServerNumber>,
     /// The order after that of the last unmanaged head evaluated.
     reached: u64,
 }
@@ -262,18 +264,23 @@ impl Pool {
                 && !pass.parked.is_empty()
                 && self.recheck_parked(&mut pass.parked, order, context)
             {
-                pass.idle.retain(|server| !self.offer_server(*server));
+                self.offer_servers_again(pass);
             }
         }
         match source {
             WakeSource::Due => {}
             WakeSource::Rate(scope) => self.refresh_rate(scope),
             WakeSource::Server(server) => {
-                if !self.offer_server(server) {
-                    pass.idle.push(server);
+                if !self.offer_server(server) || self.format() >= QUOTAS {
+                    pass.servers.insert(server);
                 }
             }
         }
+    }
+
+    fn offer_servers_again(&mut self, pass: &mut Pass) {
+        pass.servers
+            .retain(|server| !self.offer_server(*server) || self.format() >= QUOTAS);
     }
 
     fn unpark_all(&mut self, pass: &mut Pass, before: u64) {
@@ -283,7 +290,7 @@ impl Pool {
         for parked in pass.parked.drain(..) {
             self.unpark(parked, Some(before));
         }
-        pass.idle.retain(|server| !self.offer_server(*server));
+        self.offer_servers_again(pass);
     }
 
     /// Whether an entry ran out of budget before it had evaluated all heads.
@@ -406,7 +413,7 @@ impl Pool {
             .as_slice()
             .iter()
             .filter(|ticket| Some(ticket.scope) != job.pool);
-        let blocked = |scope| self.rate_opening(scope, 1, self.now()) != Opening::Open;
+        let blocked = |scope| !self.is_rate_open(scope, 1, self.now());
         let server = attempt.server.and_then(|server| self.servers.get(&server));
         Some(Change {
             exhausted_bucket: buckets.into_iter().any(|ticket| blocked(ticket.scope)),
@@ -441,7 +448,7 @@ impl Pool {
     fn is_open_to(&self, gate: Gate, interned: &InternedSpec) -> bool {
         match gate {
             Gate::Due | Gate::Slot => true,
-            Gate::Rate(scope) => self.rate_opening(scope, 1, self.now()) == Opening::Open,
+            Gate::Rate(scope) => self.is_rate_open(scope, 1, self.now()),
             Gate::Server => self.server_for(interned).is_some(),
         }
     }

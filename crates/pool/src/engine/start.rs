@@ -31,8 +31,7 @@ impl Pool {
     /// Charges the job's costs to its pool's window and its buckets, in that order.
     fn charge_start(&mut self, it: &Applicant) -> Tickets {
         let charge = |settings, cost| Charge {
-            job: it.number(),
-            is_take: false,
+            job: Some(it.number()),
             settings,
             cost,
         };

@@ -3,10 +3,10 @@
 use crate::engine::context::ApplyContext;
 use crate::engine::definitions::check_count;
 use crate::model::id::bucket_name;
-use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::job::ScopeNumber;
+use crate::model::limits::Style;
 use crate::model::outcome::{Outcome, RateOutcome, Refusal};
-use crate::model::quota::{OPEN_WINDOWS_MAX, Take};
-use crate::model::window::Opening;
+use crate::model::quota::{HISTORY_RUNS_MAX, OPEN_WINDOWS_MAX, Take};
 use crate::model::window::meter::Charge;
 use crate::state::Pool;
 
@@ -25,10 +25,11 @@ impl Pool {
         let scope = known.and_then(|scope| self.scopes.get(&scope));
         let is_open = scope.is_some_and(|scope| scope.window.is_some());
         check_count(is_open, self.index.expiries.len(), OPEN_WINDOWS_MAX)?;
+        let is_sliding = take.rate().style == Style::Sliding;
+        check_count(!is_sliding, self.history.runs.len(), HISTORY_RUNS_MAX)?;
         let scope = self.scope_of(&name);
         let charge = Charge {
-            job: JobNumber(self.header.last.job),
-            is_take: true,
+            job: None,
             settings: take.rate(),
             cost: take.cost,
         };
@@ -41,6 +42,6 @@ impl Pool {
     fn admits_take(&self, scope: ScopeNumber, cost: u64) -> bool {
         self.first_rate_waiter(scope).is_none()
             && self.index.managed.rate_holder(scope).is_none()
-            && self.rate_opening(scope, cost, self.now()) == Opening::Open
+            && self.is_rate_open(scope, cost, self.now())
     }
 }

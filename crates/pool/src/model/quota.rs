@@ -30,6 +30,9 @@ pub const CODE_THROTTLED: i32 = 75;
 /// A take opens no window while this many are open (S72).
 pub const OPEN_WINDOWS_MAX: usize = 1_000_000;
 
+/// A sliding take is rejected while all sliding windows together store this many times (S72).
+pub const HISTORY_RUNS_MAX: usize = 10_000_000;
+
 /// The units that a start takes from one window (S62).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cost {

@@ -305,7 +305,7 @@ impl Model {
                 }
                 Fact::Charged { scope, units, job } if **scope == *name => {
                     if let Some(window) = &mut window {
-                        window.charge(None, *units, job.or(options.len().checked_sub(1)));
+                        window.charge(None, *units, *job);
                     }
                 }
                 Fact::Refunded {

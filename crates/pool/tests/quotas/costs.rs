@@ -216,6 +216,24 @@ fn takes_share_the_bucket_with_jobs_and_store_no_job() {
 }
 
 #[test]
+fn a_queued_job_restores_the_settings_that_a_take_replaced() {
+    let mut cluster = Cluster::new();
+    let mut limits = slots(JobLimit {
+        amount: 1,
+        ..JobLimit::default()
+    });
+    limits.push(bucket("t", 10, 60, Style::Sliding));
+    cluster.define("e", limits);
+    launch(&mut cluster, "running", 1);
+    launch(&mut cluster, "queued", 1);
+    let limit = rate("t", 1_000, 60, Style::Sliding);
+    cluster.apply(Command::Take(Box::new(Take { limit, cost: 1 })));
+    assert_eq!(remaining(&cluster, "rate:t"), Some(998));
+    cluster.finish("running", Report::default());
+    assert_eq!(remaining(&cluster, "rate:t"), Some(7));
+}
+
+#[test]
 fn a_launch_or_event_can_drop_inherited_rates() {
     let key = |key| bucket(key, 9, 60, Style::Fixed);
     let mut cluster = Cluster::new();

@@ -122,3 +122,24 @@ fn turns_survive_a_takeover() {
     cluster.apply(Command::Takeover);
     assert_eq!(run(&mut cluster, 5), "c0 a2 b0 c1 b1");
 }
+
+#[test]
+fn a_server_reaches_the_heads_between_two_tenants() {
+    let mut cluster = Cluster::new();
+    cluster.add_server(1);
+    let own_pool = |id: &str| job(id).with(slots(amount(0))).on_server();
+    let key = |key| [bucket(key, 1, 3_600, Style::Fixed)];
+    let waiting = [
+        own_pool("running"),
+        own_pool("first").with(key("shared")),
+        own_pool("a").with(key("a")).tenant("a"),
+        own_pool("second").with(key("shared")),
+        own_pool("b").tenant("b"),
+        own_pool("last"),
+        job("exhausts").with(key("shared")).with(key("a")),
+    ];
+    cluster.apply_all(waiting.map(Job::launch).into());
+    cluster.finish("running", Report::default());
+    assert_eq!(cluster.starts, ["running", "exhausts", "b"]);
+    assert_eq!(cluster.pool.stats().throttled, 3, "first, a and second");
+}

@@ -31,10 +31,8 @@ pub(super) enum Counter {
 /// A start, overrun or take to charge.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Charge {
-    /// The job, or for a take the last job launched.
-    pub(crate) job: JobNumber,
-    /// A take counts as newer than every job (S72).
-    pub(crate) is_take: bool,
+    /// `None` for a take.
+    pub(crate) job: Option<JobNumber>,
     pub(crate) settings: Rate,
     pub(crate) cost: u64,
 }
@@ -59,7 +57,7 @@ impl Meter {
         Meter {
             number,
             settings: first.settings,
-            newest: first.job,
+            newest: first.job.unwrap_or(JobNumber(0)),
             counter,
         }
     }
@@ -125,8 +123,24 @@ impl Meter {
         }
     }
 
+    /// Whether [`Meter::opening`] is now. A sliding window skips the search for a later time.
+    pub(crate) fn is_open(
+        &self,
+        cost: u64,
+        sizes: RateOverride,
+        now: Instant,
+        history: &History,
+    ) -> bool {
+        let Counter::Sliding(sliding) = &self.counter else {
+            return self.opening(cost, sizes, now, history) == Opening::Open;
+        };
+        let effective = self.settings.under(sizes);
+        let counted = sliding.count_at(self.number, &effective, now, history);
+        counted <= effective.count.saturating_sub(cost)
+    }
+
     /// Applies a charge. A busy sliding window or token bucket may never expire, so it adopts the
-    /// settings of its newest job if the style matches (S26).
+    /// settings of a take or its newest job if the style matches (S26, S72).
     pub(crate) fn charge(
         &mut self,
         charge: &Charge,
@@ -135,14 +149,14 @@ impl Meter {
         history: &mut History,
     ) {
         let Charge { settings, cost, .. } = *charge;
-        let adopts_settings = (charge.is_take || charge.job > self.newest)
+        let adopts_settings = charge.job.is_none_or(|job| job > self.newest)
             && settings.style == self.settings.style
             && settings.style != Style::Fixed
             && settings != self.settings;
         if adopts_settings {
             self.reconfigure(settings, sizes, sizes, stamp, history);
         }
-        self.newest = self.newest.max(charge.job);
+        self.newest = self.newest.max(charge.job.unwrap_or(self.newest));
         let effective = self.settings.under(sizes);
         let kept_us = self.kept_us(&effective);
         match &mut self.counter {

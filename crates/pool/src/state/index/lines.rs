@@ -6,9 +6,8 @@
 //!
 //! When a group's first head is held back by a resource in the signature, the whole group moves to
 //! that line. So 100,000 tenants that alternate between a pool's slots and a bucket move in one
-//! step. Otherwise the head alone moves to the group that has this resource too, which can happen
-//! once per resource. A signature begins with the resources that many heads need, and so leaves
-//! out each tenant's own bucket or pool.
+//! step. Otherwise the head alone moves to the group that has this resource too. A signature has
+//! the resources that many heads need. It has a tenant's own bucket or pool only while that is held.
 //!
 //! The grouping affects only the cost of [`Lines::next`], never its result. Snapshots omit it.
 
@@ -119,9 +118,12 @@ impl Lines {
         let Some(Head { needs, .. }) = self.heads.get(&head.job) else {
             return;
         };
-        let is_common = |it: &&Resource| self.demand.get(*it).is_some_and(|it| *it > FEW_HEADS);
-        let common = needs.iter().filter(is_common).cloned().collect();
-        self.join_group(head, common);
+        let common = needs.iter().filter(|it| self.is_common(it));
+        self.join_group(head, common.cloned().collect());
+    }
+
+    fn is_common(&self, resource: &Resource) -> bool {
+        self.demand.get(resource).is_some_and(|it| *it > FEW_HEADS)
     }
 
     pub(crate) fn remove_due(&mut self, head: Rank) {
@@ -141,7 +143,13 @@ impl Lines {
             let head = *self.unblocked.first()?;
             let signature = self.heads.get(&head.job)?.group.clone()?;
             let is_held = |it: &&Resource| self.holder(it).is_some_and(|holder| holder < head);
-            if let Some(resource) = signature.iter().find(is_held).cloned() {
+            if signature
+                .iter()
+                .any(|it| !is_held(&it) && !self.is_common(it))
+            {
+                self.remove_due(head);
+                self.insert_due(head);
+            } else if let Some(resource) = signature.iter().find(is_held).cloned() {
                 self.change_group(&signature, |group| group.line = Some(resource));
             } else if let Some((resource, _)) = self.held_back_by(head) {
                 let larger = signature.iter().chain([resource]).cloned().collect();
@@ -211,6 +219,23 @@ mod tests {
 
     fn rank(job: u64) -> Rank {
         Rank::new(job, None)
+    }
+
+    #[test]
+    fn heads_share_a_group_again_after_their_own_resources_were_held() {
+        let resource = |number| Resource::Pool(ScopeNumber(number));
+        let mut lines = Lines::default();
+        for job in 1..=100 {
+            lines.add(JobNumber(job), [0, job].map(resource).into());
+        }
+        for job in 1..=100 {
+            lines.insert_due(rank(job));
+            lines.set_holder(resource(job), Some(rank(0)));
+        }
+        assert_eq!((lines.next(), lines.groups.values().count()), (None, 100));
+        lines.set_holder(resource(0), Some(rank(0)));
+        (1..=100).for_each(|job| lines.set_holder(resource(job), None));
+        assert_eq!((lines.next(), lines.groups.values().count()), (None, 1));
     }
 
     /// Compares with a scan, among enough heads that some resources are common.
