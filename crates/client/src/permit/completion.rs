@@ -1,8 +1,12 @@
 //! Sends a permit's completion.
 
+use std::collections::BTreeMap;
+
 use fermata_api::extended::ExtendedCompletedRequest;
 use fermata_api::jobs::{CompletedRequest, JobState, JobView};
+use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
+use fermata_api::quotas::Throttled;
 use tracing::warn;
 
 use super::CODE_WITHDRAWN;
@@ -83,9 +87,32 @@ pub(super) async fn send(
             throttled,
             ..
         } = &mut completed;
-        if !(may_reject_report(problem.code) && reduce(cost, throttled, &mut base.code)) {
+        let is_reduced = may_reject_report(problem.code)
+            && (drop_unused_windows(job, cost, throttled)
+                || reduce(cost, throttled, &mut base.code));
+        if !is_reduced {
             return Err(ClientError::Refused(problem));
         }
         warn!(job = job.id, %problem, "the cluster rejected a report; resending the completion");
     }
+}
+
+/// Removes the windows that the job does not use from a report. Returns whether there were any.
+fn drop_unused_windows(
+    job: &JobView,
+    cost: &mut BTreeMap<String, u64>,
+    throttled: &mut Option<Throttled>,
+) -> bool {
+    let is_used = |window: &str| match window.strip_prefix("rate:") {
+        Some(key) => {
+            let mut limits = job.limits.iter();
+            limits.any(|it| matches!(&it.limit, Limit::Rate(rate) if rate.key == key))
+        }
+        None => job.pool.as_deref() == Some(window),
+    };
+    let costs_before = cost.len();
+    cost.retain(|window, _| is_used(window));
+    let window = throttled.as_mut().map(|it| &mut it.window);
+    let dropped = window.and_then(|window| window.take_if(|window| !is_used(window)));
+    dropped.is_some() || cost.len() < costs_before
 }

@@ -7,10 +7,13 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::Duration;
 
 use fermata_client::Report;
+use fermata_client::api::quotas::Throttled;
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
+use serde_json::Value;
 use tracing::warn;
 
 /// Holds the path of the file.
@@ -98,5 +101,46 @@ fn read(file: &File) -> io::Result<Report> {
     if json.trim_ascii().is_empty() {
         return Ok(Report::default());
     }
-    Ok(serde_json::from_slice(&json)?)
+    serde_json::from_slice(&json).or_else(|error| {
+        let report = recover_throttle(&json).ok_or(io::Error::from(error))?;
+        warn!("the report in {REPORT_VARIABLE} is invalid; using only its throttle");
+        Ok(report)
+    })
+}
+
+/// Finds the throttle in an invalid report, since without it the job could succeed with its work
+/// undone. Scripts copy `Retry-After`, which may be a fraction, a string or missing.
+fn recover_throttle(json: &[u8]) -> Option<Report> {
+    let report: Value = serde_json::from_slice(json).ok()?;
+    let throttled = report.get("throttled")?;
+    if matches!(throttled, Value::Null | Value::Bool(false)) {
+        return None;
+    }
+    let time = &throttled["retry_after_s"];
+    let seconds = time.as_f64().or_else(|| time.as_str()?.trim().parse().ok());
+    let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds.ceil()).ok());
+    let mut recovered = Throttled::new(time.map_or(1, |time| time.as_secs()));
+    recovered.window = throttled["window"].as_str().map(str::to_owned);
+    Some(Report::default().with_throttle(recovered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_report_keeps_its_throttle() {
+        for (json, expected) in [
+            (r#"{"throttled": {"retry_after_s": 1.5}}"#, Some(2)),
+            (r#"{"throttled": {"retry_after_s": "30"}}"#, Some(30)),
+            (r#"{"throttled": {"retry_after_s": -1}}"#, Some(1)),
+            (r#"{"throttled": true}"#, Some(1)),
+            (r#"{"cost": 1, "throttled": {"retry_after_s": 9}}"#, Some(9)),
+            (r#"{"cost": 1, "throttled": false}"#, None),
+            ("throttled", None),
+        ] {
+            let throttled = recover_throttle(json.as_bytes()).and_then(|it| it.throttled);
+            assert_eq!(throttled.map(|it| it.retry_after_s), expected, "{json}");
+        }
+    }
 }

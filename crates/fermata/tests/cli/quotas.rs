@@ -177,9 +177,10 @@ fn a_signal_keeps_a_throttled_command_from_running_again() {
 #[test]
 fn exec_completes_its_job_despite_a_rejected_report() {
     let cluster = Cluster::start();
-    let script = r#""$0" report --cost rate:other=5"#;
+    let script = r#""$0" report --cost rate:other=5 --cost cap:k=7"#;
     say(&mut exec(&cluster, "--cost cap:k=2", script)).ends(0, "rejected a report");
     assert_eq!(only_job(&cluster)["code"], 0);
+    assert_eq!(window(&cluster, "cap:k")["count"], 7);
 }
 
 #[test]
