@@ -271,7 +271,7 @@ impl Pool {
             WakeSource::Due => {}
             WakeSource::Rate(scope) => self.refresh_rate(scope),
             WakeSource::Server(server) => {
-                if !self.offer_server(server) || self.format() >= QUOTAS {
+                if !self.offer_server(server) || self.header.format >= QUOTAS {
                     pass.servers.insert(server);
                 }
             }
@@ -280,7 +280,7 @@ impl Pool {
 
     fn offer_servers_again(&mut self, pass: &mut Pass) {
         pass.servers
-            .retain(|server| !self.offer_server(*server) || self.format() >= QUOTAS);
+            .retain(|server| !self.offer_server(*server) || self.header.format >= QUOTAS);
     }
 
     fn unpark_all(&mut self, pass: &mut Pass, before: u64) {
