@@ -4,26 +4,15 @@
 
 mod fake;
 
-use fake::{DEADLINE, FakeNode, soon};
+use fake::{DEADLINE, connect, soon};
 use fermata_api::auth::{KeyRequest, Role};
 use fermata_api::events::{Category, Event};
 use fermata_api::problem::ErrorCode;
 use fermata_api::settings::Settings;
 use fermata_client::worker::{Ending, Run, Stop, WorkerOptions};
-use fermata_client::{Client, ClientError, ClientOptions, LaunchRequest};
+use fermata_client::{Client, ClientError, LaunchRequest};
 use serde::Serialize;
 use serde_json::{Value, json};
-
-async fn connect() -> (FakeNode, Client) {
-    let node = FakeNode::start().await;
-    let options = ClientOptions {
-        deadline: DEADLINE,
-        answer_timeout: DEADLINE,
-        ..ClientOptions::default()
-    };
-    let client = Client::connect_with([&node.url], options).expect("a URL");
-    (node, client)
-}
 
 /// Runs a call that sends exactly one request.
 async fn respond<T>(status: u16, body: &str, call: impl AsyncFnOnce(Client) -> T) -> T {

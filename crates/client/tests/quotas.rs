@@ -1,33 +1,18 @@
 //! Costs, reports and takes against a node that loses responses or rejects reports.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
-
 mod fake;
 
 use std::time::Duration;
 
-use fake::{Asked, DEADLINE, FakeNode, soon};
+use fake::{Asked, FakeNode, connect, soon};
 use fermata_api::events::Event;
 use fermata_api::extended::{ExtendedEvent, ExtendedLaunch};
 use fermata_api::quotas::{TakeRequest, Throttled};
 use fermata_client::worker::{Ending, Run, WorkerOptions};
-use fermata_client::{
-    Client, ClientOptions, LaunchRequest, PermitOutcome, Report, batches_extended,
-};
+use fermata_client::{LaunchRequest, PermitOutcome, Report, batches_extended};
 use serde_json::{Value, json};
 
 const TIME: &str = "2026-03-02T12:00:00.000Z";
-
-async fn start() -> (FakeNode, Client) {
-    let node = FakeNode::start().await;
-    let options = ClientOptions {
-        deadline: DEADLINE,
-        answer_timeout: DEADLINE,
-        ..ClientOptions::default()
-    };
-    let client = Client::connect_with([&node.url], options).expect("a URL");
-    (node, client)
-}
 
 /// Responds to the next request whose path ends with `end`, and returns its body.
 async fn respond(node: &mut FakeNode, end: &str, status: u16, response: Value) -> Value {
@@ -58,7 +43,7 @@ fn a_launch_without_new_fields_keeps_its_bytes() {
 
 #[tokio::test]
 async fn a_batch_carries_costs_and_tenants() {
-    let (mut node, client) = start().await;
+    let (mut node, client) = connect().await;
     let mut launch = ExtendedLaunch::default();
     launch.tenant = Some("acme".to_owned());
     launch.cost.insert("rate:t".to_owned(), 7);
@@ -77,7 +62,7 @@ async fn a_batch_carries_costs_and_tenants() {
 
 #[tokio::test]
 async fn the_new_gate_fields_survive_an_unknown_gate() {
-    let (mut node, client) = start().await;
+    let (mut node, client) = connect().await;
     let why = json!({"id": "j", "state": "queued", "tenant": "acme", "gates": [
         {"gate": "novel", "open": true, "waited_for": false},
         {"gate": "rate", "id": "rate:t", "max": 9, "open": false, "waited_for": true,
@@ -95,7 +80,7 @@ async fn the_new_gate_fields_survive_an_unknown_gate() {
 
 #[tokio::test]
 async fn only_an_extended_write_changes_the_stored_inherit_rates() {
-    let (mut node, client) = start().await;
+    let (mut node, client) = connect().await;
     let stored = json!({"id": "e", "revision": 1, "inherit_rates": false});
     let mut read_and_write = async || {
         respond(&mut node, "/e", 200, stored.clone()).await;
@@ -116,7 +101,7 @@ async fn only_an_extended_write_changes_the_stored_inherit_rates() {
 
 #[tokio::test]
 async fn a_take_is_retried_after_a_lost_response_and_may_be_denied() {
-    let (mut node, client) = start().await;
+    let (mut node, client) = connect().await;
     let take = TakeRequest::new(100, 60).with_cost(7);
     let deny = async {
         node.asked().await.hang_up();
@@ -133,7 +118,7 @@ async fn a_take_is_retried_after_a_lost_response_and_may_be_denied() {
 
 #[tokio::test]
 async fn a_throttled_permit_waits_on_after_a_lost_response() {
-    let (mut node, client) = start().await;
+    let (mut node, client) = connect().await;
     let active = |attempt: u32| json!({"state": "active", "attempt": attempt, "cancel": false});
     let serve = async {
         respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
@@ -174,7 +159,7 @@ async fn poll_with(node: &mut FakeNode, list: &str) -> Asked {
 
 #[tokio::test]
 async fn a_worker_sanitizes_a_report_and_reduces_it_while_it_is_rejected() {
-    let (mut node, client) = start().await;
+    let (mut node, client) = connect().await;
     let execute = async |run: Run| {
         run.report(Report::default().with_cost("rate:t", run.cost["rate:t"] - 1));
         let report = Report::default()

@@ -11,6 +11,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fermata_client::{Client, ClientOptions};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -229,4 +230,16 @@ async fn exchange(
         response = response.header(name, value);
     }
     Ok(response.body(Full::from(reply.body))?)
+}
+
+/// Starts a node, and a client whose timeouts outlast the test.
+pub(crate) async fn connect() -> (FakeNode, Client) {
+    let node = FakeNode::start().await;
+    let options = ClientOptions {
+        deadline: DEADLINE,
+        answer_timeout: DEADLINE,
+        ..ClientOptions::default()
+    };
+    let client = Client::connect_with([&node.url], options).expect("a URL");
+    (node, client)
 }
