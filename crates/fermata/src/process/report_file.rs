@@ -42,7 +42,7 @@ impl ReportFile {
         &self.path
     }
 
-    /// Returns what the command reported. An invalid report is logged and counts as empty.
+    /// Returns what the command reported. An invalid report is logged, and only its throttle counts.
     pub(crate) fn into_report(self, job: &str) -> Report {
         match open(Path::new(&self.path), false).and_then(|file| read(&file)) {
             Ok(report) => report,

@@ -17,7 +17,7 @@ use crate::output::printer::Format;
 
 /// The format that `inherit_rates` and large counts need (S3, S73).
 const QUOTAS: u32 = 2;
-/// The largest count of a sliding window in earlier formats.
+/// The largest count of a sliding window in format 1.
 const SLIDING_RATE_MAX: u64 = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -200,7 +200,8 @@ async fn renewed(lease: Option<&mut PermitLease>) -> Instant {
     }
 }
 
-/// Sets the permit's variables and the given ones, or removes those inherited from an outer `fermata exec`.
+/// Sets the permit's variables and the given ones. Those without a value are removed, since they
+/// may come from an outer `fermata exec`.
 fn set_environment(
     command: &mut tokio::process::Command,
     job: Option<&JobView>,
