@@ -101,7 +101,7 @@ pub struct Status {
 pub struct MemberStatus {
     /// A node's id and addresses.
     pub member: Member,
-    /// False for a learner.
+    /// False for a learner, until its promotion is committed.
     pub voter: bool,
     /// The last index known to be on its disk. Leader only.
     pub matched: Option<u64>,
