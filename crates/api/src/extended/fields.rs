@@ -167,6 +167,8 @@ impl<M: SerializeMap> SerializeStruct for Join<'_, M> {
     type Ok = ();
     type Error = M::Error;
 
+    // Inlining lets the compiler drop the comparison, and see the name as a constant.
+    #[inline]
     fn serialize_field<T>(&mut self, name: &'static str, value: &T) -> Result<(), M::Error>
     where
         T: Serialize + ?Sized,

@@ -123,10 +123,9 @@ impl Pool {
         let note = blocked.map_or(Note::QueuedBehind, |blocked| Note::Queued(blocked.reason()));
         self.jobs.change(&number, |job| job.log(now, note));
         self.notify(number, context);
-        self.enqueue(number, it.pool);
-        let first = self.jobs_in(&it.queue).and_then(|queue| queue.first());
+        let is_first = self.enqueue(number, it.pool);
         // The gates were just checked, so a new head needs no second evaluation.
-        let Some(blocked) = blocked.filter(|_| first == Some(it.order)) else {
+        let Some(blocked) = blocked.filter(|_| is_first) else {
             return;
         };
         if self.index.managed.get(number).is_some() {

@@ -7,23 +7,24 @@ use crate::model::scope::{Gate, Head, Waits};
 use crate::state::Pool;
 
 impl Pool {
-    pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) {
-        self.set_queued(number, pool, true);
+    /// Returns whether the job became the first of its queue.
+    pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
+        self.set_queued(number, pool, true)
     }
 
     pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
         self.set_queued(number, pool, false);
     }
 
-    fn set_queued(&mut self, number: JobNumber, pool: ScopeNumber, waits: bool) {
+    fn set_queued(&mut self, number: JobNumber, pool: ScopeNumber, waits: bool) -> bool {
         let Some(job) = self.jobs.get(&number) else {
-            return;
+            return false;
         };
         let order = order_of(number, job);
         let interned = self.interned(job);
         let tenant_queue = self.tenant_queue_of(number);
         let Some(known) = self.index.scopes.get_mut(&pool) else {
-            return;
+            return false;
         };
         let jobs = match tenant_queue {
             Some(_) => &mut known.tenant_jobs,
@@ -34,14 +35,23 @@ impl Pool {
         } else if !waits && jobs.remove(order) {
             self.index.queue_ages.remove(job);
         } else {
-            return;
+            return false;
         }
         self.index.demand.update(waits, &interned, (order, pool));
-        if let Some(queue) = tenant_queue {
-            let first = self.index_tenant_job(&queue, order, waits);
-            self.refresh_managed(&queue, first, true);
-        }
+        let first = match tenant_queue {
+            Some(queue) => {
+                let first = self.index_tenant_job(&queue, order, waits);
+                self.refresh_managed(&queue, first, true);
+                first
+            }
+            None => match jobs.first() {
+                // Most jobs queue behind another, which changes no head.
+                Some(first) if waits && first != order => return false,
+                first => first,
+            },
+        };
         self.refresh_head(pool);
+        first == Some(order)
     }
 
     /// The queue of a job that has a tenant and a pool.

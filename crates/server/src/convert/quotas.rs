@@ -19,12 +19,12 @@ use super::to_api::{millis_until, time};
 /// A validated launch.
 #[derive(Clone)]
 pub(crate) struct NewJob {
-    pub(crate) launch: Launch,
+    pub(crate) launch: Box<Launch>,
     pub(crate) options: LaunchOptions,
 }
 
 pub(crate) fn new_job(request: ExtendedLaunch, id: &str, hash: u64) -> Result<NewJob, Problem> {
-    let launch = from_api::launch(request.base, id, hash)?;
+    let launch = Box::new(from_api::launch(request.base, id, hash)?);
     let options = LaunchOptions {
         costs: costs(request.cost),
         tenant: request.tenant.map(Into::into),
@@ -35,6 +35,9 @@ pub(crate) fn new_job(request: ExtendedLaunch, id: &str, hash: u64) -> Result<Ne
 }
 
 fn costs(given: BTreeMap<String, u64>) -> Vec<Cost> {
+    if given.is_empty() {
+        return Vec::new();
+    }
     let costs = given.into_iter().map(|(window, amount)| Cost {
         window: window.into(),
         amount,

@@ -44,9 +44,11 @@ pub(crate) enum Detail {
 pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> ExtendedJob {
     let mut shown = ExtendedJob::from(base_job(pool, view, detail));
     let options = pool.launch_options(view.number);
-    shown.cost = costs_by_window(options);
-    shown.tenant = options.tenant.as_deref().map(Into::into);
-    shown.inherit_rates = options.drops_inherited_rates.then_some(false);
+    if !options.is_default() {
+        shown.cost = costs_by_window(options);
+        shown.tenant = options.tenant.as_deref().map(Into::into);
+        shown.inherit_rates = options.drops_inherited_rates.then_some(false);
+    }
     shown.throttles = pool.throttles(view.number);
     shown
 }

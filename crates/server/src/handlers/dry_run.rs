@@ -36,7 +36,7 @@ impl AppState {
         }
         let at = self.replica.now();
         let calendar = self.calendar();
-        let wanted = Vec::from_iter(jobs.iter().flatten().map(|it| (&it.launch, &it.options)));
+        let wanted = Vec::from_iter(jobs.iter().flatten().map(|it| (&*it.launch, &it.options)));
         let rehearsal = self
             .replica
             .read(|pool| pool.rehearse_with(&wanted, at, &calendar));

@@ -29,7 +29,6 @@ pub(crate) struct Launcher {
 impl Launcher {
     /// Returns the oldest command that can express the launch.
     pub(crate) fn command(&self, NewJob { launch, options }: NewJob) -> Command {
-        let launch = Box::new(launch);
         match (self.key.clone(), self.trace) {
             (key, trace) if !options.is_default() => Command::LaunchWithOptions {
                 launch,
@@ -101,7 +100,7 @@ impl AppState {
             let items = items.iter().enumerate();
             let valid: Vec<_> = items
                 .filter_map(|(at, it)| Some((at, it.as_ref().ok()?)))
-                .map(|(at, job)| (at, &job.launch, &job.options))
+                .map(|(at, job)| (at, &*job.launch, &job.options))
                 .collect();
             pool.authorize_launches(key, &valid).map_err(|(at, fault)| {
                 ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))

@@ -127,6 +127,10 @@ impl Command {
     /// # Errors
     /// The command needs a newer format.
     pub fn check_format(&self, current: u32) -> Result<(), Refusal> {
+        // A shortcut with the same result, since `format` reads all of a command's limits.
+        if current >= FORMAT_LATEST {
+            return Ok(());
+        }
         require(self.format(), current)
             .map_err(|refusal| self.large_count().map_or(refusal, Refusal::Invalid))
     }
