@@ -190,7 +190,7 @@ impl Pool {
     }
 
     /// The job that a launch would create.
-    pub(crate) fn prospect(
+    pub(crate) fn applicant_for(
         &self,
         launch: &Launch,
         options: &LaunchOptions,

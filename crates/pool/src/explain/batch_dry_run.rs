@@ -147,16 +147,16 @@ impl Pool {
                 touched.pools.extend(pool);
             }
             // The copy will reject this launch too.
-            let Ok(prospect) = self.resolve_launch(launch, options, Some(&before)) else {
+            let Ok(resolved) = self.resolve_launch(launch, options, Some(&before)) else {
                 continue;
             };
-            let interned = &prospect.interned;
-            touched.terms.extend(self.stored_spec(&prospect));
+            let interned = &resolved.interned;
+            touched.terms.extend(self.stored_spec(&resolved));
             touched.events.extend(interned.terms.event.clone());
-            let pool = self.index.scope_names.get(&*prospect.pool_name).copied();
+            let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
-            let queue = self.prospect(launch, options, &prospect).queue;
+            let queue = self.applicant_for(launch, options, &resolved).queue;
             touched
                 .jobs
                 .extend(self.queues.get(&queue).map(|it| it.head));

@@ -45,18 +45,18 @@ impl Pool {
                 _ => Err(Refusal::IdConflict),
             };
         }
-        let prospect = self.resolve_launch(launch, options, None)?;
-        let name = &*prospect.pool_name;
+        let resolved = self.resolve_launch(launch, options, None)?;
+        let name = &*resolved.pool_name;
         let delay_s = launch.delay_s.filter(|delay_s| *delay_s > 0);
         let mut subject = Subject {
-            job: self.prospect(launch, options, &prospect),
+            job: self.applicant_for(launch, options, &resolved),
             name,
             gate: Gate::Due,
             due: delay_s.map(|delay_s| at.plus_s(delay_s)),
             at,
             calendar,
         };
-        if prospect.is_late {
+        if resolved.is_late {
             let mut why = Why::new(Standing::Delayed, None);
             why.earliest = subject.due;
             return Ok(why);

@@ -112,7 +112,7 @@ impl Pool {
         let Ok(resolved) = self.resolve_launch(launch, options, None) else {
             return Vec::new();
         };
-        let job = self.prospect(launch, options, &resolved);
+        let job = self.applicant_for(launch, options, &resolved);
         self.rates_of(&job, &resolved.pool_name, at)
     }
 
