@@ -16,6 +16,9 @@ use crate::limits::Style;
 use crate::pools::Gate;
 use crate::time::Timestamp;
 
+/// Replaces the exit code 0 of a throttled attempt that does not run again (S67).
+pub const CODE_THROTTLED: u8 = 75;
+
 /// Reports that a vendor throttled an attempt (S67).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `retry_after_s`")]

@@ -9,12 +9,9 @@ use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, ID_BYTES_MAX, KEY
 use fermata_api::excerpt::excerpt;
 use fermata_api::extended::ExtendedCompletion;
 use fermata_api::problem::ErrorCode;
-use fermata_api::quotas::Throttled;
+use fermata_api::quotas::{CODE_THROTTLED, Throttled};
 use serde::{Deserialize, Deserializer, Serialize};
 use tracing::warn;
-
-/// Replaces the code 0 of a throttled attempt that is not requeued (S67).
-const CODE_THROTTLED: i32 = 75;
 
 /// What an attempt actually cost, and whether a vendor throttled it.
 ///
@@ -142,7 +139,7 @@ pub(crate) fn reduce(
     let was_throttled = throttled.take().is_some();
     if was_throttled && *code == 0 {
         // The work was not done, so the job must not succeed.
-        *code = CODE_THROTTLED;
+        *code = CODE_THROTTLED.into();
     }
     was_throttled
 }

@@ -116,7 +116,7 @@ struct SetResult {
 async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
     let id = &args.id;
     let body = Override {
-        count: args.rate.map(|it| it.starts).or(args.count),
+        count: args.rate.map(|it| it.count).or(args.count),
         window_s: args.rate.map(|it| it.window_s).or(args.window_s),
         amount: args.amount,
         expires_at: args.expiry.timestamp()?,

@@ -76,7 +76,7 @@ pub(crate) fn run(args: &TakeArgs, printer: Printer) -> Result<(), CommandError>
 }
 
 async fn take(client: &Client, args: &TakeArgs) -> Result<TakeView, CommandError> {
-    let mut request = TakeRequest::new(args.rate.starts, args.rate.window_s);
+    let mut request = TakeRequest::new(args.rate.count, args.rate.window_s);
     request.style = args.style.map(Into::into);
     request.burst = args.burst;
     request.cost = args.cost;

@@ -7,7 +7,7 @@ use super::duration::parse_s;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rate {
-    pub(crate) starts: u64,
+    pub(crate) count: u64,
     pub(crate) window_s: u64,
 }
 
@@ -33,8 +33,8 @@ impl From<StyleArg> for Style {
 /// Parses `100/60`, `100/1m` or `100/m`.
 pub(crate) fn rate(text: &str) -> Result<Rate, String> {
     let read = || {
-        let (starts, window) = text.split_once('/')?;
-        let starts: Option<u64> = starts.parse().ok();
+        let (count, window) = text.split_once('/')?;
+        let count: Option<u64> = count.parse().ok();
         let window_s = match window {
             "s" | "sec" | "second" => Some(1),
             "m" | "min" | "minute" => Some(60),
@@ -43,13 +43,13 @@ pub(crate) fn rate(text: &str) -> Result<Rate, String> {
             _ => parse_s(window),
         };
         Some(Rate {
-            starts: starts.filter(|starts| (1..=COUNT_MAX).contains(starts))?,
+            count: count.filter(|count| (1..=COUNT_MAX).contains(count))?,
             window_s: window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))?,
         })
     };
     read().ok_or_else(|| {
         format!(
-            "expected 1 to {COUNT_MAX} starts per window of 1 to {WINDOW_S_MAX} s (7 days), \
+            "expected a count of 1 to {COUNT_MAX} per window of 1 to {WINDOW_S_MAX} s (7 days), \
              such as 100/60, 100/1m or 5/1h"
         )
     })

@@ -115,7 +115,8 @@ impl LimitKind {
     }
 
     /// The field, value and bound of a count that is too large for format 1.
-    pub(crate) fn large_count(&self) -> Option<(&'static str, u64, u64)> {
+    #[must_use]
+    pub fn large_count(&self) -> Option<(&'static str, u64, u64)> {
         let (field, count, style, burst) = match self {
             LimitKind::Job(job) => ("rate", job.rate, job.style, job.burst),
             LimitKind::Rate(rate) => ("count", rate.count, rate.style, rate.burst),

@@ -289,7 +289,7 @@ fn limits(given: Vec<api_limits::Limit>) -> Vec<Limit> {
     given.into_iter().map(limit).collect()
 }
 
-fn limit(given: api_limits::Limit) -> Limit {
+pub(super) fn limit(given: api_limits::Limit) -> Limit {
     let (enabled, kind) = match given {
         api_limits::Limit::Job(job) => (
             job.enabled,

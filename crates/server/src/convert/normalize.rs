@@ -4,9 +4,10 @@
 //! `revision` is returned unchanged.
 
 use fermata_api::events::{Category, Event};
+use fermata_api::limits::Limit;
 use fermata_api::problem::Problem;
 use fermata_api::settings::Settings;
-pub use fermata_pool::format::HTTPS_START_ACTIONS;
+pub use fermata_pool::format::{HTTPS_START_ACTIONS, QUOTAS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 use fermata_pool::query::Stored;
 
@@ -46,6 +47,13 @@ pub fn settings(settings: Settings) -> Result<Settings, Problem> {
         revision,
         ..settings
     })
+}
+
+/// The maximum that a count of this limit exceeds, if the limit needs format [`QUOTAS`].
+#[must_use]
+pub fn exceeded_count_max(limit: &Limit) -> Option<u64> {
+    let (_, _, most) = from_api::limit(limit.clone()).kind.large_count()?;
+    Some(most)
 }
 
 fn stored<T>(definition: &T) -> Stored<'_, T> {

@@ -173,6 +173,10 @@ fn the_bounds_of_the_contract_are_those_of_the_rules() {
     assert_eq!(bounds::RATE_MAX, rules::RATE_MAX);
     assert_eq!(bounds::COSTS_MAX, fermata_pool::quota::COSTS_MAX);
     assert_eq!(bounds::BACKOFF_S_MAX, fermata_pool::quota::BACKOFF_S_MAX);
+    assert_eq!(
+        i32::from(fermata_api::quotas::CODE_THROTTLED),
+        fermata_pool::quota::CODE_THROTTLED
+    );
     assert_eq!(bounds::WINDOW_S_MAX, rules::WINDOW_S_MAX);
     assert_eq!(bounds::WEIGHT_MAX, rules::WEIGHT_MAX);
     assert_eq!(bounds::DURATION_S_MAX, rules::DURATION_S_MAX);

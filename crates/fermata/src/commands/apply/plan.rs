@@ -2,23 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fermata_api::bounds::RATE_MAX;
 use fermata_api::extended::ExtendedEvent;
-use fermata_api::limits::{Limit, Style};
+use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::HTTPS_START_ACTIONS;
+use fermata_server::normalize::{HTTPS_START_ACTIONS, QUOTAS, exceeded_count_max};
 use serde::Serialize;
 
 use crate::config::definitions::{Definition, Entry, Kind, Name, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
-
-/// The format that `inherit_rates` and large counts need (S3, S73).
-const QUOTAS: u32 = 2;
-/// The largest count of a sliding window in format 1.
-const SLIDING_RATE_MAX: u64 = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -65,14 +59,9 @@ pub(super) async fn plan(
             Definition::Memory(_) => {}
         }
         let old = fetch(client, &definition.name()).await?;
-        let change = compare(old, definition).and_then(|change| match &change.new {
-            new if state_format < QUOTAS && limits(new).into_iter().any(has_large_count) => {
-                let detail = format!(
-                    "a count above {RATE_MAX}, or {SLIDING_RATE_MAX} in a sliding window, \
-                     needs format {QUOTAS}; see `fermata cluster status`"
-                );
-                Err(Problem::new(ErrorCode::InvalidRequest, detail))
-            }
+        let change =
+            check_counts(&definition, state_format).and_then(|()| compare(old, definition));
+        let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
                 check_event(event, &categories, params_bytes_max, state_format).map(|()| change)
             }
@@ -167,17 +156,15 @@ fn limits(definition: &Definition) -> Vec<&Limit> {
     }
 }
 
-fn has_large_count(limit: &Limit) -> bool {
-    let (count, style, burst) = match limit {
-        Limit::Job(limit) => (limit.rate, limit.style, limit.burst),
-        Limit::Rate(limit) => (limit.count, limit.style, limit.burst),
-        Limit::Queue(_) | Limit::Time(_) | Limit::Retry(_) => return false,
-    };
-    let most = match style {
-        Some(Style::Sliding) => SLIDING_RATE_MAX,
-        _ => RATE_MAX,
-    };
-    count.max(burst.unwrap_or(0)) > most
+fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Problem> {
+    match limits(definition).into_iter().find_map(exceeded_count_max) {
+        Some(most) if state_format < QUOTAS => {
+            let detail =
+                format!("a count above {most} needs format {QUOTAS}; see `fermata cluster status`");
+            Err(Problem::new(ErrorCode::InvalidRequest, detail))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_event(

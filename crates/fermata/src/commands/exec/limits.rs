@@ -88,7 +88,7 @@ impl LimitArgs {
     pub(super) fn limits(&self, is_skipping: bool) -> Vec<Limit> {
         let style = self.rate.map(|_| Style::from(self.style));
         let job = JobLimit {
-            rate: self.rate.map_or(0, |rate| rate.starts),
+            rate: self.rate.map_or(0, |rate| rate.count),
             window: self.rate.map(|rate| rate.window_s),
             style,
             align: self.align(),
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_rate_has_starts_and_a_window() {
-        let is = |starts, window_s| Ok(Rate { starts, window_s });
+        let is = |count, window_s| Ok(Rate { count, window_s });
         assert_eq!(rate("100/60"), is(100, 60));
         assert_eq!(rate("5/2h"), is(5, 7_200));
         assert_eq!(rate("10/s"), is(10, 1));

@@ -17,6 +17,7 @@ use fermata_api::bounds::{DURATION_S_MAX, PARAMS_BYTES_MAX};
 use fermata_api::extended::ExtendedLaunch;
 use fermata_api::jobs::{JobState, JobView, Priority};
 use fermata_api::params::Params;
+use fermata_api::quotas::CODE_THROTTLED;
 use fermata_client::{
     Client, LaunchRequest, Permit, PermitError, PermitOptions, PermitOutcome, Report,
     RequeuedPermit,
@@ -45,8 +46,6 @@ use limits::LimitArgs;
 const LOST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for reporting the result after a signal.
 const INTERRUPTED_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The exit code of a throttled command that exited with 0 and does not run again.
-const CODE_THROTTLED: u8 = 75;
 /// Limit on the command name recorded in the job's parameters.
 const PROGRAM_BYTES_MAX: usize = 256;
 const _: () = assert!(PROGRAM_BYTES_MAX < PARAMS_BYTES_MAX);

@@ -203,6 +203,12 @@ fn what_needs_a_newer_format_is_found_before_the_first_change() {
     for text in [EVERYTHING, https] {
         apply(&cluster, "file", text).ends(4, "needs format 2");
     }
+    for (style, most) in [("fixed", 1_000_000), ("sliding", 100_000)] {
+        let count = most + 1;
+        let limit = format!("{{type: job, amount: 1, rate: {count}, window: 60, style: {style}}}");
+        let text = format!("- id: a\n- {{id: b, limits: [{limit}]}}");
+        apply(&cluster, "file", &text).ends(4, &format!("above {most} needs format 2"));
+    }
     assert_eq!(cluster.run(&["export"]).out, before);
 }
 
