@@ -65,6 +65,7 @@ class Deployment:
         self.cli("cluster", "health", "--strict")
         nodes = self.cli("cluster", "status")["nodes"]
         require(len(nodes) == len(self.conductors), f"one member per conductor, got {nodes}")
+        require(all(node["voter"] for node in nodes), f"only voters, got {nodes}")
 
 
 def probe(sandbox: Sandbox, container: Container) -> None:

@@ -5,7 +5,7 @@
 //! ([`finish_changes`]).
 
 use crate::core::{Core, TransferRequest};
-use crate::format::raft::{NodeId, TypeConfig};
+use crate::format::raft::{Membership, NodeId, TypeConfig};
 use crate::model::config::Member;
 use crate::model::request_error::MembershipError;
 use crate::model::status::Leadership;
@@ -134,7 +134,30 @@ pub(crate) async fn add(core: &Core, member: &Member) -> Result<(), MembershipEr
     timeout(CHANGE_TIMEOUT, caught_up)
         .await
         .map_err(|_| MembershipError::NotCaughtUp { node })?;
-    promote(core, node).await
+    promote(core, node).await?;
+    // The node's own announcement may have begun the promotion, which is then still under way.
+    let promoted = async {
+        while !is_settled_voter(core, node) {
+            sleep(core.timers.heartbeat()).await;
+        }
+    };
+    let promoted = timeout(CHANGE_TIMEOUT, promoted).await;
+    promoted.map_err(|_| MembershipError::Unknown)
+}
+
+/// The voters whose promotion is complete. Until then the old voters still need their own majority,
+/// so a cluster that grows from two nodes to three cannot yet lose one.
+pub(super) fn settled_voters(effective: &Membership, committed: &Membership) -> BTreeSet<NodeId> {
+    let old = committed.get_joint_config().first();
+    let is_settled = |node: &NodeId| old.is_some_and(|old| old.contains(node));
+    effective.voter_ids().filter(is_settled).collect()
+}
+
+fn is_settled_voter(core: &Core, node: NodeId) -> bool {
+    let metrics = core.raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    let committed = metrics.committed_membership_config.membership();
+    settled_voters(metrics.membership_config.membership(), committed).contains(&node)
 }
 
 /// Adds a learner, unless the node is already known.
@@ -308,4 +331,32 @@ pub(super) fn id_reuse_error(core: &Core, node: NodeId) -> Option<String> {
     was_removed.then(|| {
         format!("node {node} was removed and its id cannot be reused: join with an id that was never used")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_counts_as_a_voter_once_its_promotion_is_committed() {
+        let membership = |sets: &[&[NodeId]]| {
+            let sets = sets.iter().map(|set| set.iter().copied().collect());
+            Membership::new_with_defaults(sets.collect(), [])
+        };
+        let (two, three) = (membership(&[&[1, 2]]), membership(&[&[1, 2, 3]]));
+        let growing = membership(&[&[1, 2], &[1, 2, 3]]);
+        let shrinking = membership(&[&[1, 2, 3], &[1, 2]]);
+        for (effective, committed, count) in [
+            (&growing, &two, 2),
+            (&growing, &growing, 2),
+            (&three, &growing, 2),
+            (&three, &three, 3),
+            (&shrinking, &three, 3),
+            (&shrinking, &shrinking, 3),
+            (&two, &shrinking, 2),
+        ] {
+            let voters = settled_voters(effective, committed);
+            assert_eq!(voters, (1..=count).collect(), "{effective} {committed}");
+        }
+    }
 }

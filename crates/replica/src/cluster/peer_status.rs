@@ -5,10 +5,11 @@
 //!
 //! A clock offset is accurate to half the round trip.
 
+use super::membership::settled_voters;
 use super::warnings::Warning;
 use super::{divergence, upgrade};
 use crate::core::Core;
-use crate::format::raft::{Membership, NodeId};
+use crate::format::raft::NodeId;
 use crate::format::wire::Standing;
 use crate::model::config::Member;
 use crate::model::status::{MemberStatus, Report, Role, RoundTrip, Status};
@@ -144,19 +145,12 @@ pub(crate) fn round_trips(core: &Core) -> Vec<RoundTrip> {
         .collect()
 }
 
-/// The voters whose promotion is complete. Until then the old voters still need their own majority,
-/// so a cluster that grows from two nodes to three cannot yet lose one.
-fn settled_voters(effective: &Membership, committed: &Membership) -> BTreeSet<NodeId> {
-    let old = committed.get_joint_config().first();
-    let is_settled = |node: &NodeId| old.is_some_and(|old| old.contains(node));
-    effective.voter_ids().filter(is_settled).collect()
-}
-
 impl Status {
     pub(crate) fn of(core: &Core) -> Status {
         let metrics = core.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
-        let voters = settled_voters(membership, metrics.committed_membership_config.membership());
+        let committed = metrics.committed_membership_config.membership();
+        let voters = settled_voters(membership, committed);
         let matched = |node: NodeId| {
             if node == core.node && metrics.state == ServerState::Leader {
                 return metrics.last_log_index;
@@ -205,7 +199,9 @@ impl Status {
             },
             kept_out: core.kept_out.get().cloned(),
             members: members.collect(),
-            changing: membership.get_joint_config().len() > 1,
+            changing: [membership, committed]
+                .iter()
+                .any(|it| it.get_joint_config().len() > 1),
             last_log: metrics.last_log_index,
             committed: metrics.local_committed.map(|id| id.index),
             applied,
@@ -217,34 +213,6 @@ impl Status {
             format,
             stamp_ahead_us: stamp_us.saturating_sub(core.time.wall_us()),
             clock_step_us_max: i64::from(step_s) * 1_000_000,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_counts_as_a_voter_once_its_promotion_is_committed() {
-        let membership = |sets: &[&[NodeId]]| {
-            let sets = sets.iter().map(|set| set.iter().copied().collect());
-            Membership::new_with_defaults(sets.collect(), [])
-        };
-        let (two, three) = (membership(&[&[1, 2]]), membership(&[&[1, 2, 3]]));
-        let growing = membership(&[&[1, 2], &[1, 2, 3]]);
-        let shrinking = membership(&[&[1, 2, 3], &[1, 2]]);
-        for (effective, committed, count) in [
-            (&growing, &two, 2),
-            (&growing, &growing, 2),
-            (&three, &growing, 2),
-            (&three, &three, 3),
-            (&shrinking, &three, 3),
-            (&shrinking, &shrinking, 3),
-            (&two, &shrinking, 2),
-        ] {
-            let voters = settled_voters(effective, committed);
-            assert_eq!(voters, (1..=count).collect(), "{effective} {committed}");
         }
     }
 }

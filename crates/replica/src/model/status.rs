@@ -70,7 +70,7 @@ pub struct Status {
     pub kept_out: Option<String>,
     /// The known nodes, ordered by id.
     pub members: Vec<MemberStatus>,
-    /// Whether a joint membership is in effect, which needs both the old and the new quorum.
+    /// Whether a change of voters is unfinished. It needs both the old and the new quorum.
     pub changing: bool,
     /// The last log index, if any.
     pub last_log: Option<u64>,

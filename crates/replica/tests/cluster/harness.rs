@@ -65,11 +65,16 @@ impl Cluster {
         for node in 2..=size {
             self.join(node).await.expect("it joins");
         }
+        self.until_all_vote().await;
+    }
+
+    /// Waits until every running member knows all of them as voters, and one leads.
+    pub(crate) async fn until_all_vote(&self) {
         eventually("all vote", || {
             self.running.values().all(|replica| {
                 let status = replica.status();
                 let members = &status.members;
-                members.len() as u64 == size
+                members.len() == self.running.len()
                     && members.iter().all(|member| member.voter)
                     && !status.changing
             })

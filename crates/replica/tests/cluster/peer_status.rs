@@ -21,6 +21,7 @@ async fn of_zones() -> Cluster {
         let replica = Replica::open(config).await.expect("it starts");
         cluster.running.insert(node, replica);
     }
+    cluster.until_all_vote().await;
     cluster
 }
 

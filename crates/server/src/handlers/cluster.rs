@@ -81,13 +81,12 @@ pub(crate) async fn transfer(
     OptionalJson(TransferRequest { to }): OptionalJson<TransferRequest>,
 ) -> Result<Response, ApiError> {
     let status = app.replica.status();
-    let is_voter = |node| {
-        status
-            .members
-            .iter()
-            .any(|it| it.member.node == node && it.voter)
+    // A node can take over while its promotion is still being committed.
+    let may_lead = |node| {
+        let mut members = status.members.iter();
+        members.any(|it| it.member.node == node && (it.voter || status.changing))
     };
-    if to.is_none_or(|to| to != status.node && is_voter(to)) {
+    if to.is_none_or(|to| to != status.node && may_lead(to)) {
         // Audit first: this node cannot write after the transfer.
         let from = status.node;
         app.audit_membership(actor, deadline, MemberChange::HandedOver { from, to })
