@@ -49,11 +49,11 @@ pub fn settings(settings: Settings) -> Result<Settings, Problem> {
     })
 }
 
-/// The maximum that a count of this limit exceeds, if the limit needs format [`QUOTAS`].
+/// The field of this limit that needs format [`QUOTAS`], and its maximum in earlier formats.
 #[must_use]
-pub fn exceeded_count_max(limit: &Limit) -> Option<u64> {
-    let (_, _, most) = from_api::limit(limit.clone()).kind.large_count()?;
-    Some(most)
+pub fn large_count(limit: &Limit) -> Option<(&'static str, u64)> {
+    let (field, _, most) = from_api::limit(limit.clone()).kind.large_count()?;
+    Some((field, most))
 }
 
 fn stored<T>(definition: &T) -> Stored<'_, T> {

@@ -7,7 +7,7 @@ use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, Problem};
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::{HTTPS_START_ACTIONS, QUOTAS, exceeded_count_max};
+use fermata_server::normalize::{HTTPS_START_ACTIONS, QUOTAS, large_count};
 use serde::Serialize;
 
 use crate::config::definitions::{Definition, Entry, Kind, Name, all_valid};
@@ -157,10 +157,12 @@ fn limits(definition: &Definition) -> Vec<&Limit> {
 }
 
 fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Problem> {
-    match limits(definition).into_iter().find_map(exceeded_count_max) {
-        Some(most) if state_format < QUOTAS => {
-            let detail =
-                format!("a count above {most} needs format {QUOTAS}; see `fermata cluster status`");
+    match limits(definition).into_iter().find_map(large_count) {
+        Some((field, most)) if state_format < QUOTAS => {
+            let detail = format!(
+                "a {field} above {most} in this style of window needs format {QUOTAS}; \
+                 see `fermata cluster status`"
+            );
             Err(Problem::new(ErrorCode::InvalidRequest, detail))
         }
         _ => Ok(()),

@@ -207,7 +207,7 @@ fn what_needs_a_newer_format_is_found_before_the_first_change() {
         let count = most + 1;
         let limit = format!("{{type: job, amount: 1, rate: {count}, window: 60, style: {style}}}");
         let text = format!("- id: a\n- {{id: b, limits: [{limit}]}}");
-        apply(&cluster, "file", &text).ends(4, &format!("above {most} needs format 2"));
+        apply(&cluster, "file", &text).ends(4, &format!("a rate above {most} "));
     }
     assert_eq!(cluster.run(&["export"]).out, before);
 }
