@@ -126,38 +126,40 @@ pub(crate) async fn add(core: &Core, member: &Member) -> Result<(), MembershipEr
     }
     admit(core, member).await?;
     let node = member.node;
-    let caught_up = async {
-        while !has_caught_up(core, node) {
-            sleep(core.timers.heartbeat()).await;
-        }
-    };
-    timeout(CHANGE_TIMEOUT, caught_up)
-        .await
-        .map_err(|_| MembershipError::NotCaughtUp { node })?;
+    if !wait_until(core, || has_caught_up(core, node)).await {
+        return Err(MembershipError::NotCaughtUp { node });
+    }
     promote(core, node).await?;
     // The node's own announcement may have begun the promotion, which is then still under way.
-    let promoted = async {
-        while !is_settled_voter(core, node) {
+    if !wait_until(core, || is_committed_voter(core, node)).await {
+        return Err(MembershipError::Unknown);
+    }
+    Ok(())
+}
+
+/// Polls a condition, and returns whether it became true within [`CHANGE_TIMEOUT`].
+async fn wait_until(core: &Core, is_met: impl Fn() -> bool) -> bool {
+    let met = async {
+        while !is_met() {
             sleep(core.timers.heartbeat()).await;
         }
     };
-    let promoted = timeout(CHANGE_TIMEOUT, promoted).await;
-    promoted.map_err(|_| MembershipError::Unknown)
+    timeout(CHANGE_TIMEOUT, met).await.is_ok()
 }
 
-/// The voters whose promotion is complete. Until then the old voters still need their own majority,
+/// The voters whose promotion is committed. Until then the old voters need their own majority,
 /// so a cluster that grows from two nodes to three cannot yet lose one.
-pub(super) fn settled_voters(effective: &Membership, committed: &Membership) -> BTreeSet<NodeId> {
+pub(super) fn committed_voters(effective: &Membership, committed: &Membership) -> BTreeSet<NodeId> {
     let old = committed.get_joint_config().first();
-    let is_settled = |node: &NodeId| old.is_some_and(|old| old.contains(node));
-    effective.voter_ids().filter(is_settled).collect()
+    let is_committed = |node: &NodeId| old.is_some_and(|old| old.contains(node));
+    effective.voter_ids().filter(is_committed).collect()
 }
 
-fn is_settled_voter(core: &Core, node: NodeId) -> bool {
+fn is_committed_voter(core: &Core, node: NodeId) -> bool {
     let metrics = core.raft.server_metrics();
     let metrics = metrics.borrow_watched();
     let committed = metrics.committed_membership_config.membership();
-    settled_voters(metrics.membership_config.membership(), committed).contains(&node)
+    committed_voters(metrics.membership_config.membership(), committed).contains(&node)
 }
 
 /// Adds a learner, unless the node is already known.
@@ -355,7 +357,7 @@ mod tests {
             (&shrinking, &shrinking, 3),
             (&two, &shrinking, 2),
         ] {
-            let voters = settled_voters(effective, committed);
+            let voters = committed_voters(effective, committed);
             assert_eq!(voters, (1..=count).collect(), "{effective} {committed}");
         }
     }

@@ -5,7 +5,7 @@
 //!
 //! A clock offset is accurate to half the round trip.
 
-use super::membership::settled_voters;
+use super::membership::committed_voters;
 use super::warnings::Warning;
 use super::{divergence, upgrade};
 use crate::core::Core;
@@ -150,7 +150,7 @@ impl Status {
         let metrics = core.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let committed = metrics.committed_membership_config.membership();
-        let voters = settled_voters(membership, committed);
+        let voters = committed_voters(membership, committed);
         let matched = |node: NodeId| {
             if node == core.node && metrics.state == ServerState::Leader {
                 return metrics.last_log_index;

@@ -70,7 +70,7 @@ pub struct Status {
     pub kept_out: Option<String>,
     /// The known nodes, ordered by id.
     pub members: Vec<MemberStatus>,
-    /// Whether a change of voters is unfinished. It needs both the old and the new quorum.
+    /// Whether the cluster is in joint consensus, or has not yet committed the entry that ends it.
     pub changing: bool,
     /// The last log index, if any.
     pub last_log: Option<u64>,

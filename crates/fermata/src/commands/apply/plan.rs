@@ -157,16 +157,16 @@ fn limits(definition: &Definition) -> Vec<&Limit> {
 }
 
 fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Problem> {
-    match limits(definition).into_iter().find_map(large_count) {
-        Some((field, most)) if state_format < QUOTAS => {
-            let detail = format!(
-                "a {field} above {most} in this style of window needs format {QUOTAS}; \
-                 see `fermata cluster status`"
-            );
-            Err(Problem::new(ErrorCode::InvalidRequest, detail))
-        }
-        _ => Ok(()),
+    if state_format < QUOTAS
+        && let Some((field, most)) = limits(definition).into_iter().find_map(large_count)
+    {
+        let detail = format!(
+            "a {field} above {most} in this style of window needs format {QUOTAS}; \
+             see `fermata cluster status`"
+        );
+        return Err(Problem::new(ErrorCode::InvalidRequest, detail));
     }
+    Ok(())
 }
 
 fn check_event(
