@@ -1,4 +1,5 @@
 // All URLs are relative, so that the page works under a reverse proxy's sub-path.
+import type { Problem } from "./types";
 
 const TIMEOUT_MS = 20_000;
 
@@ -6,8 +7,8 @@ export class ApiError extends Error {
   constructor(
     message: string,
     readonly status = 0,
-    readonly field?: string,
-    readonly retryWith?: string,
+    readonly field?: string | null,
+    readonly retryWith?: Problem["retry_with"],
   ) {
     super(message);
   }
@@ -63,7 +64,7 @@ export async function request<T>(
   const isJson = response.headers.get("Content-Type")?.includes("json");
   const data: unknown = text && isJson ? JSON.parse(text) : undefined;
   if (!response.ok) {
-    const problem = data as { detail?: string; field?: string; retry_with?: string } | undefined;
+    const problem = data as Partial<Problem> | undefined;
     // A position in JSON that the user never saw is no help.
     const detail = problem?.detail?.replace(/ at line \d+ column \d+$/, "");
     const message = detail ?? `The request failed with HTTP ${response.status}.`;

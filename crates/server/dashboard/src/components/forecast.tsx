@@ -51,7 +51,7 @@ function GateUsage({ gate }: { gate: Gate }) {
     case "rate":
       return <RateUsage gate={gate} />;
     case "server": {
-      const servers = gate.servers.map(({ id, online, enabled, room }) => {
+      const servers = (gate.servers ?? []).map(({ id, online, enabled, room }) => {
         if (!online || !enabled) return `${id} is ${online ? "disabled" : "offline"}`;
         return room == null ? `${id} has room` : `${id} has ${number(room)} free`;
       });
@@ -115,7 +115,9 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
                 Opens in <Countdown at={gate.opens_at} />
               </small>
             )}
-            {gate.override && <small>Override: {describeOverride(gate.override)}</small>}
+            {gate.gate !== "server" && gate.override && (
+              <small>Override: {describeOverride(gate.override)}</small>
+            )}
           </div>
         </div>
       ))}

@@ -1,4 +1,5 @@
-import type { Pool, WaitsFor } from "../api/types";
+import type { Pool } from "../api/stream-types";
+import type { WaitsFor } from "../api/types";
 import { describeOverride, words } from "../format";
 import { Badge, Countdown } from "./values";
 
@@ -9,8 +10,10 @@ const WAITS: Record<string, string> = {
   server: "No free server",
 };
 
-export function WaitBadge({ gate }: WaitsFor) {
-  return <Badge tone={gate === "server" ? "bad" : "warn"}>{WAITS[gate] ?? "Waiting"}</Badge>;
+export function WaitBadge({ gate }: { gate?: WaitsFor["gate"] }) {
+  return (
+    <Badge tone={gate === "server" ? "bad" : "warn"}>{(gate && WAITS[gate]) ?? "Waiting"}</Badge>
+  );
 }
 
 function State({ pool }: { pool: Pool }) {
@@ -38,7 +41,7 @@ export function PoolStatus({ pool }: { pool: Pool }) {
           Backoff ends in <Countdown at={backoff_until} />
         </small>
       ) : (
-        waits_for?.id && <small>by {waits_for.id}</small>
+        waits_for?.gate === "rate" && <small>by {waits_for.id}</small>
       )}
       {override && (
         <small>

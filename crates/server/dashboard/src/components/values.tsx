@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import type { Cost } from "../api/types";
+import type { Cost, Job } from "../api/types";
 import { abbreviate, duration, isLarge, number, words } from "../format";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
@@ -16,11 +16,7 @@ export function Badge({
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-export function JobState({
-  job,
-}: {
-  job: { state: string; code?: number; reason?: string; cancel?: boolean };
-}) {
+export function JobState({ job }: { job: Pick<Job, "state" | "code" | "reason" | "cancel"> }) {
   if (job.state === "aborted") return <Badge tone="bad">{words(job.reason ?? "aborted")}</Badge>;
   if (job.state === "complete") {
     return job.code ? (
@@ -61,7 +57,7 @@ export function Costs({ cost }: { cost: Cost }) {
   );
 }
 
-export function Ratio({ value, max }: { value: number; max?: number }) {
+export function Ratio({ value, max }: { value: number; max?: number | null }) {
   return (
     <span class="nowrap">
       <b>

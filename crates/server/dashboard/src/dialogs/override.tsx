@@ -9,7 +9,7 @@ import { useStream } from "../state/stream";
 const CONFLICT = new ApiError("The override changed after you opened this. Close and reopen it.");
 
 /** A numeric expiry is in seconds from the time of saving. */
-type Draft = Omit<Override, "expires_at"> & { expires_at?: string | number };
+type Draft = Omit<Override, "expires_at"> & { expires_at?: string | number | null };
 
 export function OverrideDialog({ id, current }: { id: string; current?: Override | null }) {
   const [draft, setDraft] = useState<Draft>(current ?? {});

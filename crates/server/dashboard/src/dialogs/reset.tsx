@@ -1,5 +1,5 @@
 import { request, resource } from "../api/http";
-import type { Pool } from "../api/types";
+import type { Pool } from "../api/stream-types";
 import { FormDialog } from "../components/dialog";
 import { plural } from "../format";
 import { useStream } from "../state/stream";

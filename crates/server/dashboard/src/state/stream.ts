@@ -1,6 +1,6 @@
 import { useEffect, useState } from "preact/hooks";
 import { type Query, withQuery } from "../api/http";
-import type { StreamStatus, Topics } from "../api/types";
+import type { StreamStatus, Topics } from "../api/stream-types";
 import { syncClock } from "./clock";
 import { refreshSession } from "./session";
 import { createStore } from "./store";

@@ -1,5 +1,5 @@
 import { withQuery } from "../api/http";
-import type { Pool, Topics } from "../api/types";
+import type { Pool, Topics } from "../api/stream-types";
 import { Chart, type Series } from "../components/chart";
 import { DialogButton } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
@@ -112,8 +112,8 @@ function Tenants({ tenant_queues: queues = [], row }: Topics["pool"]) {
             kind: "wide",
             cell: ({ waits_for }) => (
               <>
-                <WaitBadge gate={waits_for?.gate ?? ""} />
-                {waits_for?.id && (
+                <WaitBadge gate={waits_for?.gate} />
+                {waits_for?.gate === "rate" && (
                   <span>
                     {" "}
                     by <Link to="pools" id={waits_for.id} />

@@ -1,4 +1,5 @@
-import type { Pool, Stats } from "../api/types";
+import type { Pool } from "../api/stream-types";
+import type { Stats } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { Filter } from "../components/filter";
 import { Empty, LoadState, PageHeader, Tile } from "../components/layout";

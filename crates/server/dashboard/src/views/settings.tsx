@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { request } from "../api/http";
-import type { Limit } from "../api/types";
+import type { Memory, Settings } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { DocumentForm } from "../components/document-form";
 import { Fields, integer } from "../components/form";
@@ -9,10 +9,6 @@ import { LimitEditor } from "../components/limit-editor";
 import { Usage } from "../components/values";
 import { usePoll } from "../state/poll";
 import { useIsAdmin } from "../state/session";
-
-interface Settings {
-  universal_limits: { default: Limit[]; workflow: Limit[] };
-}
 
 const setting = (label: string, hint: string) => integer(label, "Default", hint);
 
@@ -85,7 +81,7 @@ function BudgetDialog({ bytes }: { bytes: number }) {
 
 function Memory() {
   const admin = useIsAdmin();
-  const { data } = usePoll<{ budget_bytes?: number; used_bytes: number }>("settings/memory");
+  const { data } = usePoll<Memory>("settings/memory");
   // Clusters on state format 1 have no budget.
   if (!data?.budget_bytes) return null;
   const mebibytes = (bytes: number) => Math.ceil(bytes / 2 ** 20);
