@@ -1,4 +1,4 @@
-//! Launches a job and waits for its end. Beside `fermata dev`:
+//! Launches a job and waits for it to end. With `fermata dev` running:
 //!
 //! ```sh
 //! cargo run -p fermata-client --example launch -- '{"hello": "world"}'
@@ -7,9 +7,9 @@
 use std::error::Error;
 use std::time::Duration;
 
+use fermata_client::Client;
 use fermata_client::api::jobs::Wait;
 use fermata_client::api::params::Params;
-use fermata_client::{Client, LaunchRequest};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -17,17 +17,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let params = std::env::args().nth(1).unwrap_or_else(|| "{}".to_owned());
     let client = Client::connect(url.split(','))?;
 
-    // Without an event the job is a pool of its own. With an `id` of one's own the launch could be
-    // repeated after a crash of this program, too; within this call the client sees to it.
-    let launch = LaunchRequest {
-        params: Some(Params::from_json(&params)?),
-        ..LaunchRequest::default()
-    };
-    let job = client.launch(launch).await?;
+    // `submit("sync")` would launch a job of an event. The client's own retries are safe; set an
+    // `id` to also make it safe to run this program again after a crash.
+    let job = client
+        .submit_ad_hoc()
+        .params(Params::from_json(&params)?)
+        .send()
+        .await?;
     println!("{} is {:?}", job.id, job.state);
 
     let job = client
-        .job_and_wait(&job.id, Wait::End, Duration::from_secs(60))
+        .wait_for_job(job.id, Wait::End)
+        .timeout(Duration::from_secs(60))
+        .send()
         .await?;
     println!("{} is {:?}, code {:?}", job.id, job.state, job.code);
     println!("{}", job.description.unwrap_or_default());

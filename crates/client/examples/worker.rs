@@ -1,11 +1,11 @@
-//! A worker whose jobs are not processes but a function. Beside `fermata dev`:
+//! A worker that executes jobs with an async function. With `fermata dev` running:
 //!
 //! ```sh
 //! cargo run -p fermata-client --example worker &
 //! fermata job submit --target example --params '{"seconds": 2}' --wait end
 //! ```
 //!
-//! Ctrl-C drains it: it finishes what it has in hand.
+//! Ctrl-C drains it: it finishes its running jobs and exits.
 
 use std::error::Error;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use fermata_client::api::servers::ServerBody;
 use fermata_client::worker::{Ending, Run, WorkerOptions};
 use serde::Deserialize;
 
-/// What a job of this worker is told.
+/// A job's parameters.
 #[derive(Debug, Deserialize)]
 struct Work {
     seconds: u64,
@@ -34,8 +34,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let worker = client.worker(WorkerOptions::new("example"));
     let handle = worker.handle();
     tokio::spawn(async move {
-        // Without a way to be told it works until it is killed. From the first on, Ctrl-C ends nothing
-        // by itself any more.
+        // Once it is handled, Ctrl-C does not terminate the process, so handle a second one too.
         if tokio::signal::ctrl_c().await.is_ok() {
             handle.drain();
         }
@@ -47,17 +46,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Executes one attempt, which was confirmed: it runs now, and nowhere else.
+/// Executes a confirmed attempt, which no other worker runs.
 async fn execute(mut run: Run) -> Ending {
-    let params = run.offer.params.as_ref();
+    let params = run.assignment.params.as_ref();
     let work = params.map(|params| serde_json::from_str::<Work>(params.as_json()));
     let Some(Ok(work)) = work else {
         return ended(2, "the parameters are not {\"seconds\": NUMBER}");
     };
     tokio::select! {
         () = tokio::time::sleep(Duration::from_secs(work.seconds)) => ended(0, "slept well"),
-        // Cancelled, too old, or about to be another's. Whoever does not listen is dropped at the
-        // end of the lease.
+        // The job was cancelled or timed out, or the lease is expiring. An executor that ignores
+        // this is dropped when the lease ends.
         stop = run.stop.requested() => ended(1, &format!("stopped: {stop:?}")),
     }
 }

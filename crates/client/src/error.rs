@@ -4,10 +4,14 @@ use std::fmt;
 use std::iter::successors;
 use std::time::Duration;
 
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::jobs::Job;
+use fermata_api::problem::{ErrorCode, Problem, ProblemDetails};
 use thiserror::Error;
 
 /// Why a request failed.
+///
+/// If the cluster rejected the request, [`code`](Self::code), [`problem`](Self::problem) and
+/// [`job`](Self::job) say why.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -23,7 +27,12 @@ pub enum ClientError {
     /// client does not understand.
     #[error("the request cannot be sent: {0}")]
     InvalidRequest(String),
-    /// The cluster rejected the request.
+    /// The cluster rejected the request. This variant cannot hold a whole job, so only deprecated
+    /// methods use it for a rejection that has one.
+    #[deprecated(
+        since = "0.3.0",
+        note = "use `ClientError::code` or `ClientError::problem`, which cover every rejection"
+    )]
     #[error("{0}")]
     Refused(Box<Problem>),
     /// The API key is missing, unknown, expired or revoked (HTTP 401). If this ends a wait for a
@@ -71,18 +80,87 @@ pub enum ClientError {
         /// The decoding error.
         detail: String,
     },
+    /// The cluster rejected the request and returned the job concerned; see [`ClientError::job`].
+    #[error("{0}")]
+    #[non_exhaustive]
+    JobRefused(Box<ProblemDetails>),
 }
 
+#[expect(deprecated, reason = "released code matches on `Refused`")]
+impl From<Box<ProblemDetails>> for ClientError {
+    fn from(problem: Box<ProblemDetails>) -> Self {
+        match problem.job {
+            Some(_) => Self::JobRefused(problem),
+            None => Self::Refused(Box::new((*problem).into())),
+        }
+    }
+}
+
+impl From<ProblemDetails> for ClientError {
+    fn from(problem: ProblemDetails) -> Self {
+        Box::new(problem).into()
+    }
+}
+
+/// Rejections.
+#[expect(deprecated, reason = "these methods replace matching on `Refused`")]
 impl ClientError {
+    /// Whether the cluster rejected the request.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        self.code().is_some()
+    }
+
     /// Returns the error code if the cluster rejected the request.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(problem) => Some(problem.code),
+            Self::JobRefused(problem) => Some(problem.code),
             _ => None,
         }
     }
 
+    /// Returns a copy of the error response if the cluster rejected the request.
+    #[must_use]
+    pub fn problem(&self) -> Option<ProblemDetails> {
+        match self {
+            Self::Refused(problem) => Some(Problem::clone(problem).into()),
+            Self::JobRefused(problem) => Some(ProblemDetails::clone(problem)),
+            _ => None,
+        }
+    }
+
+    /// Converts a rejection to its error response.
+    ///
+    /// # Errors
+    /// Returns any other error unchanged.
+    pub fn into_problem(self) -> Result<Box<ProblemDetails>, Self> {
+        match self {
+            Self::Refused(problem) => Ok(Box::new((*problem).into())),
+            Self::JobRefused(problem) => Ok(problem),
+            error => Err(error),
+        }
+    }
+
+    /// Returns the job if its launch was aborted or a request about it was rejected.
+    #[must_use]
+    pub fn job(&self) -> Option<&Job> {
+        match self {
+            Self::JobRefused(problem) => problem.job.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Returns how long to wait before a retry may succeed, if the rejection says so.
+    #[must_use]
+    pub fn retry_after(&self) -> Option<Duration> {
+        self.problem()?.retry_after_ms.map(Duration::from_millis)
+    }
+}
+
+/// Other failures.
+impl ClientError {
     /// Whether the API key is missing, unknown, expired or revoked (HTTP 401).
     #[must_use]
     pub fn is_unauthenticated(&self) -> bool {

@@ -3,18 +3,20 @@
 //! ```no_run
 //! use std::time::Duration;
 //!
+//! use fermata_client::Client;
 //! use fermata_client::api::jobs::Wait;
-//! use fermata_client::{Client, LaunchRequest};
 //!
 //! # async fn example() -> Result<(), fermata_client::ClientError> {
 //! // One reachable node is enough: the client discovers the others.
 //! let client = Client::connect(["http://n1:7400", "http://n2:7400", "http://n3:7400"])?;
-//! let launch = LaunchRequest {
-//!     event: Some("sync".to_owned()),
-//!     id: Some("sync-2026-03-02".to_owned()), // makes retries safe
-//!     ..LaunchRequest::default()
-//! };
-//! let job = client.launch_and_wait(launch, Wait::End, Duration::from_secs(60)).await?;
+//! let job = client
+//!     .submit("sync")
+//!     .id("sync-2026-03-02") // makes retries safe
+//!     .tenant("acme")
+//!     .wait(Wait::End)
+//!     .timeout(Duration::from_secs(60))
+//!     .send()
+//!     .await?;
 //! println!("{} has succeeded: {}", job.id, job.has_succeeded());
 //! # Ok(()) }
 //! ```
@@ -22,11 +24,12 @@
 //! There are three ways to use a cluster. Each has an example in `examples/` that runs against
 //! `fermata dev`:
 //!
-//! - Launch jobs for workers to execute: [`Client::launch`].
-//! - Hold a self-renewing [`permit`] while your own code runs: [`Client::permit`].
+//! - Launch jobs for workers to execute: [`Client::submit`].
+//! - Hold a self-renewing [`permit`] while your own code runs: [`SubmitBuilder::permit`].
 //! - Run a [`worker`] that executes jobs with an async function: [`Client::worker`].
 //!
-//! All need a Tokio runtime. The request and response types are in [`api`].
+//! All need a Tokio runtime. A request with options is a builder, which does nothing until it is
+//! sent. The request and response types are in [`api`].
 //!
 //! # Failover and retries
 //!
@@ -35,17 +38,17 @@
 //! retried with backoff and jitter until the deadline. Launches are idempotent because they always
 //! have an id, and confirmations and completions because they name their attempt (S40).
 //!
-//! A failed request was either rejected ([`ClientError::Refused`]), certainly not applied
+//! A failed request was either rejected ([`ClientError::problem`]), certainly not applied
 //! ([`ClientError::Unavailable`]), or possibly applied ([`ClientError::Unknown`]).
 //!
 //! Numbers such as S40 refer to the rules in the repository's `crates/pool/SEMANTICS.md`.
 //!
 //! # Costs, backoff and tenants
 //!
-//! The methods named `*_extended` use the types of [`api::extended`], which add `cost`, `tenant`
-//! and `inherit_rates` to the released ones. A [`Report`] gives an attempt's actual cost, or says
-//! that it was throttled. [`Client::back_off`] pauses a key, and [`Client::take`] checks a rate
-//! without a job. All need cluster format 2; see `docs/quotas.md` in the repository.
+//! A launch can have a [cost](SubmitBuilder::cost) and a [tenant](SubmitBuilder::tenant). A
+//! [`Report`] gives an attempt's actual cost, or says that it was throttled. [`Client::back_off`]
+//! pauses a key, and [`Client::take`] checks a rate without a job. See `docs/quotas.md` in the
+//! repository.
 //!
 //! # API keys and TLS
 //!
@@ -70,6 +73,7 @@
 #![forbid(unsafe_code)]
 
 mod batches;
+mod compat;
 mod description;
 mod endpoints;
 mod error;
@@ -80,13 +84,21 @@ mod size;
 mod transport;
 pub mod worker;
 
-pub use batches::{batches, batches_extended};
+pub use batches::split_batches;
+#[expect(deprecated, reason = "the released paths")]
+pub use compat::{PermitError, PermitOutcome, batches, batches_extended};
+pub use endpoints::attempts::CompleteBuilder;
+pub use endpoints::batch::BatchBuilder;
+pub use endpoints::jobs::ListJobsBuilder;
+pub use endpoints::long_poll::WaitBuilder;
 pub use endpoints::quotas::Take;
 pub use endpoints::report::Report;
+pub use endpoints::submit::SubmitBuilder;
 pub use error::{Cause, ClientError};
 pub use fermata_tls::{TlsError, Trust};
 pub use permit::{
-    Permit, PermitError, PermitLease, PermitOptions, PermitOutcome, PermitStop, RequeuedPermit,
+    AcquireError, FinishBuilder, Finished, Permit, PermitBuilder, PermitLease, PermitOptions,
+    PermitStop, RequeuedPermit,
 };
 pub use transport::Client;
 pub use transport::builder::ClientBuilder;
@@ -95,4 +107,4 @@ pub use transport::options::ClientOptions;
 
 /// The request and response types of the HTTP API.
 pub use fermata_api as api;
-pub use fermata_api::jobs::LaunchRequest;
+pub use fermata_api::jobs::{Job, Launch, LaunchRequest};

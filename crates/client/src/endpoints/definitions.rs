@@ -1,7 +1,6 @@
 //! Events, categories and settings.
 
-use fermata_api::events::{Category, Event};
-use fermata_api::extended::ExtendedEvent;
+use fermata_api::events::{Category, EventDefinition};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Settings};
@@ -12,30 +11,17 @@ use crate::transport::Client;
 /// Definitions.
 impl Client {
     /// Creates or replaces an event and returns it with its new revision. If `revision` is set, it
-    /// must match the stored one, and the stored `inherit_rates` is kept.
+    /// must match the stored one.
     ///
     /// # Errors
     /// Codes include `invalid_request` and `revision_conflict`.
-    pub async fn put_event(&self, id: &str, event: &Event) -> Result<Event, ClientError> {
-        let target = routes::path(routes::EVENT, id);
-        let stored = self.check_replace::<ExtendedEvent>(&target, event.revision);
-        let mut replacement = stored.await?.unwrap_or_default();
-        replacement.base = event.clone();
-        let written: ExtendedEvent = self.put(target, &replacement).await?;
-        Ok(written.into_base())
-    }
-
-    /// Like [`Client::put_event`], and also replaces `inherit_rates`.
-    ///
-    /// # Errors
-    /// As [`Client::put_event`].
-    pub async fn put_event_extended(
+    pub async fn save_event(
         &self,
         id: &str,
-        event: &ExtendedEvent,
-    ) -> Result<ExtendedEvent, ClientError> {
+        event: &EventDefinition,
+    ) -> Result<EventDefinition, ClientError> {
         let target = routes::path(routes::EVENT, id);
-        self.check_replace::<ExtendedEvent>(&target, event.revision)
+        self.check_replace::<EventDefinition>(&target, event.revision)
             .await?;
         self.put(target, event).await
     }
@@ -44,15 +30,7 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `event_missing`.
-    pub async fn event(&self, id: &str) -> Result<Event, ClientError> {
-        self.get(routes::path(routes::EVENT, id)).await
-    }
-
-    /// Like [`Client::event`], with `inherit_rates`.
-    ///
-    /// # Errors
-    /// As [`Client::event`].
-    pub async fn event_extended(&self, id: &str) -> Result<ExtendedEvent, ClientError> {
+    pub async fn get_event(&self, id: &str) -> Result<EventDefinition, ClientError> {
         self.get(routes::path(routes::EVENT, id)).await
     }
 
@@ -60,18 +38,10 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn events(&self, query: &PageQuery) -> Result<Page<Event>, ClientError> {
-        self.page(routes::EVENTS, query).await
-    }
-
-    /// Like [`Client::events`], with `inherit_rates`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn events_extended(
+    pub async fn list_events(
         &self,
         query: &PageQuery,
-    ) -> Result<Page<ExtendedEvent>, ClientError> {
+    ) -> Result<Page<EventDefinition>, ClientError> {
         self.page(routes::EVENTS, query).await
     }
 

@@ -1,120 +1,47 @@
-//! Launching, reading and completing jobs.
+//! Reading, listing and cancelling jobs.
 
-use std::time::Duration;
-
-use fermata_api::extended::{
-    ExtendedBatch, ExtendedBatchAnswer, ExtendedCompletedRequest, ExtendedJob, ExtendedLaunch,
-};
-use fermata_api::jobs::{
-    AbortReason, AttemptAnswer, BatchAnswer, CompletedRequest, HeartbeatRequest, JobView,
-    JobsQuery, LaunchRequest, StartedRequest,
-};
-use fermata_api::query::Page;
+use fermata_api::jobs::{AbortReason, Job, JobState, JobsQuery};
+use fermata_api::query::{Consistency, Page};
 use fermata_api::routes;
+use fermata_api::why::Explanation;
 use http::Method;
-use serde::de::DeserializeOwned;
 
-use crate::batches::with_id;
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
+/// A request for a page of jobs, from [`Client::list_jobs`]. A job must match all filters.
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is sent"]
+pub struct ListJobsBuilder {
+    client: Client,
+    query: JobsQuery,
+}
+
 /// Jobs.
 impl Client {
-    /// Launches one job. Assigns an `id` if there is none, so that retries are safe.
-    ///
-    /// # Errors
-    /// Codes include `rate_limited`, `concurrency_limited`, `queue_full` and `no_server` if the job
-    /// was aborted immediately. The problem then contains the job.
-    pub async fn launch(&self, launch: LaunchRequest) -> Result<JobView, ClientError> {
-        let job = self.launch_extended(launch.into()).await?;
-        Ok(job.into_base())
-    }
-
-    /// Like [`Client::launch`], with costs and a tenant.
-    ///
-    /// # Errors
-    /// As [`Client::launch`].
-    pub async fn launch_extended(
-        &self,
-        launch: ExtendedLaunch,
-    ) -> Result<ExtendedJob, ClientError> {
-        let launch = with_id(launch);
-        let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
-        let sent = self.send(&call).await;
-        sent.map_err(|error| error.of_launch(launch.base.id))?
-            .value()
-    }
-
-    /// Launches jobs in order, assigning an `id` to those without one.
-    ///
-    /// A batch is limited to [`fermata_api::bounds::BATCH_JOBS_MAX`] jobs and
-    /// [`fermata_api::bounds::BODY_BYTES_MAX`] bytes. Use [`crate::batches()`] to split larger
-    /// ones.
-    ///
-    /// # Errors
-    /// See [`ClientError`]. Errors of individual jobs are in their results.
-    pub async fn launch_batch(
-        &self,
-        launches: Vec<LaunchRequest>,
-    ) -> Result<BatchAnswer, ClientError> {
-        self.send_batch(launches.into_iter().map(with_id).collect())
-            .await
-    }
-
-    /// Like [`Client::launch_batch`], with costs and tenants. Use [`crate::batches_extended`] to
-    /// split larger batches.
-    ///
-    /// # Errors
-    /// As [`Client::launch_batch`].
-    pub async fn launch_batch_extended(
-        &self,
-        launches: Vec<ExtendedLaunch>,
-    ) -> Result<ExtendedBatchAnswer, ClientError> {
-        self.send_batch(launches.into_iter().map(with_id).collect())
-            .await
-    }
-
-    async fn send_batch<T: DeserializeOwned>(
-        &self,
-        batch: ExtendedBatch,
-    ) -> Result<T, ClientError> {
-        let call = ApiRequest::new(Method::POST, routes::JOBS).json(&batch)?;
-        let sent = self.send(&call).await;
-        let ids = batch.jobs.into_iter().filter_map(|launch| launch.base.id);
-        sent.map_err(|error| error.of_launch(ids))?.value()
-    }
-
     /// Returns a job.
     ///
     /// # Errors
     /// Codes include `unknown_job`.
-    pub async fn job(&self, id: &str) -> Result<JobView, ClientError> {
+    pub async fn get_job(&self, id: &str) -> Result<Job, ClientError> {
         self.get(routes::path(routes::JOB, id)).await
     }
 
-    /// Like [`Client::job`], with the job's costs and tenant.
-    ///
-    /// # Errors
-    /// As [`Client::job`].
-    pub async fn job_extended(&self, id: &str) -> Result<ExtendedJob, ClientError> {
-        self.get(routes::path(routes::JOB, id)).await
+    /// Prepares to list jobs.
+    pub fn list_jobs(&self) -> ListJobsBuilder {
+        ListJobsBuilder {
+            client: self.clone(),
+            query: JobsQuery::default(),
+        }
     }
 
-    /// Returns a page of matching jobs.
+    /// Explains why a job is waiting, with the state of each gate.
     ///
     /// # Errors
-    /// See [`ClientError`].
-    pub async fn jobs(&self, query: &JobsQuery) -> Result<Page<JobView>, ClientError> {
-        self.page(routes::JOBS, query).await
-    }
-
-    /// Like [`Client::jobs`], with each job's costs and tenant.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn jobs_extended(&self, query: &JobsQuery) -> Result<Page<ExtendedJob>, ClientError> {
-        self.page(routes::JOBS, query).await
+    /// Codes include `unknown_job`.
+    pub async fn explain_job(&self, id: &str) -> Result<Explanation, ClientError> {
+        self.get(routes::path(routes::JOB_WHY, id)).await
     }
 
     /// Cancels a job. Also succeeds if the job was already cancelled, since an earlier response may
@@ -122,80 +49,70 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_job`, and `final` if the job ended in another way.
-    pub async fn cancel(&self, id: &str) -> Result<JobView, ClientError> {
+    pub async fn cancel_job(&self, id: &str) -> Result<Job, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
-        let answer = self.send(&call).await?;
-        let refused = match answer.value() {
-            Err(ClientError::Refused(problem)) => problem,
-            cancelled => return cancelled,
-        };
-        let cancelled = |job: &JobView| job.reason == Some(AbortReason::Cancelled);
-        match &refused.job {
-            Some(job) if cancelled(job) => Ok(JobView::clone(job)),
-            _ => Err(ClientError::Refused(refused)),
-        }
+        let response = self.send(&call).await?;
+        response.value().or_else(|error| match error.job() {
+            Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job.clone()),
+            _ => Err(error),
+        })
+    }
+}
+
+impl ListJobsBuilder {
+    /// Replaces all filters and paging options.
+    pub fn query(mut self, query: JobsQuery) -> Self {
+        self.query = query;
+        self
     }
 
-    /// Confirms an attempt (S13). Execute it only after this succeeds.
+    /// Selects jobs in this state.
+    pub fn state(mut self, state: JobState) -> Self {
+        self.query.state = Some(state);
+        self
+    }
+
+    /// Selects jobs of this pool.
+    pub fn pool(mut self, pool: impl Into<String>) -> Self {
+        self.query.pool = Some(pool.into());
+        self
+    }
+
+    /// Selects jobs of this event.
+    pub fn event(mut self, event: impl Into<String>) -> Self {
+        self.query.event = Some(event.into());
+        self
+    }
+
+    /// Selects jobs whose current attempt is on this server.
+    pub fn server(mut self, server: impl Into<String>) -> Self {
+        self.query.server = Some(server.into());
+        self
+    }
+
+    /// Sets the page size, 1 to [`fermata_api::bounds::PAGE_ITEMS_MAX`].
+    pub fn limit(mut self, limit: u32) -> Self {
+        self.query.limit = Some(limit);
+        self
+    }
+
+    /// Continues from the cursor of the previous page.
+    pub fn after(mut self, cursor: impl Into<String>) -> Self {
+        self.query.after = Some(cursor.into());
+        self
+    }
+
+    /// Sets the read consistency.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.query.consistency = Some(consistency);
+        self
+    }
+
+    /// Returns the page.
     ///
     /// # Errors
-    /// Codes include `unknown_job`, `stale_attempt` and `final`.
-    pub async fn started(&self, id: &str, attempt: u32) -> Result<AttemptAnswer, ClientError> {
-        let target = routes::path(routes::JOB_STARTED, id);
-        self.post(target, &StartedRequest { attempt }).await
-    }
-
-    /// Renews the caller's lease, which counts from before this call (S41).
-    ///
-    /// # Errors
-    /// Codes include `unknown_job`, `stale_attempt` and `final`.
-    pub async fn heartbeat(
-        &self,
-        id: &str,
-        attempt: Option<u32>,
-    ) -> Result<AttemptAnswer, ClientError> {
-        let target = routes::path(routes::JOB_HEARTBEAT, id);
-        self.post(target, &HeartbeatRequest { attempt }).await
-    }
-
-    /// Sends one heartbeat without retries, so that the caller knows when the renewal was sent.
-    pub(crate) async fn heartbeat_once(
-        &self,
-        id: &str,
-        attempt: Option<u32>,
-        answer_timeout: Duration,
-    ) -> Result<AttemptAnswer, ClientError> {
-        let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_HEARTBEAT, id))
-            .json(&HeartbeatRequest { attempt })?
-            .renewal();
-        self.send_once(&call, answer_timeout).await?.value()
-    }
-
-    /// Reports the result of an attempt.
-    ///
-    /// # Errors
-    /// Codes include `unknown_job`, `stale_attempt` and `not_active`.
-    pub async fn completed(
-        &self,
-        id: &str,
-        completed: &CompletedRequest,
-    ) -> Result<JobView, ClientError> {
-        self.post(routes::path(routes::JOB_COMPLETED, id), completed)
-            .await
-    }
-
-    /// Like [`Client::completed`], with the actual cost or a throttle (S65, S67).
-    ///
-    /// # Errors
-    /// As [`Client::completed`]. After `invalid_request`, for example for a window that the job
-    /// does not use, the attempt is still active. A throttled completion that is retried after a
-    /// lost response gets `stale_attempt`.
-    pub async fn completed_extended(
-        &self,
-        id: &str,
-        completed: &ExtendedCompletedRequest,
-    ) -> Result<ExtendedJob, ClientError> {
-        self.post(routes::path(routes::JOB_COMPLETED, id), completed)
-            .await
+    /// See [`ClientError`].
+    pub async fn send(self) -> Result<Page<Job>, ClientError> {
+        self.client.page(routes::JOBS, &self.query).await
     }
 }

@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, WAIT_S_MAX};
-use fermata_api::extended::{ExtendedJob, ExtendedLaunch};
-use fermata_api::jobs::{JobView, LaunchRequest, Wait};
+use fermata_api::jobs::{Job, Launch, Wait};
 use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
 use http::Method;
@@ -18,7 +17,7 @@ use super::query_string;
 use crate::batches::with_id;
 use crate::error::{Cause, ClientError};
 use crate::transport::Client;
-use crate::transport::request::{ApiRequest, rounded_seconds};
+use crate::transport::request::{ApiRequest, rounded_seconds, seconds_rounded_up};
 
 /// The maximum duration of one long poll.
 const SLICE_MAX: Duration = Duration::from_secs(10);
@@ -28,38 +27,77 @@ const SLICE_CONTENDED: Duration = Duration::from_secs(1);
 /// The delay between slices, since a node that is shutting down responds immediately.
 const PAUSE: Duration = Duration::from_millis(100);
 
-impl Client {
-    /// Launches one job and waits until it reaches `wait`. After `hold`, returns the job in its
-    /// current state.
-    ///
-    /// `hold` is rounded up to seconds and capped at 366 days. If the job's retention ends before
+/// A wait for a job, from [`Client::wait_for_job`] or
+/// [`SubmitBuilder::wait`](crate::SubmitBuilder::wait).
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is sent"]
+pub struct WaitBuilder {
+    client: Client,
+    subject: Subject,
+    until: Wait,
+    timeout: Duration,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Subject {
+    /// A job to launch first.
+    Launch(Box<Launch>),
+    /// The id of an existing job.
+    Job(String),
+}
+
+impl WaitBuilder {
+    pub(super) fn new(client: Client, subject: Subject, until: Wait) -> Self {
+        Self {
+            client,
+            subject,
+            until,
+            timeout: Duration::MAX,
+        }
+    }
+
+    /// Limits the wait, after which the job is returned in its current state. Rounded up to
+    /// seconds. The default and maximum is 366 days.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Waits and returns the job. If this request launches the job, and its retention ends before
     /// its result is read, the job is returned as it was launched.
     ///
     /// # Errors
-    /// See [`Client::launch`]. Returns [`ClientError::Unknown`] if no node responds for the
-    /// client's deadline plus one long poll (20 s by default). To keep waiting, repeat the launch
-    /// with the id from the error.
-    pub async fn launch_and_wait(
-        &self,
-        launch: LaunchRequest,
-        wait: Wait,
-        hold: Duration,
-    ) -> Result<JobView, ClientError> {
-        let job = self.launch_and_wait_extended(launch.into(), wait, hold);
-        job.await.map(ExtendedJob::into_base)
+    /// For an existing job, codes include `unknown_job`.
+    ///
+    /// A launch fails like [`SubmitBuilder::send`](crate::SubmitBuilder::send). It returns
+    /// [`ClientError::Unknown`] if no node responds for the client's deadline plus one long poll
+    /// (20 s by default). To keep waiting, repeat the launch with the id from the error.
+    pub async fn send(self) -> Result<Job, ClientError> {
+        let (client, until) = (self.client, self.until);
+        let timeout_s = seconds_rounded_up(self.timeout).min(DURATION_S_MAX);
+        let ends = Instant::now() + Duration::from_secs(timeout_s);
+        match self.subject {
+            Subject::Launch(launch) => client.launch_and_poll(*launch, until, ends).await,
+            Subject::Job(id) => {
+                let job = client.slice(get_job(&id), until, ends).await?;
+                client.wait_on(job, until, ends).await
+            }
+        }
+    }
+}
+
+impl Client {
+    /// Prepares to wait until a job starts or ends.
+    pub fn wait_for_job(&self, id: impl Into<String>, until: Wait) -> WaitBuilder {
+        WaitBuilder::new(self.clone(), Subject::Job(id.into()), until)
     }
 
-    /// Like [`Client::launch_and_wait`], with costs and a tenant.
-    ///
-    /// # Errors
-    /// As [`Client::launch_and_wait`].
-    pub async fn launch_and_wait_extended(
+    async fn launch_and_poll(
         &self,
-        launch: ExtendedLaunch,
+        launch: Launch,
         wait: Wait,
-        hold: Duration,
-    ) -> Result<ExtendedJob, ClientError> {
-        let ends = end_of(hold);
+        ends: Instant,
+    ) -> Result<Job, ClientError> {
         let launch = with_id(launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
         let waited = async {
@@ -77,50 +115,12 @@ impl Client {
         };
         match waited.await {
             // Report a job that was rejected after waiting like one that was rejected immediately.
-            Ok(mut job) => {
-                job.base = job.base.launched().map_err(ClientError::Refused)?;
-                Ok(job)
-            }
-            Err(error) => Err(error.of_launch(launch.base.id)),
+            Ok(job) => Ok(job.launched()?),
+            Err(error) => Err(error.of_launch(launch.id)),
         }
     }
 
-    /// Returns a job once it reaches `wait` or `hold` has elapsed. `hold` is rounded up to seconds
-    /// and capped at 366 days.
-    ///
-    /// # Errors
-    /// Codes include `unknown_job`.
-    pub async fn job_and_wait(
-        &self,
-        id: &str,
-        wait: Wait,
-        hold: Duration,
-    ) -> Result<JobView, ClientError> {
-        let job = self.job_and_wait_extended(id, wait, hold);
-        job.await.map(ExtendedJob::into_base)
-    }
-
-    /// Like [`Client::job_and_wait`], with the job's costs and tenant.
-    ///
-    /// # Errors
-    /// As [`Client::job_and_wait`].
-    pub async fn job_and_wait_extended(
-        &self,
-        id: &str,
-        wait: Wait,
-        hold: Duration,
-    ) -> Result<ExtendedJob, ClientError> {
-        let ends = end_of(hold);
-        let job = self.slice(get_job(id), wait, ends).await?;
-        self.wait_on(job, wait, ends).await
-    }
-
-    async fn wait_on(
-        &self,
-        mut job: ExtendedJob,
-        wait: Wait,
-        ends: Instant,
-    ) -> Result<ExtendedJob, ClientError> {
+    async fn wait_on(&self, mut job: Job, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
         while !job.state.has_come(wait) && rounded_seconds(left(ends)) > 0 {
             sleep(PAUSE).await;
             job = self.slice(get_job(&job.id), wait, ends).await?;
@@ -134,7 +134,7 @@ impl Client {
         mut call: ApiRequest,
         wait: Wait,
         ends: Instant,
-    ) -> Result<ExtendedJob, ClientError> {
+    ) -> Result<Job, ClientError> {
         #[derive(Serialize)]
         struct WaitsFor {
             wait: Wait,
@@ -162,11 +162,6 @@ impl Client {
 
 fn get_job(id: &str) -> ApiRequest {
     ApiRequest::new(Method::GET, routes::path(routes::JOB, id))
-}
-
-fn end_of(hold: Duration) -> Instant {
-    let hold_s = hold.as_secs().min(DURATION_S_MAX) + u64::from(hold.subsec_nanos() != 0);
-    Instant::now() + Duration::from_secs(hold_s)
 }
 
 fn left(ends: Instant) -> Duration {

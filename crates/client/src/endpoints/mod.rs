@@ -1,21 +1,24 @@
 //! Typed methods for the API's endpoints. All follow the leader and observe the client's deadline.
 
+pub(crate) mod attempts;
+pub(crate) mod batch;
 mod cluster;
 mod definitions;
-mod explain;
 mod incidents;
-mod jobs;
+pub(crate) mod jobs;
 mod keys;
-mod long_poll;
+pub(crate) mod long_poll;
 mod pools;
 pub(crate) mod quotas;
 mod replace;
 pub(crate) mod report;
 mod servers;
+pub(crate) mod submit;
 mod upgrade;
 
 use std::fmt::Display;
 
+use fermata_api::jobs::LaunchQuery;
 use fermata_api::query::Page;
 use fermata_api::routes;
 use http::Method;
@@ -42,7 +45,7 @@ impl Client {
         self.get(format!("{route}{}", query_string(query)?)).await
     }
 
-    async fn put<B: Serialize, T: DeserializeOwned>(
+    pub(crate) async fn put<B: Serialize, T: DeserializeOwned>(
         &self,
         target: String,
         body: &B,
@@ -58,6 +61,17 @@ impl Client {
     ) -> Result<T, ClientError> {
         let call = ApiRequest::new(Method::POST, target).json(body)?;
         self.send(&call).await?.value()
+    }
+
+    /// Sends a launch or a batch as a dry run.
+    async fn predict<B: Serialize, T: DeserializeOwned>(&self, body: &B) -> Result<T, ClientError> {
+        let query = LaunchQuery {
+            dry_run: Some(true),
+            ..LaunchQuery::default()
+        };
+        let target = format!("{}{}", routes::JOBS, query_string(&query)?);
+        let call = ApiRequest::new(Method::POST, target).read_only();
+        self.send(&call.json(body)?).await?.value()
     }
 
     async fn delete(&self, target: String) -> Result<(), ClientError> {

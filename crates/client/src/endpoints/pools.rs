@@ -1,7 +1,6 @@
 //! Pools, windows, overrides and statistics.
 
-use fermata_api::extended::{ExtendedPool, ExtendedWindow};
-use fermata_api::pools::{Override, OverrideView, PoolView, WindowView};
+use fermata_api::pools::{Override, OverrideView, Pool, Window};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::stats::StatsView;
@@ -17,15 +16,7 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_pool`.
-    pub async fn pool(&self, id: &str) -> Result<PoolView, ClientError> {
-        self.get(routes::path(routes::POOL, id)).await
-    }
-
-    /// Like [`Client::pool`], with the pool's backoff and its number of tenants.
-    ///
-    /// # Errors
-    /// As [`Client::pool`].
-    pub async fn pool_extended(&self, id: &str) -> Result<ExtendedPool, ClientError> {
+    pub async fn get_pool(&self, id: &str) -> Result<Pool, ClientError> {
         self.get(routes::path(routes::POOL, id)).await
     }
 
@@ -33,18 +24,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn pools(&self, query: &PageQuery) -> Result<Page<PoolView>, ClientError> {
-        self.page(routes::POOLS, query).await
-    }
-
-    /// Like [`Client::pools`], with each pool's backoff and number of tenants.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn pools_extended(
-        &self,
-        query: &PageQuery,
-    ) -> Result<Page<ExtendedPool>, ClientError> {
+    pub async fn list_pools(&self, query: &PageQuery) -> Result<Page<Pool>, ClientError> {
         self.page(routes::POOLS, query).await
     }
 
@@ -52,18 +32,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn windows(&self, query: &PageQuery) -> Result<Page<WindowView>, ClientError> {
-        self.page(routes::WINDOWS, query).await
-    }
-
-    /// Like [`Client::windows`], with each window's backoff.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn windows_extended(
-        &self,
-        query: &PageQuery,
-    ) -> Result<Page<ExtendedWindow>, ClientError> {
+    pub async fn list_windows(&self, query: &PageQuery) -> Result<Page<Window>, ClientError> {
         self.page(routes::WINDOWS, query).await
     }
 
@@ -71,15 +40,7 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_window`.
-    pub async fn window(&self, id: &str) -> Result<WindowView, ClientError> {
-        self.get(routes::path(routes::WINDOW, id)).await
-    }
-
-    /// Like [`Client::window`], with the window's backoff.
-    ///
-    /// # Errors
-    /// As [`Client::window`].
-    pub async fn window_extended(&self, id: &str) -> Result<ExtendedWindow, ClientError> {
+    pub async fn get_window(&self, id: &str) -> Result<Window, ClientError> {
         self.get(routes::path(routes::WINDOW, id)).await
     }
 

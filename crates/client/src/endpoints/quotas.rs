@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, Problem, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
 use fermata_api::routes;
@@ -80,12 +80,10 @@ impl Client {
     pub async fn take(&self, key: &str, take: &TakeRequest) -> Result<Take, ClientError> {
         let response = self.post(routes::path(routes::RATE_TAKE, key), take).await;
         match self.explain_old_nodes(2, response).await {
-            Err(ClientError::Refused(problem)) if problem.code == ErrorCode::RateLimited => {
-                Ok(Take::Denied {
-                    retry_after: problem.retry_after_ms.map(Duration::from_millis),
-                    problem,
-                })
-            }
+            Err(error) if error.code() == Some(ErrorCode::RateLimited) => Ok(Take::Denied {
+                retry_after: error.retry_after(),
+                problem: Box::new((*error.into_problem()?).into()),
+            }),
             response => response.map(Take::Granted),
         }
     }
@@ -110,6 +108,15 @@ impl Take {
     #[must_use]
     pub fn is_granted(&self) -> bool {
         matches!(self, Self::Granted(_))
+    }
+
+    /// Returns a copy of the cluster's explanation of a denial.
+    #[must_use]
+    pub fn problem(&self) -> Option<ProblemDetails> {
+        match self {
+            Self::Granted(_) => None,
+            Self::Denied { problem, .. } => Some(Problem::clone(problem).into()),
+        }
     }
 
     /// Returns the earliest time to try again after a denial, if there is one.

@@ -31,7 +31,7 @@ impl Client {
         match stored.value::<T>() {
             Ok(_) => {}
             // There is nothing to erase, and the server reports the conflict.
-            Err(ClientError::Refused(problem)) if problem.code.status() == 404 => return Ok(None),
+            Err(error) if error.code().is_some_and(|code| code.status() == 404) => return Ok(None),
             Err(error) => return Err(error),
         }
         match serde_json::from_slice::<T>(&stored.body) {

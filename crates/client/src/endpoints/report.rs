@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 
 use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, ID_BYTES_MAX, KEY_BYTES_MAX};
 use fermata_api::excerpt::excerpt;
-use fermata_api::extended::ExtendedCompletion;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
+use fermata_api::servers::CompletedAttempt;
 use serde::{Deserialize, Deserializer, Serialize};
 use tracing::warn;
 
 /// What an attempt actually cost, and whether a vendor throttled it.
 ///
-/// Pass it to [`Permit::complete_with_report`](crate::Permit::complete_with_report) or
+/// Pass it to [`FinishBuilder::report`](crate::FinishBuilder::report) or
 /// [`Run::report`](crate::worker::Run::report). Numbers are clamped to the API's ranges. Whatever
 /// the cluster cannot accept is logged and left out, so the completion is never lost.
 ///
@@ -111,7 +111,7 @@ fn any_throttle<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Thr
     }))
 }
 
-pub(crate) fn has_report(completion: &ExtendedCompletion) -> bool {
+pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
     !completion.cost.is_empty() || completion.throttled.is_some()
 }
 

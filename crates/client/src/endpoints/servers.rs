@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use fermata_api::extended::{ExtendedPollAnswer, ExtendedPollRequest};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
-use fermata_api::servers::{LeaveRequest, PollAnswer, PollRequest, ServerBody, ServerView};
+use fermata_api::servers::{LeaveRequest, PollResponse, ServerBody, ServerView, WorkerPoll};
 use fermata_api::trace::PollTraces;
 use http::Method;
 
-use super::report::has_report;
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
@@ -59,34 +57,29 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_server` and `superseded`.
-    pub async fn poll_once(
+    pub async fn poll(
         &self,
         server: &str,
-        poll: &PollRequest,
+        poll: &WorkerPoll,
         answer_timeout: Duration,
-    ) -> Result<PollAnswer, ClientError> {
-        let poll = poll.clone().into();
+    ) -> Result<PollResponse, ClientError> {
         let (answer, _) = self.poll_with_traces(server, poll, answer_timeout).await?;
-        Ok(answer.into_base())
+        Ok(answer)
     }
 
-    /// Like [`Client::poll_once`], with reports and the trace contexts of the confirmed jobs.
+    /// Like [`Client::poll`], with the trace contexts of the confirmed jobs.
     pub(crate) async fn poll_with_traces(
         &self,
         server: &str,
-        poll: ExtendedPollRequest,
+        poll: &WorkerPoll,
         answer_timeout: Duration,
-    ) -> Result<(ExtendedPollAnswer, PollTraces), ClientError> {
+    ) -> Result<(PollResponse, PollTraces), ClientError> {
         let hold = Duration::from_millis(poll.wait_ms.unwrap_or(0));
         let confirms_nothing = poll.started.is_empty();
         let call = ApiRequest::new(Method::POST, routes::path(routes::SERVER_POLL, server))
             .long_poll(hold)
-            .unlimited();
-        // The extended type writes its fields in another order than released clients do.
-        let call = match poll.completed.iter().any(has_report) {
-            true => call.json(&poll)?,
-            false => call.json(&poll.into_base())?,
-        };
+            .unlimited()
+            .json(poll)?;
         let response = self.send_once(&call, answer_timeout).await?;
         // Decoded separately, because `flatten` cannot keep the raw bytes of job parameters.
         let traces = match confirms_nothing {

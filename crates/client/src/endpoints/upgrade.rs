@@ -2,7 +2,7 @@
 
 use fermata_api::audit::{AuditEntry, AuditQuery};
 use fermata_api::cluster::{FormatView, NodeView, UpgradeRequest};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 
@@ -72,7 +72,6 @@ impl Client {
             cluster.format,
             blockers.join("; ")
         );
-        let problem = Problem::new(ErrorCode::MembershipConflict, detail);
-        Err(ClientError::Refused(Box::new(problem)))
+        Err(ProblemDetails::new(ErrorCode::MembershipConflict, detail).into())
     }
 }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fermata_api::extended::ExtendedCompletedRequest;
-use fermata_api::jobs::{CompletedRequest, JobState, JobView};
+use fermata_api::jobs::{CompletionReport, Job, JobState};
 use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::Throttled;
@@ -17,16 +16,13 @@ use crate::transport::Client;
 
 /// Builds the completion of the job's current attempt.
 pub(super) fn completion(
-    job: &JobView,
+    job: &Job,
     code: i32,
     description: Option<String>,
     report: Report,
-) -> ExtendedCompletedRequest {
-    let mut completed = ExtendedCompletedRequest::from(CompletedRequest {
-        attempt: job.attempt,
-        code,
-        description: description.map(tail),
-    });
+) -> CompletionReport {
+    let mut completed = CompletionReport::new(job.attempt, code);
+    completed.description = description.map(tail);
     let report = report.sanitized(&job.id);
     completed.cost = report.cost;
     completed.throttled = report.throttled;
@@ -34,30 +30,27 @@ pub(super) fn completion(
 }
 
 /// The result of an attempt that was confirmed but never ran.
-pub(super) fn withdrawn(attempt: u32) -> CompletedRequest {
-    CompletedRequest {
-        attempt,
-        code: CODE_WITHDRAWN,
-        description: Some("withdrawn before it ran".to_owned()),
-    }
+pub(super) fn withdrawn(attempt: u32) -> CompletionReport {
+    let mut completed = CompletionReport::new(attempt, CODE_WITHDRAWN);
+    completed.description = Some("withdrawn before it ran".to_owned());
+    completed
 }
 
 /// Completes an attempt, and leaves no further one waiting.
 pub(super) async fn end(
     client: &Client,
-    job: &JobView,
-    completed: ExtendedCompletedRequest,
-) -> Result<JobView, ClientError> {
+    job: &Job,
+    completed: CompletionReport,
+) -> Result<Job, ClientError> {
     cancel_next_attempt(client, send(client, job, completed).await?).await
 }
 
 /// Cancels a job that was requeued (S49, S67), since no one would execute its next attempt.
-pub(super) async fn cancel_next_attempt(
-    client: &Client,
-    job: JobView,
-) -> Result<JobView, ClientError> {
+pub(super) async fn cancel_next_attempt(client: &Client, job: Job) -> Result<Job, ClientError> {
     match job.state {
-        JobState::Delayed | JobState::Queued | JobState::Starting => client.cancel(&job.id).await,
+        JobState::Delayed | JobState::Queued | JobState::Starting => {
+            client.cancel_job(&job.id).await
+        }
         JobState::Active | JobState::Complete | JobState::Aborted => Ok(job),
     }
 }
@@ -65,33 +58,32 @@ pub(super) async fn cancel_next_attempt(
 /// Completes an attempt with as much of its report as the cluster accepts.
 pub(super) async fn send(
     client: &Client,
-    job: &JobView,
-    mut completed: ExtendedCompletedRequest,
-) -> Result<JobView, ClientError> {
+    job: &Job,
+    mut completed: CompletionReport,
+) -> Result<Job, ClientError> {
     loop {
-        let problem = match client.completed_extended(&job.id, &completed).await {
-            Err(ClientError::Refused(problem)) => problem,
-            ended => return Ok(ended?.into_base()),
+        let problem = match client.send_completion(&job.id, &completed).await {
+            Ok(job) => return Ok(job),
+            Err(error) => error.into_problem()?,
         };
         // The retry of a throttled completion finds the job requeued by the first request.
         if problem.code == ErrorCode::StaleAttempt
             && completed.throttled.is_some()
-            && let Ok(now) = client.job(&job.id).await
+            && let Ok(now) = client.get_job(&job.id).await
             && now.launch_number == job.launch_number
         {
             return Ok(now);
         }
-        let ExtendedCompletedRequest {
-            base,
+        let CompletionReport {
+            code,
             cost,
             throttled,
             ..
         } = &mut completed;
         let is_reduced = may_reject_report(problem.code)
-            && (drop_unused_windows(job, cost, throttled)
-                || reduce(cost, throttled, &mut base.code));
+            && (drop_unused_windows(job, cost, throttled) || reduce(cost, throttled, code));
         if !is_reduced {
-            return Err(ClientError::Refused(problem));
+            return Err(problem.into());
         }
         warn!(job = job.id, %problem, "the cluster rejected a report; resending the completion");
     }
@@ -99,7 +91,7 @@ pub(super) async fn send(
 
 /// Removes the windows that the job does not use from a report. Returns whether there were any.
 fn drop_unused_windows(
-    job: &JobView,
+    job: &Job,
     cost: &mut BTreeMap<String, u64>,
     throttled: &mut Option<Throttled>,
 ) -> bool {

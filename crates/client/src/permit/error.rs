@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use fermata_api::jobs::{JobState, JobView};
+use fermata_api::jobs::{Job, JobState};
 use fermata_api::pools::Override;
-use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::why::{GateKind, WhyView};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::why::{Explanation, GateDetail};
 use thiserror::Error;
 
 use crate::error::ClientError;
@@ -14,15 +14,15 @@ use crate::error::ClientError;
 /// ended.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum PermitError {
+pub enum AcquireError {
     /// A limit rejected the job and does not allow waiting (S16).
     #[error("not permitted: {0}")]
-    NotPermitted(Box<Problem>),
-    /// It would have had to wait ([`crate::PermitOptions::gives_up_queued`]).
+    NotPermitted(Box<ProblemDetails>),
+    /// It would have had to wait ([`crate::PermitBuilder::fail_if_queued`]).
     #[error("not permitted immediately{}", waits_for("it would wait", .0.as_deref()))]
     Queued(
         /// What blocked the job, if the cluster reported it in time.
-        Option<Box<WhyView>>,
+        Option<Box<Explanation>>,
     ),
     /// The wait timed out.
     #[error("not permitted within {wait:?}{}", waits_for("it waited", why.as_deref()))]
@@ -30,7 +30,7 @@ pub enum PermitError {
         /// The configured wait.
         wait: Duration,
         /// What blocked the job, if the cluster reported it in time.
-        why: Option<Box<WhyView>>,
+        why: Option<Box<Explanation>>,
     },
     /// The cluster was unreachable for the client's deadline or until the wait ended.
     #[error("the cluster could not be reached for {waited:.1?}{}", last(cause.as_ref()))]
@@ -43,10 +43,10 @@ pub enum PermitError {
     /// The job ended while waiting, for example by cancellation, or the request's id belongs to a
     /// job that had already ended.
     #[error("no permit: job \"{}\" {}", .0.id, ended(.0))]
-    Ended(Box<JobView>),
+    Ended(Box<Job>),
     /// The request is invalid or refers to something that does not exist.
     #[error("{0}")]
-    Refused(Box<Problem>),
+    Refused(Box<ProblemDetails>),
     /// The request cannot be sent, the response cannot be decoded, the API key was rejected, or the
     /// cluster's certificates cannot be verified.
     #[error(transparent)]
@@ -59,20 +59,20 @@ pub enum PermitError {
     ShutDown,
 }
 
-fn last(error: Option<&ClientError>) -> String {
+pub(crate) fn last(error: Option<&ClientError>) -> String {
     let cause = error.and_then(ClientError::cause);
     cause.map_or_else(String::new, |cause| format!("; last error: {cause}"))
 }
 
 /// Describes the first blocking gate and the queue position.
-fn waits_for(it_waits: &str, why: Option<&WhyView>) -> String {
+pub(crate) fn waits_for(it_waits: &str, why: Option<&Explanation>) -> String {
     let Some(why) = why else {
         return String::new();
     };
     let pool = why.pool.as_deref().unwrap_or("its pool");
     let gate = why.gates.iter().find(|gate| !gate.open);
     let gate = gate.map(|gate| match &gate.what {
-        GateKind::Slot {
+        GateDetail::Slot {
             running,
             amount,
             r#override,
@@ -83,13 +83,13 @@ fn waits_for(it_waits: &str, why: Option<&WhyView>) -> String {
             format!("for a slot in {pool} ({running}{amount} running){overridden}")
         }
         // Only a backoff gives a rate gate to a job without a rate.
-        GateKind::Rate {
+        GateDetail::Rate {
             id,
             max: 0,
             r#override: None,
             ..
         } => format!("for the backoff of {id}"),
-        GateKind::Rate {
+        GateDetail::Rate {
             id,
             max,
             r#override,
@@ -98,7 +98,8 @@ fn waits_for(it_waits: &str, why: Option<&WhyView>) -> String {
             let overridden = overridden(r#override.as_ref());
             format!("for the rate limit of {id} ({max} per window){overridden}")
         }
-        GateKind::Server { .. } => "for a server".to_owned(),
+        GateDetail::Server { .. } => "for a server".to_owned(),
+        _ => format!("for a limit of {pool}"),
     });
     let ahead = why.position.filter(|position| *position > 0);
     let ahead = ahead.map(|ahead| format!("with {ahead} ahead in the queue of {pool}"));
@@ -115,7 +116,7 @@ fn overridden(it: Option<&Override>) -> String {
 }
 
 /// Describes how the job ended, using the API's reason codes.
-fn ended(job: &JobView) -> String {
+pub(crate) fn ended(job: &Job) -> String {
     let reason = job.reason.map(serde_json::to_value);
     match (reason, job.code) {
         (Some(Ok(serde_json::Value::String(reason))), _) => format!("was aborted: {reason}"),
@@ -131,9 +132,9 @@ fn ended(job: &JobView) -> String {
     }
 }
 
-impl PermitError {
+impl AcquireError {
     /// Classifies a rejected launch.
-    pub(super) fn refused(problem: Box<Problem>) -> Self {
+    pub(super) fn refused(problem: Box<ProblemDetails>) -> Self {
         match problem.code {
             ErrorCode::RateLimited
             | ErrorCode::ConcurrencyLimited

@@ -77,8 +77,12 @@ impl Renewal {
                     });
                 }
                 // Another cluster at the same address cannot revoke the lease.
-                Err(ClientError::Refused(problem)) if problem.code != ErrorCode::WrongCluster => {
-                    return ClientError::Refused(problem);
+                Err(error)
+                    if error
+                        .code()
+                        .is_some_and(|code| code != ErrorCode::WrongCluster) =>
+                {
+                    return error;
                 }
                 Err(error) if denials.record(&error) => return error,
                 Err(error) => {

@@ -9,14 +9,14 @@
 //! After a throttle, a new task takes the job over and begins at `wait`.
 
 use std::future::Future;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, LIMITS_MAX};
-use fermata_api::extended::{ExtendedCompletedRequest, ExtendedJob, ExtendedLaunch};
-use fermata_api::jobs::{AbortReason, Executor, JobState, JobView, Wait};
+use fermata_api::jobs::{AbortReason, CompletionReport, Executor, Job, JobState, Launch, Wait};
 use fermata_api::limits::{Limit, RetryLimit};
-use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::why::WhyView;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::why::Explanation;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -25,10 +25,11 @@ use uuid::Uuid;
 
 use super::completion::{end, withdrawn};
 use super::renewal::Renewal;
-use super::{Permit, PermitError, PermitOptions, PermitStop};
+use super::{AcquireError, Permit, PermitOptions, PermitStop};
 use crate::error::{Cause, ClientError};
 use crate::notify;
 use crate::transport::Client;
+use crate::transport::request::seconds_rounded_up;
 
 /// The duration of each long poll for the start.
 const HOLD: Duration = Duration::from_secs(10);
@@ -44,21 +45,21 @@ const LEASE_MAX: Duration = Duration::from_secs(DURATION_S_MAX);
 /// The stop margin is at most the lease divided by this.
 const STOP_SHARE: u32 = 3;
 
-type Grant = oneshot::Sender<Result<Permit, PermitError>>;
+type Grant = oneshot::Sender<Result<Permit, AcquireError>>;
 
 /// The caller's end of a running [`PermitTask`]. Dropping it withdraws the job.
 #[derive(Debug)]
 pub(super) struct PendingPermit {
-    granted: oneshot::Receiver<Result<Permit, PermitError>>,
+    granted: oneshot::Receiver<Result<Permit, AcquireError>>,
     give_up: oneshot::Sender<()>,
 }
 
 /// Acquires a permit.
 pub(super) struct PermitTask {
     client: Client,
-    launch: ExtendedLaunch,
+    launch: Launch,
     /// A job to wait for instead of launching one, and when its last renewal was sent.
-    requeued: Option<(JobView, Instant)>,
+    requeued: Option<(Job, Instant)>,
     /// Whether the caller chose the id, in which case it must not be replaced.
     has_own_id: bool,
     options: PermitOptions,
@@ -67,7 +68,7 @@ pub(super) struct PermitTask {
     /// The id of a job that may exist in the cluster.
     pending: Option<String>,
     /// The launch in flight, if any. A cancellation must wait for it, or it would find no job.
-    launching: JoinSet<Result<ExtendedJob, ClientError>>,
+    launching: JoinSet<Result<Job, ClientError>>,
     /// Whether any node has responded.
     has_responded: bool,
     /// The error of the last request, if it failed.
@@ -77,7 +78,7 @@ pub(super) struct PermitTask {
 /// Renews an acquired permit.
 struct HeldPermit {
     client: Client,
-    job: JobView,
+    job: Job,
     renewal: Renewal,
     options: PermitOptions,
     lease: Duration,
@@ -86,8 +87,8 @@ struct HeldPermit {
 
 /// The result of waiting for a start.
 enum WaitOutcome {
-    Confirmed(JobView),
-    Ended(JobView),
+    Confirmed(Job),
+    Ended(Job),
     /// The job no longer exists.
     Forgotten,
 }
@@ -103,7 +104,7 @@ impl PendingPermit {
     pub(super) async fn wait(
         mut self,
         given_up: impl Future<Output = ()>,
-    ) -> Result<Permit, PermitError> {
+    ) -> Result<Permit, AcquireError> {
         let got = tokio::select! {
             got = &mut self.granted => got,
             () = given_up => {
@@ -112,17 +113,17 @@ impl PendingPermit {
                 self.granted.await
             }
         };
-        let mut permit = got.unwrap_or(Err(PermitError::ShutDown))?;
-        // The caller owns the permit now, so a drop no longer means that it never ran.
+        let mut permit = got.unwrap_or(Err(AcquireError::ShutDown))?;
+        // The caller owns the permit now, so a drop does not mean that it never ran.
         permit.ending = None;
         Ok(permit)
     }
 }
 
 impl PermitTask {
-    pub(super) fn new(client: Client, mut launch: ExtendedLaunch, options: PermitOptions) -> Self {
+    pub(super) fn new(client: Client, mut launch: Launch, options: PermitOptions) -> Self {
         let lease = options.lease.clamp(LEASE_MIN, LEASE_MAX);
-        let lease_s = lease.as_secs() + u64::from(lease.subsec_nanos() != 0);
+        let lease_s = seconds_rounded_up(lease);
         // Disable inherited retries: no one would execute another attempt.
         let limits = &mut launch.limits;
         limits.retain(|limit| !matches!(limit, Limit::Retry(_)));
@@ -149,7 +150,7 @@ impl PermitTask {
     /// Waits for the next attempt of a requeued job, whose last renewal was sent at `renewed`.
     pub(super) fn resume(
         client: Client,
-        job: JobView,
+        job: Job,
         renewed: Instant,
         options: PermitOptions,
     ) -> Self {
@@ -159,15 +160,15 @@ impl PermitTask {
             has_responded: true,
             pending: Some(job.id.clone()),
             requeued: Some((job, renewed)),
-            ..Self::new(client, ExtendedLaunch::default(), options)
+            ..Self::new(client, Launch::default(), options)
         }
     }
 
     async fn run(mut self, mut grant: Grant, given_up: oneshot::Receiver<()>) {
         let got = tokio::select! {
             got = self.get() => got,
-            Ok(()) = given_up => Err(PermitError::GivenUp),
-            () = grant.closed() => Err(PermitError::ShutDown),
+            Ok(()) = given_up => Err(AcquireError::GivenUp),
+            () = grant.closed() => Err(AcquireError::ShutDown),
         };
         match got {
             Ok(held) => held.run(grant).await,
@@ -175,7 +176,7 @@ impl PermitTask {
                 // Do not make a timed-out caller wait for unresponsive nodes.
                 let is_late = matches!(
                     error,
-                    PermitError::TimedOut { .. } | PermitError::Unreachable { .. }
+                    AcquireError::TimedOut { .. } | AcquireError::Unreachable { .. }
                 );
                 let time = if is_late {
                     WITHDRAW_LATE_MAX
@@ -193,7 +194,7 @@ impl PermitTask {
         }
     }
 
-    async fn get(&mut self) -> Result<HeldPermit, PermitError> {
+    async fn get(&mut self) -> Result<HeldPermit, AcquireError> {
         let Some(wait) = self.options.wait else {
             return self.acquire().await;
         };
@@ -205,19 +206,19 @@ impl PermitTask {
             Ok(got) => got,
             Err(_) if self.has_responded && self.failure.is_none() => {
                 let why = self.why().await.map(Box::new);
-                Err(PermitError::TimedOut { wait, why })
+                Err(AcquireError::TimedOut { wait, why })
             }
             Err(_) => Err(self.unreachable()),
         }
     }
 
     /// Asks why the job is blocked, with a short timeout.
-    async fn why(&self) -> Option<WhyView> {
-        let why = self.client.why(self.pending.as_ref()?);
+    async fn why(&self) -> Option<Explanation> {
+        let why = self.client.explain_job(self.pending.as_ref()?);
         timeout(WHY_MAX, why).await.ok()?.ok()
     }
 
-    async fn acquire(&mut self) -> Result<HeldPermit, PermitError> {
+    async fn acquire(&mut self) -> Result<HeldPermit, AcquireError> {
         loop {
             let (job, sent) = match self.requeued.take() {
                 Some(requeued) => requeued,
@@ -226,12 +227,12 @@ impl PermitTask {
             let renewal = Renewal::new(self.client.clone(), job.id.clone(), self.lease, sent);
             let waited = tokio::select! {
                 waited = self.confirmed(job, &renewal) => waited?,
-                error = renewal.run(None) => match error {
-                    ClientError::Refused(problem) => match problem.job {
+                error = renewal.run(None) => match error.into_problem() {
+                    Ok(problem) => match problem.job {
                         Some(job) => WaitOutcome::Ended(*job),
                         None => WaitOutcome::Forgotten,
                     },
-                    denial => return Err(PermitError::Client(denial)),
+                    Err(denial) => return Err(AcquireError::Client(denial)),
                 },
             };
             match waited {
@@ -253,23 +254,22 @@ impl PermitTask {
 
     /// Launches the job, retrying with the same id. Also returns when the first attempt was sent,
     /// because retries do not renew the lease.
-    async fn launched(&mut self) -> Result<(JobView, Instant), PermitError> {
+    async fn launched(&mut self) -> Result<(Job, Instant), AcquireError> {
         let new_id = || Uuid::now_v7().to_string();
         let id = self.launch.id.get_or_insert_with(new_id).clone();
         let sent = Instant::now();
         let mut is_unknown = false;
         loop {
             self.pending = Some(id.clone());
-            let (client, launch) = (self.client.clone(), self.launch.clone());
-            self.launching
-                .spawn(async move { client.launch_extended(launch).await });
+            let launch = self.client.submit_launch(self.launch.clone());
+            self.launching.spawn(launch.send());
             let Some(Ok(launched)) = self.launching.join_next().await else {
-                return Err(PermitError::ShutDown);
+                return Err(AcquireError::ShutDown);
             };
             match launched {
                 Ok(job) => {
                     self.on_response();
-                    return Ok((job.into_base(), sent));
+                    return Ok((job, sent));
                 }
                 Err(error) => {
                     is_unknown |= matches!(error, ClientError::Unknown { .. });
@@ -286,14 +286,14 @@ impl PermitTask {
     /// lease.
     async fn confirmed(
         &mut self,
-        mut job: JobView,
+        mut job: Job,
         renewal: &Renewal,
-    ) -> Result<WaitOutcome, PermitError> {
+    ) -> Result<WaitOutcome, AcquireError> {
         loop {
             job = match job.state {
                 JobState::Complete | JobState::Aborted => return Ok(WaitOutcome::Ended(job)),
                 JobState::Queued | JobState::Delayed if self.options.gives_up_queued => {
-                    return Err(PermitError::Queued(self.why().await.map(Box::new)));
+                    return Err(AcquireError::Queued(self.why().await.map(Box::new)));
                 }
                 JobState::Starting | JobState::Active
                     if self.confirm(&job.id, job.attempt).await? =>
@@ -316,9 +316,10 @@ impl PermitTask {
     }
 
     /// Long-polls for the start. Returns `None` if the job no longer exists.
-    async fn wait_for_start(&mut self, id: &str) -> Result<Option<JobView>, PermitError> {
+    async fn wait_for_start(&mut self, id: &str) -> Result<Option<Job>, AcquireError> {
         loop {
-            match self.client.job_and_wait(id, Wait::Start, HOLD).await {
+            let wait = self.client.wait_for_job(id, Wait::Start);
+            match wait.timeout(HOLD).send().await {
                 Ok(job) => {
                     self.on_response();
                     return Ok(Some(job));
@@ -330,9 +331,9 @@ impl PermitTask {
     }
 
     /// Confirms an attempt. Returns false if it must not run and the job needs to be read again.
-    async fn confirm(&mut self, id: &str, attempt: u32) -> Result<bool, PermitError> {
+    async fn confirm(&mut self, id: &str, attempt: u32) -> Result<bool, AcquireError> {
         loop {
-            match self.client.started(id, attempt).await {
+            match self.client.confirm_job(id, attempt).await {
                 Ok(answer) => {
                     self.on_response();
                     return Ok(answer.state == JobState::Active && answer.attempt == attempt);
@@ -353,7 +354,7 @@ impl PermitTask {
 
     /// Handles a job that ended while waiting. Relaunches it if this process was unresponsive for
     /// too long.
-    fn relaunch_after(&mut self, job: JobView) -> Result<(), PermitError> {
+    fn relaunch_after(&mut self, job: Job) -> Result<(), AcquireError> {
         let was_absent = matches!(
             job.reason,
             Some(AbortReason::LeaseExpired | AbortReason::StartTimeout)
@@ -362,15 +363,15 @@ impl PermitTask {
             return self.relaunch();
         }
         self.pending = None;
-        Err(PermitError::Ended(Box::new(job)))
+        Err(AcquireError::Ended(Box::new(job)))
     }
 
-    fn relaunch(&mut self) -> Result<(), PermitError> {
+    fn relaunch(&mut self) -> Result<(), AcquireError> {
         let lost = self.pending.take().unwrap_or_default();
         if self.has_own_id {
             let detail = format!("job \"{lost}\" not found");
-            let problem = Problem::new(ErrorCode::UnknownJob, detail);
-            return Err(PermitError::Refused(Box::new(problem)));
+            let problem = ProblemDetails::new(ErrorCode::UnknownJob, detail);
+            return Err(AcquireError::Refused(Box::new(problem)));
         }
         warn!(
             job = lost,
@@ -388,14 +389,14 @@ impl PermitTask {
     }
 
     /// Records a failed request. Returns `Ok` if it should be retried.
-    fn failed(&mut self, error: ClientError) -> Result<(), PermitError> {
+    fn failed(&mut self, error: ClientError) -> Result<(), AcquireError> {
         match error {
             // The client's own connections are busy, which is not a cluster failure.
             ClientError::Unavailable {
                 cause: Cause::Busy, ..
             } => Ok(()),
             // A wrong CA is no outage: the caller must neither wait forever nor run unlimited.
-            error if error.is_tls() && !self.has_responded => Err(PermitError::Client(error)),
+            error if error.is_tls() && !self.has_responded => Err(AcquireError::Client(error)),
             error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. }) => {
                 if self.failure.is_none() && !self.options.gives_up_unreachable {
                     warn!(%error, "cannot reach the cluster; retrying");
@@ -406,16 +407,16 @@ impl PermitTask {
                 }
                 Ok(())
             }
-            ClientError::Refused(problem) => {
+            error => {
+                let problem = error.into_problem().map_err(AcquireError::Client)?;
                 self.pending = None;
-                Err(PermitError::refused(problem))
+                Err(AcquireError::refused(problem))
             }
-            error => Err(PermitError::Client(error)),
         }
     }
 
-    fn unreachable(&mut self) -> PermitError {
-        PermitError::Unreachable {
+    fn unreachable(&mut self) -> AcquireError {
+        AcquireError::Unreachable {
             waited: self.begun.elapsed(),
             cause: self.failure.take(),
         }
@@ -431,18 +432,20 @@ impl PermitTask {
             return;
         };
         let withdrawn = async {
-            if let Some(Ok(Err(refused @ ClientError::Refused(_)))) =
-                self.launching.join_next().await
+            if let Some(Ok(Err(error))) = self.launching.join_next().await
+                && error.is_refused()
             {
                 // Any job with this id belongs to someone else.
-                return Err(refused);
+                return Err(error);
             }
-            let job = self.client.cancel(&id).await?;
+            let job = self.client.cancel_job(&id).await?;
             if job.state != JobState::Active {
                 return Ok(job);
             }
             // The job was confirmed in the meantime and keeps its slot until it is completed.
-            self.client.completed(&id, &withdrawn(job.attempt)).await
+            self.client
+                .send_completion(&id, &withdrawn(job.attempt))
+                .await
         };
         if let Ok(Err(error)) = timeout(WITHDRAW_MAX, withdrawn).await {
             debug!(%error, job = id, "cannot withdraw the job");
@@ -458,11 +461,12 @@ impl HeldPermit {
         let permit = Permit {
             client: self.client.clone(),
             job: self.job.clone(),
+            released_job: OnceLock::new(),
             options: self.options,
             lease: self.lease,
             status: self.renewal.status(),
             stop: told,
-            ending: Some(withdrawn(self.job.attempt).into()),
+            ending: Some(withdrawn(self.job.attempt)),
             release: Some(release),
         };
         // If the caller is gone, the permit is dropped and thereby released.
@@ -478,9 +482,9 @@ impl HeldPermit {
 
     async fn keep(
         &self,
-        mut released: oneshot::Receiver<ExtendedCompletedRequest>,
+        mut released: oneshot::Receiver<CompletionReport>,
         stop: &watch::Sender<Option<PermitStop>>,
-    ) -> Result<ExtendedCompletedRequest, oneshot::error::RecvError> {
+    ) -> Result<CompletionReport, oneshot::error::RecvError> {
         let mut status = self.renewal.status();
         let mut renewing = std::pin::pin!(self.renewal.run(Some(self.job.attempt)));
         let mut is_denied = false;
@@ -505,7 +509,7 @@ impl HeldPermit {
                 }
                 problem = &mut renewing, if !is_denied && told < Some(PermitStop::Lost) => {
                     // The holder's own completion may still be in flight.
-                    if !matches!(&problem, ClientError::Refused(it) if is_own_end(it)) {
+                    if !is_own_end(&problem) {
                         warn!(job = self.job.id, %problem, "permit lost");
                     }
                     // The lease outlives a revoked key, which leaves time to stop gracefully.
@@ -522,12 +526,12 @@ impl HeldPermit {
 
 /// Whether a renewal failed because the holder completed the job. Only the holder can complete it,
 /// and a job that is asked to stop stays active until then.
-fn is_own_end(refused: &Problem) -> bool {
+fn is_own_end(error: &ClientError) -> bool {
     // The holder's throttle requeued the job.
-    if refused.code == ErrorCode::StaleAttempt {
+    if error.code() == Some(ErrorCode::StaleAttempt) {
         return true;
     }
-    let job = refused.job.as_ref().filter(|job| job.state.is_final());
+    let job = error.job().filter(|job| job.state.is_final());
     job.is_some_and(|job| {
         job.state == JobState::Complete
             || matches!(

@@ -7,18 +7,19 @@
 
 use fermata_api::cluster::{Role, Warning, WarningCode};
 use fermata_api::events::{Algorithm, EventType, Node, OnFailure, ResolveLimits};
-use fermata_api::extended::ExtendedGate;
 use fermata_api::jobs::{AbortReason, Executor, JobState};
 use fermata_api::limits::{Align, Limit, Mode, SourcedLimit};
-use fermata_api::pools::{Gate, Override, RateInForce, WindowView};
+use fermata_api::pools::{Gate, Override, RateInForce, Window};
 use fermata_api::problem::{ErrorCode, RetryWith};
 use fermata_api::servers::StopReason;
 use fermata_api::settings::UniversalLimits;
+use fermata_api::why::GateStatus;
 use serde_json::Result;
 use serde_json::value::RawValue;
 
 use super::object::Object;
 
+/// Selects by the serde name of a type, which is its name in the OpenAPI document.
 pub(super) fn apply(object: &mut Object) -> Result<()> {
     match object.name {
         "Problem" => problem(object)?,
@@ -48,7 +49,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
         }
         "PoolView" => {
             object.optional::<Gate>("waits_for")?;
-            object.optional::<WindowView>("window")?;
+            object.optional::<Window>("window")?;
         }
         "TenantView" => object.optional::<Gate>("waits_for")?,
         "LimitsInForce" => object.optional::<RateInForce>("rate")?,
@@ -126,7 +127,7 @@ fn limit(limit: &mut Object) {
         .retain(|key, _| key == "type" || key == "enabled" || known.contains(&key.as_str()));
 }
 
-fn gate(json: &RawValue) -> Result<ExtendedGate> {
+fn gate(json: &RawValue) -> Result<GateStatus> {
     let mut gate = Object::parse("GateView", json)?;
     // Other gates may use the same field names for something else.
     match gate.get::<String>("gate").as_deref() {
@@ -134,7 +135,7 @@ fn gate(json: &RawValue) -> Result<ExtendedGate> {
         Some("rate") => {
             gate.optional::<Override>("override")?;
             gate.optional::<Mode>("mode")?;
-            gate.optional::<WindowView>("window")?;
+            gate.optional::<Window>("window")?;
         }
         _ => {}
     }

@@ -10,7 +10,7 @@ mod object;
 
 use std::collections::BTreeMap;
 
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -44,7 +44,7 @@ fn decode_partial_page<T: DeserializeOwned>(json: &RawValue) -> Result<T> {
 }
 
 /// Decodes the body of an error response. `status` selects the fallback for an unknown code.
-pub(crate) fn decode_problem(status: StatusCode, body: &[u8]) -> Result<Problem> {
+pub(crate) fn decode_problem(status: StatusCode, body: &[u8]) -> Result<ProblemDetails> {
     serde_json::from_slice(body).or_else(|_| {
         let mut problem = Object::parse("Problem", serde_json::from_slice(body)?)?;
         problem.set("status", &status.as_u16())?;

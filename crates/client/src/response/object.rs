@@ -19,7 +19,7 @@ const WARNING_CHARS_MAX: usize = 512;
 const UNKNOWN_VARIANT: &str = "unknown variant `";
 
 pub(super) struct Object {
-    /// The name of the Rust type that it is decoded into.
+    /// The serde name of the type that it is decoded into.
     pub(super) name: &'static str,
     pub(super) fields: BTreeMap<String, Box<RawValue>>,
 }

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_failover_restarts_the_count_but_a_dead_node_does_not() {
+    async fn failover_resets_denial_timer_but_dead_node_does_not() {
         let denial = ClientError::Unauthenticated {
             detail: String::new(),
         };

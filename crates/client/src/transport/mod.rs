@@ -12,12 +12,13 @@ pub(crate) mod request;
 mod trace;
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fermata_api::headers as names;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_tls::Connector;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -141,16 +142,14 @@ impl ApiResponse {
     fn error(&self) -> ClientError {
         match decode_problem(self.status, &self.body) {
             // An unknown code keeps its fallback and fields, since it may not be about the key.
-            Ok(problem) if exact_code(&self.body).is_err() => {
-                ClientError::Refused(Box::new(problem))
-            }
-            Ok(Problem { detail, .. }) if self.is_unauthenticated() => {
+            Ok(problem) if exact_code(&self.body).is_err() => problem.into(),
+            Ok(ProblemDetails { detail, .. }) if self.is_unauthenticated() => {
                 ClientError::Unauthenticated { detail }
             }
-            Ok(Problem { detail, .. }) if self.status == StatusCode::FORBIDDEN => {
+            Ok(ProblemDetails { detail, .. }) if self.status == StatusCode::FORBIDDEN => {
                 ClientError::Forbidden { detail }
             }
-            Ok(problem) => ClientError::Refused(Box::new(problem)),
+            Ok(problem) => problem.into(),
             Err(error) => self.unexpected(&error),
         }
     }
@@ -268,7 +267,17 @@ impl Client {
         Ok(answer)
     }
 
-    async fn attempt(
+    /// Boxed, so that the HTTP stack is not compiled again in each crate that awaits a request.
+    #[inline(never)]
+    fn attempt<'a>(
+        &'a self,
+        call: &'a ApiRequest,
+        ends: Deadlines,
+    ) -> Pin<Box<dyn Future<Output = Result<ApiResponse, AttemptError>> + Send + 'a>> {
+        Box::pin(self.run_attempt(call, ends))
+    }
+
+    async fn run_attempt(
         &self,
         call: &ApiRequest,
         ends: Deadlines,

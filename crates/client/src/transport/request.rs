@@ -170,3 +170,8 @@ pub(super) fn request(
 pub(crate) fn rounded_seconds(hold: Duration) -> u64 {
     (hold + Duration::from_millis(500)).as_secs()
 }
+
+pub(crate) fn seconds_rounded_up(time: Duration) -> u64 {
+    let fraction = u64::from(time.subsec_nanos() != 0);
+    time.as_secs().saturating_add(fraction)
+}

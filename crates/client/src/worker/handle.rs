@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use fermata_api::problem::Problem;
+use fermata_api::problem::{Problem, ProblemDetails};
 use thiserror::Error;
 use tokio::sync::watch;
 use tracing::info;
@@ -80,6 +80,19 @@ pub enum WorkerError {
     /// The polls cannot be sent.
     #[error("cannot send the poll: {0}")]
     Invalid(ClientError),
+}
+
+impl WorkerError {
+    /// Returns a copy of the error response if the cluster rejected a poll.
+    #[must_use]
+    pub fn problem(&self) -> Option<ProblemDetails> {
+        match self {
+            Self::Superseded(problem) | Self::Refused(problem) => {
+                Some(Problem::clone(problem).into())
+            }
+            Self::Denied(_) | Self::Invalid(_) => None,
+        }
+    }
 }
 
 /// A server's worker. Create it with [`Client::worker`] and start it with [`Worker::run`].

@@ -12,9 +12,8 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use fermata_api::bounds::{BODY_BYTES_MAX, POLL_ENTRIES_MAX};
-use fermata_api::extended::{ExtendedCompletion, ExtendedOffer};
 use fermata_api::jobs::LogPlace;
-use fermata_api::servers::{AttemptRef, Completion};
+use fermata_api::servers::{AttemptRef, CompletedAttempt, JobOffer};
 
 use super::run::Ending;
 use crate::description::tail;
@@ -39,7 +38,7 @@ pub(super) struct Ledger {
 
 enum AttemptState {
     Offered {
-        offer: Box<ExtendedOffer>,
+        offer: Box<JobOffer>,
         /// Whether the confirmation was sent, and so may have been accepted.
         is_sent: bool,
     },
@@ -47,13 +46,13 @@ enum AttemptState {
         /// Whether the completion still needs to be reported.
         is_reported: bool,
     },
-    Ended(ExtendedCompletion),
+    Ended(CompletedAttempt),
 }
 
 impl Ledger {
     /// Records offers and returns whether any was new. Drops duplicates and those that would not
     /// fit in a poll.
-    pub(super) fn offered(&mut self, offers: Vec<ExtendedOffer>) -> bool {
+    pub(super) fn offered(&mut self, offers: Vec<JobOffer>) -> bool {
         let mut room = HOLDS_BYTES_MAX.saturating_sub(self.attempts.keys().map(json_bytes).sum());
         let mut is_new = false;
         for offer in offers {
@@ -72,7 +71,7 @@ impl Ledger {
         is_new
     }
 
-    fn take(&mut self, attempt: AttemptRef, offer: ExtendedOffer) -> bool {
+    fn take(&mut self, attempt: AttemptRef, offer: JobOffer) -> bool {
         let latest = self.latest.get(&offer.job);
         let is_old = latest.is_some_and(|latest| offer.start_index <= *latest);
         // An earlier job with the same id and attempt number may still be unreported.
@@ -89,7 +88,7 @@ impl Ledger {
     }
 
     /// Marks the attempt as running and returns its offer, at most once.
-    pub(super) fn confirmed(&mut self, attempt: &AttemptRef) -> Option<ExtendedOffer> {
+    pub(super) fn confirmed(&mut self, attempt: &AttemptRef) -> Option<JobOffer> {
         let state = self.attempts.get_mut(attempt)?;
         let running = AttemptState::Running { is_reported: true };
         match std::mem::replace(state, running) {
@@ -104,12 +103,9 @@ impl Ledger {
     pub(super) fn ended(&mut self, attempt: &AttemptRef, ending: Ending, report: Report) {
         match self.attempts.get_mut(attempt) {
             Some(state @ AttemptState::Running { is_reported: true }) => {
-                let mut completion = ExtendedCompletion::from(Completion {
-                    job: attempt.job.clone(),
-                    attempt: attempt.attempt,
-                    code: ending.code,
-                    description: ending.description.map(tail),
-                });
+                let mut completion =
+                    CompletedAttempt::new(&attempt.job, attempt.attempt, ending.code);
+                completion.description = ending.description.map(tail);
                 let report = report.sanitized(&attempt.job);
                 completion.cost = report.cost;
                 completion.throttled = report.throttled;
@@ -125,9 +121,7 @@ impl Ledger {
     /// Reduces a report that the cluster rejected. Returns false if there was none.
     pub(super) fn reduce_report(&mut self, attempt: &AttemptRef) -> bool {
         match self.attempts.get_mut(attempt) {
-            Some(AttemptState::Ended(it)) => {
-                reduce(&mut it.cost, &mut it.throttled, &mut it.base.code)
-            }
+            Some(AttemptState::Ended(it)) => reduce(&mut it.cost, &mut it.throttled, &mut it.code),
             _ => false,
         }
     }
@@ -200,7 +194,7 @@ impl Ledger {
     }
 
     /// Returns the completions to report next.
-    pub(super) fn completions(&self) -> Vec<ExtendedCompletion> {
+    pub(super) fn completions(&self) -> Vec<CompletedAttempt> {
         let ends = self.attempts.values().filter_map(|state| match state {
             AttemptState::Ended(completion) => Some(completion.clone()),
             AttemptState::Offered { .. } | AttemptState::Running { .. } => None,

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fermata_api::jobs::{LogPlace, Priority};
+use fermata_api::jobs::LogPlace;
 use fermata_api::params::Params;
-use fermata_api::servers::Offer;
-use fermata_api::time::Timestamp;
+use fermata_api::servers::{JobOffer, Offer};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -27,11 +26,16 @@ const TEST_LEASE: Duration = Duration::from_secs(150);
 /// A confirmed attempt, which no other worker executes.
 #[derive(Debug)]
 pub struct Run {
-    /// The attempt, with its committed start and its parameters.
+    /// The attempt, with its committed start and the job's parameters, tenant and costs.
+    pub assignment: JobOffer,
+    /// A copy of part of `assignment`.
+    #[deprecated(since = "0.3.0", note = "use `assignment`")]
     pub offer: Offer,
-    /// The job's tenant (S69).
+    /// A copy of the job's tenant.
+    #[deprecated(since = "0.3.0", note = "use `assignment.tenant`")]
     pub tenant: Option<String>,
-    /// The costs given at launch, by window id. Other windows were charged 1 (S62).
+    /// A copy of the job's costs.
+    #[deprecated(since = "0.3.0", note = "use `assignment.cost`")]
     pub cost: BTreeMap<String, u64>,
     /// The worker's incarnation.
     pub incarnation: u64,
@@ -63,6 +67,26 @@ pub struct RunControl {
 }
 
 impl Run {
+    #[expect(deprecated, reason = "released executors read these fields")]
+    pub(super) fn new(
+        assignment: JobOffer,
+        incarnation: u64,
+        stop: StopSignal,
+        lease: watch::Receiver<Option<LeaseEnd>>,
+    ) -> Self {
+        Self {
+            offer: assignment.clone().into(),
+            tenant: assignment.tenant.clone(),
+            cost: assignment.cost.clone(),
+            assignment,
+            incarnation,
+            stop,
+            traceparent: None,
+            report: SharedReport::default(),
+            lease,
+        }
+    }
+
     /// Creates a run for testing an executor without a cluster. It is attempt 1 of job `test`, with
     /// a 150 s lease. Edit its fields to change other properties.
     ///
@@ -85,29 +109,16 @@ impl Run {
     pub fn for_test(params: Option<Params>) -> (Self, RunControl) {
         let (stop, signal) = watch::channel(None);
         let (lease, leased) = watch::channel(None);
-        let run = Self {
-            offer: Offer {
-                job: "test".to_owned(),
-                attempt: 1,
-                start_at: Timestamp::from_unix_ms(0),
-                start_at_us: 0,
-                start_index: LogPlace {
-                    index: 1,
-                    ordinal: 0,
-                },
-                event: None,
-                pool: "job:test".to_owned(),
-                priority: Priority::default(),
-                params,
-            },
-            tenant: None,
-            cost: BTreeMap::new(),
-            incarnation: 1,
-            stop: StopSignal::new(signal),
-            traceparent: None,
-            report: SharedReport::default(),
-            lease: leased,
+        let mut offer = JobOffer::default();
+        offer.job = "test".to_owned();
+        offer.attempt = 1;
+        offer.start_index = LogPlace {
+            index: 1,
+            ordinal: 0,
         };
+        offer.pool = "job:test".to_owned();
+        offer.params = params;
+        let run = Self::new(offer, 1, StopSignal::new(signal), leased);
         let report = run.report.clone();
         let control = RunControl {
             stop,

@@ -7,8 +7,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::extended::ExtendedPollAnswer;
-use fermata_api::servers::{AttemptRef, StopReason};
+use fermata_api::servers::{AttemptRef, PollResponse, StopReason};
 use fermata_api::trace::PollTraces;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
@@ -76,7 +75,7 @@ enum TaskOutput {
         /// Whether the poll reported a drain.
         draining: bool,
         sent: Instant,
-        result: Result<(ExtendedPollAnswer, PollTraces), ClientError>,
+        result: Result<(PollResponse, PollTraces), ClientError>,
     },
     Ended(AttemptRef, Ending),
 }
@@ -255,17 +254,14 @@ where
         self.shutdown.stopped += usize::from(told.is_some());
         let (stop, signal) = watch::channel(told);
         let overdue = run::overdue(signal.clone());
-        let report = SharedReport::default();
-        let run = Run {
-            offer: offer.base,
-            tenant: offer.tenant,
-            cost: offer.cost,
-            report: report.clone(),
-            incarnation: self.options.incarnation,
-            stop: StopSignal::new(signal),
-            traceparent: traces.traceparents.get(&attempt.job).cloned(),
-            lease: self.lease_sender.subscribe(),
-        };
+        let mut run = Run::new(
+            offer,
+            self.options.incarnation,
+            StopSignal::new(signal),
+            self.lease_sender.subscribe(),
+        );
+        run.traceparent = traces.traceparents.get(&attempt.job).cloned();
+        let report = run.report.clone();
         let execute = Arc::clone(&self.execute);
         let key = attempt.clone();
         let task = self.tasks.spawn(async move {

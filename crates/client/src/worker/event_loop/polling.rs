@@ -5,10 +5,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, POLL_WAIT_MS_MAX};
-use fermata_api::extended::{ExtendedPollAnswer, ExtendedPollRequest};
 use fermata_api::jobs::JobState;
-use fermata_api::problem::ErrorCode;
-use fermata_api::servers::{AttemptRef, AttemptResult, PollRequest};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::servers::{AttemptRef, AttemptResult, PollResponse, WorkerPoll};
 use fermata_api::trace::PollTraces;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -50,21 +49,17 @@ where
             // Another poll in flight may return a different lease.
             let is_sole = !self.report.is_taken && self.long_poll.pause.is_zero();
             let lease = self.lease.filter(|_| is_sole);
-            let poll = PollRequest {
-                wait_ms: Some(millis(wait)),
-                lease_ms: lease.map(|lease| millis(lease.ends - lease.sent)),
-                ..self.poll(draining)
-            };
-            self.send_poll(PollKind::LongPoll, poll.into(), self.long_poll.pause);
+            let mut poll = self.poll(draining);
+            poll.wait_ms = Some(millis(wait));
+            poll.lease_ms = lease.map(|lease| millis(lease.ends - lease.sent));
+            self.send_poll(PollKind::LongPoll, poll, self.long_poll.pause);
         }
         let must_report_drain = draining && !self.shutdown.is_drain_reported;
         if !self.report.is_taken && (self.ledger.has_reports() || must_report_drain) {
             self.report.is_taken = true;
-            let mut poll = ExtendedPollRequest::from(PollRequest {
-                started: self.ledger.confirm(),
-                wait_ms: Some(0),
-                ..self.poll(draining)
-            });
+            let mut poll = self.poll(draining);
+            poll.wait_ms = Some(0);
+            poll.started = self.ledger.confirm();
             poll.completed = self.ledger.completions();
             let reports = poll.completed.iter().filter(|it| has_report(it));
             self.sent_reports = reports
@@ -78,18 +73,16 @@ where
     }
 
     /// Builds the next poll with the attempts currently held.
-    fn poll(&mut self, draining: bool) -> PollRequest {
+    fn poll(&mut self, draining: bool) -> WorkerPoll {
         self.polls += 1;
-        PollRequest {
-            incarnation: self.options.incarnation,
-            number: Some(self.polls),
-            holds: self.ledger.holds(),
-            draining,
-            ..PollRequest::default()
-        }
+        let mut poll = WorkerPoll::new(self.options.incarnation);
+        poll.number = Some(self.polls);
+        poll.holds = self.ledger.holds();
+        poll.draining = draining;
+        poll
     }
 
-    fn send_poll(&mut self, kind: PollKind, poll: ExtendedPollRequest, pause: Duration) {
+    fn send_poll(&mut self, kind: PollKind, poll: WorkerPoll, pause: Duration) {
         let client = self.client.clone();
         let server = self.options.server.clone();
         let answer_timeout = self.answer_timeout;
@@ -99,7 +92,9 @@ where
             }
             let sent = Instant::now();
             let draining = poll.draining;
-            let result = client.poll_with_traces(&server, poll, answer_timeout).await;
+            let result = client
+                .poll_with_traces(&server, &poll, answer_timeout)
+                .await;
             TaskOutput::Polled {
                 kind,
                 draining,
@@ -113,7 +108,7 @@ where
         &mut self,
         kind: PollKind,
         sent: Instant,
-        result: Result<(ExtendedPollAnswer, PollTraces), ClientError>,
+        result: Result<(PollResponse, PollTraces), ClientError>,
     ) -> Result<(), WorkerError> {
         let made_progress = match result {
             Ok((answer, traces)) => {
@@ -125,32 +120,19 @@ where
                 }
                 self.on_response(sent, answer, &traces) || was_failing
             }
-            Err(ClientError::Refused(problem)) if problem.code == ErrorCode::Superseded => {
-                return Err(WorkerError::Superseded(problem));
-            }
-            Err(ClientError::Refused(problem))
-                if kind == PollKind::Report
-                    && may_reject_report(problem.code)
-                    && !self.sent_reports.is_empty() =>
-            {
-                for attempt in std::mem::take(&mut self.sent_reports) {
-                    self.reduce_report(&attempt, &problem);
+            Err(error) => match error.into_problem() {
+                Ok(problem) => self.on_rejection(kind, *problem)?,
+                Err(error) if self.denials.record(&error) => {
+                    return Err(WorkerError::Denied(error));
                 }
-                true
-            }
-            Err(ClientError::Refused(problem)) if !self.is_recoverable(problem.code) => {
-                return Err(WorkerError::Refused(problem));
-            }
-            Err(error) if self.denials.record(&error) => {
-                return Err(WorkerError::Denied(error));
-            }
-            Err(error @ (ClientError::InvalidRequest(_) | ClientError::InvalidUrl { .. })) => {
-                return Err(WorkerError::Invalid(error));
-            }
-            Err(error) => {
-                self.failed(&error);
-                false
-            }
+                Err(error @ (ClientError::InvalidRequest(_) | ClientError::InvalidUrl { .. })) => {
+                    return Err(WorkerError::Invalid(error));
+                }
+                Err(error) => {
+                    self.failed(&error);
+                    false
+                }
+            },
         };
         // A poll that waited needs no backoff even without progress, as when a stop order is
         // repeated.
@@ -169,6 +151,32 @@ where
         };
         self.forget_offers();
         Ok(())
+    }
+
+    /// Handles a rejected poll. Returns whether it made progress.
+    fn on_rejection(
+        &mut self,
+        kind: PollKind,
+        problem: ProblemDetails,
+    ) -> Result<bool, WorkerError> {
+        if problem.code == ErrorCode::Superseded {
+            return Err(WorkerError::Superseded(Box::new(problem.into())));
+        }
+        if kind == PollKind::Report
+            && may_reject_report(problem.code)
+            && !self.sent_reports.is_empty()
+        {
+            for attempt in std::mem::take(&mut self.sent_reports) {
+                self.reduce_report(&attempt, &problem);
+            }
+            return Ok(true);
+        }
+        if !self.is_recoverable(problem.code) {
+            return Err(WorkerError::Refused(Box::new(problem.into())));
+        }
+        self.denials.clear();
+        self.failed(&problem.into());
+        Ok(false)
     }
 
     /// Whether the worker continues after a poll is rejected with this code.
@@ -205,13 +213,7 @@ where
     }
 
     /// Applies a poll response. Returns whether it made progress.
-    fn on_response(
-        &mut self,
-        sent: Instant,
-        answer: ExtendedPollAnswer,
-        traces: &PollTraces,
-    ) -> bool {
-        let (answer, offers) = (answer.base, answer.launches);
+    fn on_response(&mut self, sent: Instant, answer: PollResponse, traces: &PollTraces) -> bool {
         let length = Duration::from_millis(answer.lease_ms).min(LEASE_MAX);
         let lease = Lease::new(sent, length, self.options.kill_margin);
         if Instant::now() >= lease.kills {
@@ -248,7 +250,7 @@ where
             made_progress = true;
         }
         if !self.shutdown.is_draining() {
-            made_progress |= self.ledger.offered(offers);
+            made_progress |= self.ledger.offered(answer.launches);
         }
         made_progress
     }

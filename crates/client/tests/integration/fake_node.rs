@@ -1,10 +1,4 @@
-//! A node of one's own: it takes requests over real HTTP and answers what the test says.
-
-#![allow(
-    clippy::expect_used,
-    dead_code,
-    reason = "the harness is shared by test binaries, and its faults are the tests' faults"
-)]
+//! A fake node: it accepts real HTTP requests and responds as the test directs.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -24,32 +18,32 @@ use tokio::task::JoinHandle;
 /// The deadline of every wait in the tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Most requests that wait for the test to look at them; more wait on their connections.
-const ASKED_MAX: usize = 1_024;
+/// Maximum requests queued for the test; further ones wait on their connections.
+const REQUESTS_MAX: usize = 1_024;
 
-/// Waits for a condition, not for a time.
-pub(crate) async fn soon<T>(what: &str, happens: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, happens)
+/// Awaits a future, and panics after [`DEADLINE`].
+pub(crate) async fn within_deadline<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(DEADLINE, future)
         .await
         .unwrap_or_else(|_| panic!("not within {DEADLINE:?}: {what}"))
 }
 
-/// Puts tokio's clock forward. So what takes long is tested with lengths beside which a stall of the
-/// machine is nothing. Needs a runtime of one thread.
-pub(crate) async fn skip(time: Duration) {
+/// Advances Tokio's clock, so that tests can use durations far longer than a stall of the machine.
+/// Needs a single-threaded runtime.
+pub(crate) async fn advance_clock(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
     tokio::time::resume();
 }
 
-/// A request that waits for the test's answer.
-pub(crate) struct Asked {
+/// A request that waits for the test's response.
+pub(crate) struct Request {
     pub(crate) method: String,
     /// Path and query.
     pub(crate) target: String,
     pub(crate) headers: http::HeaderMap,
     pub(crate) body: Value,
-    /// Counts the connections that the node has accepted.
+    /// The number of the connection, from 0.
     pub(crate) connection: u64,
     reply: oneshot::Sender<Reply>,
 }
@@ -61,27 +55,27 @@ struct Reply {
     body: Vec<u8>,
 }
 
-impl Asked {
-    pub(crate) fn answer(self, status: u16, body: &Value) {
+impl Request {
+    pub(crate) fn respond(self, status: u16, body: &Value) {
         self.send(status, None, body.to_string().into_bytes());
     }
 
-    pub(crate) fn answer_with_leader(self, status: u16, leader: &str, body: &Value) {
+    pub(crate) fn respond_with_leader(self, status: u16, leader: &str, body: &Value) {
         let leader = ("fermata-leader", leader.to_owned());
         self.send(status, Some(leader), body.to_string().into_bytes());
     }
 
-    pub(crate) fn answer_with_members(self, status: u16, members: &str, body: &Value) {
+    pub(crate) fn respond_with_members(self, status: u16, members: &str, body: &Value) {
         let members = ("fermata-members", members.to_owned());
         self.send(status, Some(members), body.to_string().into_bytes());
     }
 
-    pub(crate) fn answer_text(self, status: u16, body: &str) {
+    pub(crate) fn respond_text(self, status: u16, body: &str) {
         self.send(status, None, body.as_bytes().to_vec());
     }
 
-    /// As a node of another cluster than all others here.
-    pub(crate) fn answer_elsewhere(self, status: u16, body: &Value) {
+    /// Responds as a node of another cluster.
+    pub(crate) fn respond_as_other_cluster(self, status: u16, body: &Value) {
         let _ = self.reply.send(Reply {
             status,
             header: None,
@@ -90,11 +84,11 @@ impl Asked {
         });
     }
 
-    /// Breaks the connection after the request was taken.
-    pub(crate) fn hang_up(self) {}
+    /// Closes the connection without a response.
+    pub(crate) fn disconnect(self) {}
 
     fn send(self, status: u16, header: Option<(&'static str, String)>, body: Vec<u8>) {
-        // The client may have gone, which is what some tests want.
+        // Some tests drop the client first.
         let _ = self.reply.send(Reply {
             status,
             header,
@@ -106,9 +100,9 @@ impl Asked {
 
 pub(crate) struct FakeNode {
     pub(crate) url: String,
-    asked: mpsc::Receiver<Asked>,
-    /// What came while the test waited for something else.
-    kept: VecDeque<Asked>,
+    requests: mpsc::Receiver<Request>,
+    /// Requests that arrived while the test waited for another.
+    deferred: VecDeque<Request>,
     server: JoinHandle<()>,
 }
 
@@ -123,7 +117,7 @@ impl FakeNode {
         Self::start_at("http://127.0.0.1:0").await
     }
 
-    /// Starts one at a URL, where none is.
+    /// Starts a node at an unused URL.
     pub(crate) async fn start_at(url: &str) -> Self {
         Self::listen(url, false).await
     }
@@ -137,45 +131,49 @@ impl FakeNode {
         let address = url.trim_start_matches("http://");
         let listener = TcpListener::bind(address).await.expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let (sender, asked) = mpsc::channel(ASKED_MAX);
+        let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let server = tokio::spawn(serve(listener, is_watchable, sender));
         Self {
             url: format!("http://{address}"),
-            asked,
-            kept: VecDeque::new(),
+            requests,
+            deferred: VecDeque::new(),
             server,
         }
     }
 
-    /// The next request.
-    pub(crate) async fn asked(&mut self) -> Asked {
-        self.asked_for("a request", |_| true).await
+    /// Returns the next request.
+    pub(crate) async fn next_request(&mut self) -> Request {
+        self.next_matching("a request", |_| true).await
     }
 
-    /// The next request of this kind; others are kept for later.
-    pub(crate) async fn asked_for(&mut self, what: &str, is_it: impl Fn(&Asked) -> bool) -> Asked {
-        if let Some(at) = self.kept.iter().position(&is_it) {
-            return self.kept.remove(at).expect("found there");
+    /// Returns the next matching request, and keeps the others for later.
+    pub(crate) async fn next_matching(
+        &mut self,
+        what: &str,
+        is_match: impl Fn(&Request) -> bool,
+    ) -> Request {
+        if let Some(at) = self.deferred.iter().position(&is_match) {
+            return self.deferred.remove(at).expect("the index is valid");
         }
         let found = async {
             loop {
-                let asked = self.asked.recv().await.expect("the node runs");
-                if is_it(&asked) {
-                    return asked;
+                let request = self.requests.recv().await.expect("the node runs");
+                if is_match(&request) {
+                    return request;
                 }
-                self.kept.push_back(asked);
+                self.deferred.push_back(request);
             }
         };
-        soon(what, found).await
+        within_deadline(what, found).await
     }
 
-    /// Whether no request is there.
-    pub(crate) fn is_quiet(&mut self) -> bool {
-        self.kept.is_empty() && self.asked.try_recv().is_err()
+    /// Whether no request is pending.
+    pub(crate) fn is_idle(&mut self) -> bool {
+        self.deferred.is_empty() && self.requests.try_recv().is_err()
     }
 }
 
-/// A URL at which nobody listens.
+/// Returns a URL that refuses connections.
 pub(crate) async fn dead_url() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
@@ -183,7 +181,7 @@ pub(crate) async fn dead_url() -> String {
     format!("http://{address}")
 }
 
-async fn serve(listener: TcpListener, is_watchable: bool, sender: mpsc::Sender<Asked>) {
+async fn serve(listener: TcpListener, is_watchable: bool, sender: mpsc::Sender<Request>) {
     let mut connections = tokio::task::JoinSet::new();
     for number in 0..u64::MAX {
         let (stream, _) = listener.accept().await.expect("accepts");
@@ -193,7 +191,7 @@ async fn serve(listener: TcpListener, is_watchable: bool, sender: mpsc::Sender<A
                 service_fn(move |request| exchange(request, number, is_watchable, sender.clone()));
             let connection = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), service);
-            // A client that goes away is no fault of the harness.
+            // Clients may disconnect at any time.
             let _ = connection.await;
         });
     }
@@ -203,7 +201,7 @@ async fn exchange(
     request: http::Request<Incoming>,
     connection: u64,
     is_watchable: bool,
-    sender: mpsc::Sender<Asked>,
+    sender: mpsc::Sender<Request>,
 ) -> Result<http::Response<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
     let (parts, body) = request.into_parts();
     if !is_watchable && parts.uri.path() == fermata_api::routes::LEADER {
@@ -212,8 +210,8 @@ async fn exchange(
             .body(Full::default())?);
     }
     let body = body.collect().await?.to_bytes();
-    let (reply, answered) = oneshot::channel();
-    let asked = Asked {
+    let (reply, replied) = oneshot::channel();
+    let request = Request {
         method: parts.method.to_string(),
         target: parts.uri.to_string(),
         headers: parts.headers,
@@ -221,9 +219,9 @@ async fn exchange(
         connection,
         reply,
     };
-    sender.send(asked).await?;
+    sender.send(request).await?;
     // Without a reply the error closes the connection.
-    let reply = answered.await?;
+    let reply = replied.await?;
     let mut response = http::Response::builder().status(reply.status);
     response = response.header("fermata-cluster", reply.cluster);
     if let Some((name, value)) = reply.header {

@@ -1,47 +1,44 @@
-//! The client against a newer server, and the released examples against this client.
+//! The client against a newer server.
 
-#![expect(clippy::expect_used, reason = "a failed expectation fails the test")]
-
-mod fake;
-
-use fake::{DEADLINE, connect, soon};
 use fermata_api::auth::{KeyRequest, Role};
-use fermata_api::events::{Category, Event};
+use fermata_api::events::{Category, EventDefinition};
 use fermata_api::problem::ErrorCode;
 use fermata_api::settings::Settings;
 use fermata_client::worker::{Ending, Run, Stop, WorkerOptions};
-use fermata_client::{Client, ClientError, LaunchRequest};
+use fermata_client::{Client, ClientError};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::fake_node::{DEADLINE, connect, within_deadline};
+
 /// Runs a call that sends exactly one request.
-async fn respond<T>(status: u16, body: &str, call: impl AsyncFnOnce(Client) -> T) -> T {
+pub(crate) async fn respond<T>(status: u16, body: &str, call: impl AsyncFnOnce(Client) -> T) -> T {
     let (mut node, client) = connect().await;
-    let serve = async { node.asked().await.answer_text(status, body) };
+    let serve = async { node.next_request().await.respond_text(status, body) };
     let (result, ()) = tokio::join!(Box::pin(call(client)), serve);
-    assert!(node.is_quiet());
+    assert!(node.is_idle());
     result
 }
 
-/// What the client makes of a response of this kind, as JSON.
+/// Returns the decoded response of this kind, as JSON.
 async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
     fn json(value: impl Serialize) -> Value {
         serde_json::to_value(value).expect("JSON")
     }
     let call = async |client: Client| match kind {
-        "job" => client.job("j").await.map(json),
-        "jobs" => client.jobs(&Default::default()).await.map(json),
-        "batch" => client.launch_batch(Vec::new()).await.map(json),
-        "attempt" => client.started("j", 1).await.map(json),
+        "job" => client.get_job("j").await.map(json),
+        "jobs" => client.list_jobs().send().await.map(json),
+        "batch" => client.submit_batch(Vec::new()).send().await.map(json),
+        "attempt" => client.confirm_job("j", 1).await.map(json),
         "poll" => client
-            .poll_once("s", &Default::default(), DEADLINE)
+            .poll("s", &Default::default(), DEADLINE)
             .await
             .map(json),
         "server" => client.server("s").await.map(json),
-        "pool" => client.pool("p").await.map(json),
-        "window" => client.window("w").await.map(json),
-        "why" => client.why("j").await.map(json),
-        "dry_run" => client.dry_run_batch(Vec::new()).await.map(json),
+        "pool" => client.get_pool("p").await.map(json),
+        "window" => client.get_window("w").await.map(json),
+        "why" => client.explain_job("j").await.map(json),
+        "dry_run" => client.submit_batch(Vec::new()).dry_run().await.map(json),
         "cluster" => client.cluster().await.map(json),
         "network" => client.cluster_status().await.map(json),
         "memory" => client.memory().await.map(json),
@@ -52,7 +49,7 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
             .map(json),
         "session" => client.session().await.map(json),
         "stats" => client.stats().await.map(json),
-        "event" => client.event("e").await.map(json),
+        "event" => client.get_event("e").await.map(json),
         "category" => client.category("c").await.map(json),
         "settings" => client.settings().await.map(json),
         "override" => client.override_of("p").await.map(json),
@@ -62,10 +59,10 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
 }
 
 /// Sample responses by kind.
-fn samples() -> Value {
+pub(crate) fn samples() -> Value {
     let parse = |text| serde_json::from_str::<Value>(text).expect("JSON");
-    let mut samples = parse(include_str!("../../api/tests/data/answers.json"));
-    let requests = parse(include_str!("../../api/tests/data/requests.json"));
+    let mut samples = parse(include_str!("../../../api/tests/data/answers.json"));
+    let requests = parse(include_str!("../../../api/tests/data/requests.json"));
     let limits = &requests["event"][1]["limits"];
     samples["event"] = requests["event"].clone();
     samples["category"] = json!([{"limits": limits}]);
@@ -94,13 +91,13 @@ fn remove(value: &mut Value, pointer: &str) {
     };
 }
 
-fn with(value: &Value, pointer: &str, word: &str) -> Value {
+pub(crate) fn with(value: &Value, pointer: &str, word: &str) -> Value {
     let mut value = value.clone();
     *value.pointer_mut(pointer).expect(pointer) = word.into();
     value
 }
 
-fn add_fields(value: &mut Value) {
+pub(crate) fn add_fields(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(add_fields),
         Value::Object(fields) => {
@@ -143,7 +140,7 @@ async fn params_keep_their_bytes() {
     let params = r#"{"z":  1.50, "a": [1e999, "\u0041"], "z": {"limits": [{"type": "novel"}]}}"#;
     let body = format!(r#"{{"items": [{{"novel": 1, "algo": "novel", "params": {params} }}]}}"#);
     let page = respond(200, &body, async |client| {
-        client.events(&Default::default()).await
+        client.list_events(&Default::default()).await
     })
     .await;
     let event = page.expect("a page").items.remove(0);
@@ -224,7 +221,7 @@ async fn malformed_data_and_values_without_a_fallback_are_errors() {
 }
 
 #[tokio::test]
-async fn an_unknown_4xx_code_is_a_refusal_that_keeps_the_servers_words() {
+async fn unknown_4xx_code_is_a_rejection_with_server_detail() {
     let job = with(&samples()["job"][1], "/reason", "preempted");
     let body = json!({"code": "novel", "detail": "no", "retry_with": "novel", "job": job});
     for (status, code) in [
@@ -233,11 +230,12 @@ async fn an_unknown_4xx_code_is_a_refusal_that_keeps_the_servers_words() {
         (412, ErrorCode::InvalidRequest),
         (429, ErrorCode::RateLimited),
     ] {
-        let launch = async |client: Client| client.launch(LaunchRequest::default()).await;
+        let launch = async |client: Client| client.submit_ad_hoc().send().await;
         let result = respond(status, &body.to_string(), launch).await;
-        let Err(ClientError::Refused(problem)) = result else {
-            panic!("{status}: {result:?}");
-        };
+        let problem = result
+            .expect_err("an error")
+            .into_problem()
+            .expect("a rejection");
         assert_eq!((problem.code, problem.retry_with), (code, None));
         assert_eq!(problem.detail, r#"server code "novel": no"#);
         let job = problem.job.expect("a job");
@@ -275,13 +273,13 @@ async fn a_worker_survives_an_unknown_code_and_obeys_an_unknown_stop_reason() {
             description: None,
         }
     }));
-    node.asked()
+    node.next_request()
         .await
-        .answer(429, &json!({"code": "novel", "detail": "no"}));
+        .respond(429, &json!({"code": "novel", "detail": "no"}));
     let offers = samples()["poll"][0]["launches"].clone();
     let serve = async {
         loop {
-            let poll = node.asked().await;
+            let poll = node.next_request().await;
             let mut body = json!({"lease_ms": 600_000, "server_timeout_ms": 600_000});
             if poll.body["completed"] != json!([]) {
                 return poll.body["completed"].clone();
@@ -292,10 +290,10 @@ async fn a_worker_survives_an_unknown_code_and_obeys_an_unknown_stop_reason() {
             } else {
                 body["launches"] = offers.clone();
             }
-            poll.answer(200, &body);
+            poll.respond(200, &body);
         }
     };
-    let completed = soon("the job stops", serve).await;
+    let completed = within_deadline("the job stops", serve).await;
     assert_eq!(completed, json!([{"job": "j", "attempt": 1, "code": 143}]));
     worker.abort();
 }
@@ -303,10 +301,8 @@ async fn a_worker_survives_an_unknown_code_and_obeys_an_unknown_stop_reason() {
 #[tokio::test]
 async fn a_conditional_write_does_not_erase_unknown_data() {
     let revision = Some(3);
-    let event = Event {
-        revision,
-        ..Event::default()
-    };
+    let mut event = EventDefinition::default();
+    event.revision = revision;
     let category = Category {
         revision,
         ..Category::default()
@@ -318,7 +314,10 @@ async fn a_conditional_write_does_not_erase_unknown_data() {
     let field = r#"{"revision": 3, "novel": 1}"#;
     let limit = r#"{"revision": 3, "limits": [{"type": "novel"}]}"#;
     for error in [
-        respond(200, field, async |it| it.put_event("e", &event).await.err()).await,
+        respond(200, field, async |it| {
+            it.save_event("e", &event).await.err()
+        })
+        .await,
         respond(200, limit, async |it| {
             it.put_category("c", &category).await.err()
         })
@@ -332,23 +331,5 @@ async fn a_conditional_write_does_not_erase_unknown_data() {
             panic!("{error:?}");
         };
         assert!(text.contains("`novel`"), "{text}");
-    }
-}
-
-/// The build compiles the examples, so unchanged examples prove that released code still compiles.
-#[test]
-fn the_released_examples_are_unchanged() {
-    for (name, source, released) in [
-        ("launch", include_str!("../examples/launch.rs"), 0x26ad_7749),
-        ("permit", include_str!("../examples/permit.rs"), 0x8c1a_710a),
-        ("worker", include_str!("../examples/worker.rs"), 0x5321_40d5),
-    ] {
-        let fnv1a = source.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
-            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
-        });
-        assert_eq!(
-            fnv1a, released,
-            "examples/{name}.rs is frozen; add a new example instead"
-        );
     }
 }

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use fermata_api::auth::{KeyRequest, Role, Secret};
-use fermata_client::{Client, ClientError, ClientOptions, LaunchRequest};
+use fermata_client::{Client, ClientError, ClientOptions};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-use crate::fake::{FakeNode, soon};
+use crate::fake_node::{FakeNode, within_deadline};
+use crate::requests::long_timeouts;
 
 const KEY: &str = "s3cr3t";
 
 fn client(url: &str) -> Client {
-    let builder = Client::builder([url]).options(crate::patient());
+    let builder = Client::builder([url]).options(long_timeouts());
     builder.api_key(KEY).build().expect("a client")
 }
 
@@ -35,19 +36,19 @@ fn the_key_is_absent_from_debug_output_and_errors() {
 }
 
 #[tokio::test]
-async fn denials_are_told_apart_and_not_retried() {
+async fn auth_errors_are_classified_and_not_retried() {
     let mut node = FakeNode::start().await;
     let client = client(&node.url);
     for status in [400, 401, 403] {
         let (result, ()) = tokio::join!(client.settings(), async {
-            let asked = node.asked().await;
-            assert_eq!(asked.headers["authorization"], "Bearer s3cr3t");
-            asked.answer(status, &denial());
+            let request = node.next_request().await;
+            assert_eq!(request.headers["authorization"], "Bearer s3cr3t");
+            request.respond(status, &denial());
         });
         let error = result.unwrap_err();
         assert_eq!(error.is_unauthenticated(), status == 401);
         assert_eq!(error.is_forbidden(), status == 403);
-        assert!(node.is_quiet());
+        assert!(node.is_idle());
     }
 }
 
@@ -55,9 +56,9 @@ async fn denials_are_told_apart_and_not_retried() {
 async fn a_revocation_does_not_resolve_an_unknown_outcome() {
     let mut node = FakeNode::start().await;
     let client = client(&node.url);
-    let (result, ()) = tokio::join!(client.launch(LaunchRequest::default()), async {
-        node.asked().await.hang_up();
-        node.asked().await.answer(401, &denial());
+    let (result, ()) = tokio::join!(client.submit_ad_hoc().send(), async {
+        node.next_request().await.disconnect();
+        node.next_request().await.respond(401, &denial());
     });
     assert!(
         matches!(result, Err(ClientError::Unknown { .. })),
@@ -72,11 +73,11 @@ async fn a_retried_key_creation_keeps_its_secret() {
     let (_, ()) = tokio::join!(
         client.create_key(KeyRequest::new("k", Role::Viewer)),
         async {
-            let first = node.asked().await.body.clone();
+            let first = node.next_request().await.body.clone();
             assert!(Secret::is_well_formed(first["secret"].as_str().unwrap()));
-            let second = node.asked().await;
+            let second = node.next_request().await;
             assert_eq!(second.body, first);
-            second.answer(400, &denial());
+            second.respond(400, &denial());
         }
     );
 }
@@ -85,7 +86,7 @@ async fn a_retried_key_creation_keeps_its_secret() {
 async fn https_to_a_plain_node_fails_before_the_deadline() {
     let node = FakeNode::start().await;
     let client = client(&node.url.replace("http:", "https:"));
-    let result = soon("the error", client.launch(LaunchRequest::default())).await;
+    let result = within_deadline("the error", client.submit_ad_hoc().send()).await;
     assert!(
         result.as_ref().is_err_and(ClientError::is_tls),
         "{result:?}"
@@ -101,7 +102,7 @@ async fn a_stalled_handshake_is_not_an_unknown_outcome() {
         ..ClientOptions::default()
     };
     let client = Client::connect_with([url], options).unwrap();
-    let result = client.launch(LaunchRequest::default()).await;
+    let result = client.submit_ad_hoc().send().await;
     assert!(
         matches!(result, Err(ClientError::Unavailable { .. })),
         "{result:?}"
@@ -114,15 +115,15 @@ async fn plain_urls_outlive_a_switch_to_unusable_https() {
     let client = client(&seed.url);
     for members in [other.url.clone(), other.url.replace("http:", "https:")] {
         let (result, ()) = tokio::join!(client.revoke_key("k"), async {
-            seed.asked()
+            seed.next_request()
                 .await
-                .answer_with_members(200, &members, &json!({}));
+                .respond_with_members(200, &members, &json!({}));
         });
         result.unwrap();
     }
     drop(seed);
     let (result, ()) = tokio::join!(client.revoke_key("k"), async {
-        other.asked().await.answer(200, &json!({}));
+        other.next_request().await.respond(200, &json!({}));
     });
     result.unwrap();
 }
@@ -150,9 +151,9 @@ async fn a_path_prefix_precedes_the_route() {
     let mut node = FakeNode::start().await;
     let client = client(&format!("{}/tools/fermata/", node.url));
     let (result, ()) = tokio::join!(client.revoke_key("k"), async {
-        let asked = node.asked().await;
-        assert_eq!(asked.target, "/tools/fermata/v1/keys/k");
-        asked.answer(200, &json!({}));
+        let request = node.next_request().await;
+        assert_eq!(request.target, "/tools/fermata/v1/keys/k");
+        request.respond(200, &json!({}));
     });
     result.unwrap();
 }

@@ -1,0 +1,55 @@
+//! Sends several launches in one request.
+
+use fermata_api::jobs::{Batch, BatchResponse, Launch};
+use fermata_api::routes;
+use fermata_api::why::DryRunResponse;
+use http::Method;
+
+use crate::batches::with_id;
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+/// Jobs to launch together, from [`Client::submit_batch`].
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is sent"]
+pub struct BatchBuilder {
+    client: Client,
+    launches: Vec<Launch>,
+}
+
+impl Client {
+    /// Prepares to launch jobs in order. Those without an `id` get one when they are sent.
+    ///
+    /// A batch is limited to [`fermata_api::bounds::BATCH_JOBS_MAX`] jobs and
+    /// [`fermata_api::bounds::BODY_BYTES_MAX`] bytes. Use [`crate::split_batches`] for more.
+    pub fn submit_batch(&self, launches: Vec<Launch>) -> BatchBuilder {
+        BatchBuilder {
+            client: self.clone(),
+            launches,
+        }
+    }
+}
+
+impl BatchBuilder {
+    /// Launches the jobs.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. Errors of individual jobs are in their results.
+    pub async fn send(self) -> Result<BatchResponse, ClientError> {
+        let batch: Batch = self.launches.into_iter().map(with_id).collect();
+        let call = ApiRequest::new(Method::POST, routes::JOBS).json(&batch)?;
+        let sent = self.client.send(&call).await;
+        let ids = batch.jobs.into_iter().filter_map(|launch| launch.id);
+        sent.map_err(|error| error.of_launch(ids))?.value()
+    }
+
+    /// Predicts the outcome of each launch, given the capacity that earlier ones would use.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. Errors of individual jobs are in their results.
+    pub async fn dry_run(self) -> Result<DryRunResponse, ClientError> {
+        let batch: Batch = self.launches.into_iter().map(with_id).collect();
+        self.client.predict(&batch).await
+    }
+}

@@ -1,0 +1,171 @@
+//! Builds and sends one launch. Waits, dry runs and permits start from the same builder, so a new
+//! launch field needs only a setter here.
+
+use std::time::Duration;
+
+use fermata_api::jobs::{Executor, Job, Launch, Priority, Wait, WorkflowNode};
+use fermata_api::limits::Limit;
+use fermata_api::params::Params;
+use fermata_api::routes;
+use fermata_api::why::Explanation;
+use http::Method;
+
+use super::long_poll::{Subject, WaitBuilder};
+use crate::batches::with_id;
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::{ApiRequest, seconds_rounded_up};
+
+/// A job to launch, from [`Client::submit`].
+///
+/// Set its fields, then call [`send`](Self::send), [`wait`](Self::wait),
+/// [`dry_run`](Self::dry_run) or [`permit`](Self::permit).
+///
+/// ```no_run
+/// # async fn example(client: fermata_client::Client) -> Result<(), fermata_client::ClientError> {
+/// let launch = client.submit("summarize").tenant("acme").cost("rate:llm-tokens", 1_200);
+/// match launch.send().await {
+///     Ok(job) => println!("{} is {:?}", job.id, job.state),
+///     Err(error) if error.is_refused() => println!("{error}; retry in {:?}", error.retry_after()),
+///     Err(error) => return Err(error),
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is sent"]
+pub struct SubmitBuilder {
+    pub(crate) client: Client,
+    pub(crate) launch: Launch,
+}
+
+/// Launching jobs.
+impl Client {
+    /// Prepares to launch a job of an event.
+    pub fn submit(&self, event: impl Into<String>) -> SubmitBuilder {
+        let mut builder = self.submit_ad_hoc();
+        builder.launch.event = Some(event.into());
+        builder
+    }
+
+    /// Prepares to launch a job without an event. It gets its own pool unless a limit has a
+    /// `cap_key` (S9).
+    pub fn submit_ad_hoc(&self) -> SubmitBuilder {
+        self.submit_launch(Launch::default())
+    }
+
+    /// Prepares to send an existing launch, such as one parsed from JSON.
+    pub fn submit_launch(&self, launch: Launch) -> SubmitBuilder {
+        SubmitBuilder {
+            client: self.clone(),
+            launch,
+        }
+    }
+}
+
+impl SubmitBuilder {
+    /// Sets the job's id, which makes it safe to repeat the launch after a crash (S40). Defaults to
+    /// a new UUID.
+    pub fn id(mut self, id: impl Into<String>) -> Self {
+        self.launch.id = Some(id.into());
+        self
+    }
+
+    /// Sets the priority. Defaults to the event's.
+    pub fn priority(mut self, priority: Priority) -> Self {
+        self.launch.priority = Some(priority);
+        self
+    }
+
+    /// Sets the parameters. Defaults to the event's.
+    pub fn params(mut self, params: Params) -> Self {
+        self.launch.params = Some(params);
+        self
+    }
+
+    /// Adds a limit, which replaces the event's limits of the same type (S7).
+    pub fn limit(mut self, limit: impl Into<Limit>) -> Self {
+        self.launch.limits.push(limit.into());
+        self
+    }
+
+    /// Adds a server or group. These replace the event's targets (S18).
+    pub fn target(mut self, target: impl Into<String>) -> Self {
+        self.launch.targets.push(target.into());
+        self
+    }
+
+    /// Delays the job. Rounded up to seconds.
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.launch.delay_s = Some(seconds_rounded_up(delay));
+        self
+    }
+
+    /// Launches the job from a node of a workflow job (S9).
+    pub fn workflow(mut self, job: impl Into<String>, node: impl Into<String>) -> Self {
+        let (job, node) = (job.into(), node.into());
+        self.launch.workflow = Some(WorkflowNode { job, node });
+        self
+    }
+
+    /// Sets who executes the job. Defaults to a server.
+    pub fn executor(mut self, executor: Executor) -> Self {
+        self.launch.executor = Some(executor);
+        self
+    }
+
+    /// Sets the lease of a job that the caller executes (S46). Rounded up to seconds.
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.launch.lease_s = Some(seconds_rounded_up(lease));
+        self
+    }
+
+    /// Sets the units that a start takes from a window, such as `rate:KEY`. Defaults to 1 (S62).
+    pub fn cost(mut self, window: impl Into<String>, units: u64) -> Self {
+        self.launch.cost.insert(window.into(), units);
+        self
+    }
+
+    /// Sets the tenant. Tenants take turns within a priority (S69).
+    pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
+        self.launch.tenant = Some(tenant.into());
+        self
+    }
+
+    /// If false, drops the `rate` limits of the event and all later sources (S73).
+    pub fn inherit_rates(mut self, inherit: bool) -> Self {
+        self.launch.inherit_rates = Some(inherit);
+        self
+    }
+
+    /// Returns the launch without sending it, for example for [`Client::submit_batch`].
+    #[must_use]
+    pub fn into_launch(self) -> Launch {
+        self.launch
+    }
+
+    /// Makes the request wait until the job starts or ends.
+    pub fn wait(self, until: Wait) -> WaitBuilder {
+        WaitBuilder::new(self.client, Subject::Launch(Box::new(self.launch)), until)
+    }
+
+    /// Launches the job.
+    ///
+    /// # Errors
+    /// Codes include `rate_limited`, `concurrency_limited`, `queue_full` and `no_server` if the job
+    /// was aborted immediately. [`ClientError::job`] then returns it.
+    pub async fn send(self) -> Result<Job, ClientError> {
+        let launch = with_id(self.launch);
+        let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
+        let sent = self.client.send(&call).await;
+        sent.map_err(|error| error.of_launch(launch.id))?.value()
+    }
+
+    /// Predicts the outcome of the launch without consuming capacity or an id.
+    ///
+    /// # Errors
+    /// The error that would reject the launch, such as `event_missing`. A predicted abort is a
+    /// successful result.
+    pub async fn dry_run(self) -> Result<Explanation, ClientError> {
+        self.client.predict(&with_id(self.launch)).await
+    }
+}

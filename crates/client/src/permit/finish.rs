@@ -1,0 +1,173 @@
+//! Finishes a permit, and waits for the next attempt after a throttle (S67).
+
+use std::future::{Future, pending, ready};
+
+use fermata_api::jobs::{CompletionReport, Job, JobState};
+use fermata_api::quotas::Throttled;
+
+use super::completion::{cancel_next_attempt, completion, end, send};
+use super::task::{PendingPermit, PermitTask};
+use super::{AcquireError, CODE_WITHDRAWN, Permit};
+use crate::endpoints::report::Report;
+use crate::error::ClientError;
+
+/// The result of a permit's work, from [`Permit::finish`]. Dropping it drops the permit.
+///
+/// A rejected cost or throttle is no error: the completion is sent again without its costs and
+/// window, and if necessary without its throttle.
+#[derive(Debug)]
+#[must_use = "the job fails unless the result is sent"]
+pub struct FinishBuilder {
+    permit: Permit,
+    code: i32,
+    description: Option<String>,
+    report: Report,
+}
+
+/// The result of [`FinishBuilder::send_or_requeue`]. It is exhaustive because a caller must handle
+/// every case.
+#[derive(Debug)]
+#[must_use = "a requeued job that is dropped is cancelled"]
+pub enum Finished {
+    /// The job has ended. So does a throttled job that was told to stop or was already requeued 10
+    /// times; it never succeeds.
+    Ended(Box<Job>),
+    /// The job was throttled and waits for its next attempt.
+    Requeued(RequeuedPermit),
+}
+
+/// A throttled job that is back in its queue. Its lease is renewed in the background.
+///
+/// The permit's [options](super::PermitOptions) apply to this wait again. Dropping it cancels the
+/// job in the background.
+#[derive(Debug)]
+#[must_use = "a requeued job that is dropped is cancelled"]
+pub struct RequeuedPermit(PendingPermit);
+
+impl Permit {
+    /// Prepares to complete the job with `code`, where 0 is success.
+    pub fn finish(self, code: i32) -> FinishBuilder {
+        FinishBuilder {
+            permit: self,
+            code,
+            description: None,
+            report: Report::default(),
+        }
+    }
+}
+
+impl FinishBuilder {
+    /// Describes the result. Only the last [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`] bytes are
+    /// kept.
+    pub fn description(mut self, description: impl Into<String>) -> Self {
+        self.description = Some(description.into());
+        self
+    }
+
+    /// Sets the actual cost for a window, such as `rate:KEY` (S65).
+    pub fn cost(self, window: impl Into<String>, units: u64) -> Self {
+        self.report(Report::default().with_cost(window, units))
+    }
+
+    /// Reports that the attempt was throttled (S67). To try again, use
+    /// [`send_or_requeue`](Self::send_or_requeue).
+    pub fn throttled(self, throttled: Throttled) -> Self {
+        self.report(Report::default().with_throttle(throttled))
+    }
+
+    /// [Merges](Report::merge) a report's costs and throttle into the result.
+    pub fn report(mut self, report: Report) -> Self {
+        self.report.merge(report);
+        self
+    }
+
+    /// Completes the job and returns its final state, which also shows whether the permit was lost.
+    /// Cancels the job if it was requeued. Retries until the client's deadline.
+    ///
+    /// # Errors
+    /// Codes include `stale_attempt` and `unknown_job` if the permit was lost. If the cluster is
+    /// unreachable, the slot is freed when the lease expires.
+    pub async fn send(self) -> Result<Job, ClientError> {
+        let (mut permit, completed) = self.into_parts();
+        let ended = end(&permit.client, &permit.job, completed).await;
+        permit.release = None;
+        ended
+    }
+
+    /// Like [`send`](Self::send), but keeps a job that a throttle has requeued.
+    ///
+    /// ```no_run
+    /// use fermata_client::{Finished, Permit, Report};
+    ///
+    /// # async fn call_vendor() -> Report { Report::default() }
+    /// # async fn example(mut permit: Permit) -> Result<(), Box<dyn std::error::Error>> {
+    /// let job = loop {
+    ///     let report = call_vendor().await;
+    ///     match permit.finish(0).report(report).send_or_requeue().await? {
+    ///         Finished::Ended(job) => break job,
+    ///         Finished::Requeued(requeued) => permit = requeued.acquire().await?,
+    ///     }
+    /// };
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`send`](Self::send).
+    pub async fn send_or_requeue(self) -> Result<Finished, ClientError> {
+        let is_throttled = self.report.throttled.is_some();
+        let (mut permit, completed) = self.into_parts();
+        let outcome = match send(&permit.client, &permit.job, completed).await {
+            Ok(job)
+                if is_throttled && matches!(job.state, JobState::Queued | JobState::Starting) =>
+            {
+                let renewed = permit.status.borrow().sent;
+                let task = PermitTask::resume(permit.client.clone(), job, renewed, permit.options);
+                let requeued = RequeuedPermit(PendingPermit::spawn(task));
+                Ok(Finished::Requeued(requeued))
+            }
+            Ok(job) => {
+                let ended = cancel_next_attempt(&permit.client, job).await;
+                ended.map(|job| Finished::Ended(Box::new(job)))
+            }
+            Err(error) => Err(error),
+        };
+        permit.release = None;
+        outcome
+    }
+
+    fn into_parts(self) -> (Permit, CompletionReport) {
+        let mut permit = self.permit;
+        let completed = completion(&permit.job, self.code, self.description, self.report);
+        // If the sending future is dropped, the background task reports the result.
+        permit.ending = Some(completed.clone());
+        (permit, completed)
+    }
+}
+
+impl RequeuedPermit {
+    /// Waits for the job's next attempt and returns its permit.
+    ///
+    /// # Errors
+    /// See [`AcquireError`]. The job is then cancelled. It is not relaunched if its lease expires.
+    pub async fn acquire(self) -> Result<Permit, AcquireError> {
+        self.acquire_until(pending()).await
+    }
+
+    /// Like [`RequeuedPermit::acquire`], but cancels the job when `cancelled` resolves.
+    ///
+    /// # Errors
+    /// As [`RequeuedPermit::acquire`].
+    pub async fn acquire_until(
+        self,
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<Permit, AcquireError> {
+        self.0.wait(cancelled).await
+    }
+
+    /// Cancels the job and waits for the response. If that fails, the job's lease expires.
+    pub async fn cancel(self) {
+        if let Ok(permit) = self.acquire_until(ready(())).await {
+            let _ = permit.finish(CODE_WITHDRAWN).send().await;
+        }
+    }
+}
