@@ -13,6 +13,7 @@
 //!
 //! | Directory | Contents |
 //! |---|---|
+//! | `compat` | Released methods that wrap current ones |
 //! | `explain` | Predictions: why a job waits, forecasts, dry runs |
 //! | `query` | Read-only views |
 //! | `engine` | State transitions |
@@ -48,7 +49,10 @@ extern crate alloc;
 
 #[cfg(test)]
 mod access_tests;
+#[cfg(test)]
+mod attribute_tests;
 mod collections;
+mod compat;
 mod engine;
 mod explain;
 #[cfg(test)]
@@ -62,8 +66,8 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    access, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue, quota,
-    scope, server, time, trace, window,
+    access, attribute, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue,
+    quota, scope, server, time, trace, window,
 };
 pub use state::Pool;
 
@@ -71,10 +75,12 @@ pub use state::Pool;
 pub mod command {
     pub use crate::model::command::*;
     pub use crate::model::definitions::*;
+    pub use crate::model::submission::Submission;
 }
 
 /// Writes the state as rows and restores it from them.
 pub mod snapshot {
     pub use crate::engine::restore::{Restore, RestoreError};
-    pub use crate::state::snapshot::{Row, WalkUnderWay};
+    pub use crate::state::snapshot::WalkUnderWay;
+    pub use crate::state::tables::Row;
 }

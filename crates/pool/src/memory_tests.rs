@@ -12,7 +12,7 @@ use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Stamp;
 use crate::state::Pool;
 use crate::state::index::usage::Footprint;
-use crate::state::snapshot::Row;
+use crate::state::tables::Row;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use alloc::{format, vec};

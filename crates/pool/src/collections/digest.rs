@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_hash_apart() {
+    fn similar_values_have_different_hashes() {
         assert_ne!(hash_of("ab"), hash_of("ba"));
         assert_ne!(hash_of(&("a", "bc")), hash_of(&("ab", "c")));
         assert_ne!(hash_of(&Some(0_u8)), hash_of(&None::<u8>));
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_the_one_that_it_always_was() {
+    fn hash_values_are_stable() {
         // Nodes of different releases compare digests, so this value must not change.
         assert_eq!(
             hash_of(&("fermata", 7_u64, Some(-1_i8))),

@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_come_in_order_fill_their_nodes() {
+    fn sequential_inserts_fill_nodes() {
         let mut set = Ranked::default();
         (0..200_000).for_each(|number| {
             set.insert(number);

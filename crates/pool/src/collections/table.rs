@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_shows_the_rows_as_they_were_when_it_began() {
+    fn scan_is_point_in_time() {
         let mut table: Table<u32, u32> = Table::default();
         for key in [1, 3, 5, 7] {
             table.insert(key, key * 10);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_keeps_nothing_of_what_it_has_passed() {
+    fn scan_does_not_copy_scanned_rows() {
         let mut table: Table<u32, u32> = Table::default();
         (0..100).for_each(|key| table.insert(key, 0));
         table.begin_walk();
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_passes_no_more_at_a_time_whatever_came_meanwhile() {
+    fn scan_steps_stay_bounded_after_inserts() {
         let mut table: Table<u32, u32> = Table::default();
         table.insert(0, 0);
         table.insert(10_000, 1);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_is_that_of_the_rows_however_they_came_about() {
+    fn digest_depends_only_on_current_rows() {
         let mut one: Table<u32, u32> = Table::default();
         let mut two: Table<u32, u32> = Table::default();
         for key in 0..50 {

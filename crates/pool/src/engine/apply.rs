@@ -6,13 +6,17 @@
 //! One entry evaluates at most [`MOVES_PER_ENTRY_MAX`](crate::MOVES_PER_ENTRY_MAX) heads and due
 //! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.
 
-use crate::engine::audit::nested_actor;
 use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::find_attribute;
+use crate::model::attribute::{Attribute, check_attributes};
 use crate::model::command::{Command, Entry};
 use crate::model::job::JobNumber;
+use crate::model::legacy::commands::{legacy_command, upgrade};
+use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::Report;
 use crate::model::stats::Stats;
+use crate::model::submission::Submission;
 use crate::state::Pool;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -60,7 +64,7 @@ impl Pool {
     fn execute_all(&mut self, commands: &[Command], context: &mut ApplyContext) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
-            let answer = self.audited(command, context);
+            let answer = self.execute(command, context);
             self.schedule(context);
             outcomes.push(match answer {
                 Ok(PendingOutcome::Plain(outcome)) => outcome,
@@ -84,36 +88,46 @@ impl Pool {
         }
     }
 
-    pub(crate) fn command(
+    /// Separates a command from its actor and attributes, executes it and audits it.
+    fn execute(
         &mut self,
         command: &Command,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        match command {
-            Command::By { .. } => Err(nested_actor()),
-            Command::Launch(launch) => self.launch(launch, &LaunchOptions::NONE, context),
-            Command::LaunchWith { launch, key, trace } => {
-                self.launch_with(launch, &LaunchOptions::NONE, key.as_ref(), *trace, context)
-            }
-            Command::LaunchWithOptions {
-                launch,
-                options,
-                key,
-                trace,
-            } => self.launch_with(launch, options, key.as_ref(), *trace, context),
-            Command::CompletedWithReport {
-                job,
-                attempt,
-                code,
-                description,
-                from,
-                report,
-            } => {
-                let attempt = (&**job, *attempt, from.as_ref());
-                self.completed_with_report(attempt, (*code, description), report, context)
+        command.check_format(self.header.format)?;
+        let (actor, command) = match command {
+            Command::By { actor, command } => (&**actor, &**command),
+            other => ("", other),
+        };
+        let upgraded = matches!(command, legacy_command!()).then(|| upgrade(command.clone()));
+        let (command, attributes) = match upgraded.as_ref().unwrap_or(command) {
+            Command::With {
+                command,
+                attributes,
+            } => (&**command, &attributes[..]),
+            other => (other, &[][..]),
+        };
+        check_attributes(command, attributes).map_err(Refusal::Invalid)?;
+        let draft = self.draft_audit_record(command, attributes);
+        let outcome = self.dispatch(command, attributes, context)?;
+        if let Some(draft) = draft {
+            self.store_audit_record(actor, draft, &outcome, context.index);
+        }
+        Ok(outcome)
+    }
+
+    fn dispatch(
+        &mut self,
+        command: &Command,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let outcome = match command {
+            Command::Launch(launch) => {
+                return self.launch(&Submission::new(launch, attributes), context);
             }
             Command::Started { job, attempt, from } => {
-                self.started(job, *attempt, from.as_ref(), context)
+                return self.started(job, *attempt, from.as_ref(), context);
             }
             Command::Completed {
                 job,
@@ -121,36 +135,25 @@ impl Pool {
                 code,
                 description,
                 from,
-            } => self.completed(job, *attempt, *code, description, from.as_ref(), context),
-            Command::Cancel { job } => self.cancel(job, context),
-            Command::AttemptMissing { job, attempt, from } => {
-                self.attempt_missing(job, *attempt, from, context)
+            } => {
+                let attempt = (&**job, *attempt, from.as_ref());
+                let report = Report::from_attributes(attributes);
+                return self.completed_with_report(attempt, (*code, description), &report, context);
             }
-            Command::CallerSeen { job } => self.caller_seen(job),
-            Command::LeaseExpired { job } => self.lease_expired(job, context),
+            Command::Cancel { job } => return self.cancel(job, context),
+            Command::AttemptMissing { job, attempt, from } => {
+                return self.attempt_missing(job, *attempt, from, context);
+            }
+            Command::CallerSeen { job } => return self.caller_seen(job),
+            Command::LeaseExpired { job } => return self.lease_expired(job, context),
             Command::StartActionFailed {
                 job,
                 attempt,
                 description,
-            } => self.start_action_failed(job, *attempt, description, context),
-            other => self
-                .execute_non_job(other, context)
-                .map(PendingOutcome::Plain),
-        }
-    }
-
-    fn execute_non_job(
-        &mut self,
-        command: &Command,
-        context: &mut ApplyContext,
-    ) -> Result<Outcome, Refusal> {
-        match command {
-            Command::PutEvent { event, if_revision } => self.put_event(event, *if_revision, true),
-            Command::PutEventWith {
-                event,
-                if_revision,
-                inherit_rates,
-            } => self.put_event(event, *if_revision, *inherit_rates),
+            } => return self.start_action_failed(job, *attempt, description, context),
+            Command::PutEvent { event, if_revision } => {
+                self.put_event(event, *if_revision, attributes)
+            }
             Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
             Command::PutCategory {
                 category,
@@ -177,12 +180,9 @@ impl Pool {
             Command::ServerLost(holder) => self.server_lost(holder, context),
             Command::Reset { scope } => self.reset(scope),
             Command::ResetAll => Ok(self.reset_all()),
-            Command::PutOverride { scope, sizes } => self.put_override(scope, sizes, None),
-            Command::PutLargeOverride {
-                scope,
-                sizes,
-                count,
-            } => self.put_override(scope, sizes, Some(*count)),
+            Command::PutOverride { scope, sizes } => {
+                self.put_override(scope, sizes, find_attribute!(attributes, Count).copied())
+            }
             Command::BackOff { scope, for_s } => self.back_off(scope, *for_s),
             Command::ClearBackoff { scope } => self.clear_backoff(scope),
             Command::Take(take) => self.take(take, context),
@@ -211,20 +211,15 @@ impl Pool {
             }
             // The takeover ran before the commands, and Raft applies membership changes.
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),
-            Command::By { .. }
-            | Command::Launch(_)
-            | Command::LaunchWith { .. }
-            | Command::LaunchWithOptions { .. }
-            | Command::CompletedWithReport { .. }
-            | Command::Started { .. }
-            | Command::Completed { .. }
-            | Command::Cancel { .. }
-            | Command::AttemptMissing { .. }
-            | Command::CallerSeen { .. }
-            | Command::LeaseExpired { .. }
-            | Command::StartActionFailed { .. } => {
-                unreachable!("the caller handles these commands")
+            Command::By { .. } => Err(nested("two actors", "one actor")),
+            Command::With { .. } | legacy_command!() => {
+                Err(nested("two lists of attributes", "one list"))
             }
-        }
+        };
+        outcome.map(PendingOutcome::Plain)
     }
+}
+
+fn nested(given: &str, allowed: &str) -> Refusal {
+    Refusal::Invalid(InvalidField::new("command", given, allowed))
 }

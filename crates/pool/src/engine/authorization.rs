@@ -3,27 +3,19 @@
 //! The HTTP server calls these checks before it proposes. Launches and claims are checked again
 //! when they are applied, because a concurrent command may have taken the id or the server.
 
-use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::resolve::PendingSpecs;
-use crate::model::access::{ApiKey, BOOTSTRAP, JobOrigin, Role};
-use crate::model::command::Launch;
+use crate::find_attribute;
+use crate::model::access::{ApiKey, BOOTSTRAP, Role};
 use crate::model::job::JobNumber;
 use crate::model::job_spec::SourcedLimit;
 use crate::model::limits::{InvalidField, Limit, LimitKind};
 use crate::model::outcome::{Outcome, Refusal};
-use crate::model::quota::LaunchOptions;
-use crate::model::trace::TraceContext;
+use crate::model::submission::Submission;
 use crate::state::Pool;
 use alloc::format;
 use alloc::sync::Arc;
 
 impl Pool {
-    /// The trace context of a job's launch (S61).
-    #[must_use]
-    pub fn trace_context(&self, job: &str) -> Option<TraceContext> {
-        self.job_origins.get(&self.number_of_job(job)?)?.trace
-    }
-
     /// The owner of the key that last claimed a server.
     #[must_use]
     pub fn server_owner(&self, server: &str) -> Option<&str> {
@@ -102,23 +94,19 @@ impl Pool {
     ///
     /// # Errors
     /// The position and field of the first launch that it may not make.
-    pub fn authorize_launches(
+    pub fn authorize_submissions(
         &self,
         key: &ApiKey,
-        launches: &[(usize, &Launch, &LaunchOptions)],
+        submissions: &[(usize, Submission<'_>)],
     ) -> Result<(), (usize, InvalidField)> {
-        let has_children = launches
-            .iter()
-            .any(|(_, launch, _)| launch.parent.is_some());
+        let has_children = submissions.iter().any(|(_, it)| it.launch.parent.is_some());
         let mut pending = PendingSpecs::new();
-        for &(position, launch, options) in launches {
-            self.authorize_launch(key, launch, options, Some(&pending))
-                .map_err(|field| (position, field))?;
-            if has_children
-                && let Ok(resolved) = self.resolve_launch(launch, options, Some(&pending))
-            {
+        for (position, submission) in submissions {
+            self.authorize_launch(key, submission, Some(&pending))
+                .map_err(|field| (*position, field))?;
+            if has_children && let Ok(resolved) = self.resolve_launch(submission, Some(&pending)) {
                 pending
-                    .entry(launch.id.clone())
+                    .entry(submission.launch.id.clone())
                     .or_insert(Arc::clone(&resolved.interned.terms));
             }
         }
@@ -128,13 +116,15 @@ impl Pool {
     fn authorize_launch(
         &self,
         key: &ApiKey,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
     ) -> Result<(), InvalidField> {
         if key.role == Role::Admin {
             return Ok(());
         }
+        let Submission {
+            launch, options, ..
+        } = submission;
         key.authorize_limits(&launch.limits)?;
         if options.drops_inherited_rates && !key.limits {
             let allowed = "true, because the key lacks the `limits` right";
@@ -214,24 +204,14 @@ impl Pool {
         Ok(Arc::clone(&stored.key.owner))
     }
 
-    /// Launches a job and records its origin. A retry keeps the first origin.
-    pub(super) fn launch_with(
-        &mut self,
-        launch: &Launch,
-        options: &LaunchOptions,
-        key: Option<&Arc<str>>,
-        trace: Option<TraceContext>,
-        context: &mut ApplyContext,
-    ) -> Result<PendingOutcome, Refusal> {
-        let check = |key: &ApiKey| self.authorize_launch(key, launch, options, None);
-        let owner = key.map(|id| self.authorized_owner(id, check)).transpose()?;
-        let outcome = self.launch(launch, options, context)?;
-        if let PendingOutcome::Job(number, false) = outcome
-            && (owner.is_some() || trace.is_some())
-        {
-            self.job_origins.insert(number, JobOrigin { owner, trace });
-        }
-        Ok(outcome)
+    /// Checks the key that sent a launch, if any, and returns its owner.
+    pub(super) fn authorize_sender(
+        &self,
+        submission: &Submission<'_>,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let check = |key: &ApiKey| self.authorize_launch(key, submission, None);
+        let key = find_attribute!(submission.attributes, Key);
+        key.map(|id| self.authorized_owner(id, check)).transpose()
     }
 
     pub(super) fn claim_server(

@@ -23,14 +23,14 @@ impl Pool {
         if let Some(before) = before {
             self.index.backoff_ends.remove(&(before, scope));
         }
-        self.insert_backoff(scope, until);
+        self.backoffs.insert(scope, until);
+        self.index_backoff(scope, until);
         self.refresh_rate(scope);
         self.recheck_own_gates(scope);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn insert_backoff(&mut self, scope: ScopeNumber, until: Instant) {
-        self.backoffs.insert(scope, until);
+    pub(super) fn index_backoff(&mut self, scope: ScopeNumber, until: Instant) {
         self.index.backoff_ends.insert((until, scope));
         let name = self.scopes.get(&scope).map(|it| (it.name.clone(), scope));
         self.index.backoff_names.extend(name);

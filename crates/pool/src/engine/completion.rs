@@ -1,7 +1,6 @@
 //! Completes, aborts and retries jobs (S46–S49).
 
 use crate::engine::context::ApplyContext;
-use crate::model::format::STOPPED_EXIT_CODE;
 use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, ScopeNumber, State};
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::Reason;
@@ -41,7 +40,7 @@ impl Pool {
         let attempt = self.release(number);
         let stop = attempt.as_ref().and_then(|attempt| attempt.stop);
         if let (Some(_), Ok(code)) = (stop, result)
-            && self.header.format >= STOPPED_EXIT_CODE
+            && self.features().keeps_stopped_exit_code()
         {
             let now = self.now();
             self.jobs

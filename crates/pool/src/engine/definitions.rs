@@ -1,5 +1,6 @@
 //! Stores events, categories, servers and settings, with optimistic concurrency control.
 
+use crate::model::attribute::Attribute;
 use crate::model::definitions::{
     CATEGORIES_MAX, Category, EVENTS_MAX, Event, SERVERS_MAX, ServerDefinition, Settings,
 };
@@ -8,7 +9,7 @@ use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::server::Server;
 use crate::state::Pool;
-use crate::state::tables::{StoredCategory, StoredEvent};
+use crate::state::header::{StoredCategory, StoredEvent};
 use alloc::boxed::Box;
 
 pub(crate) fn check_revision(expected: Option<u64>, revision: u64) -> Result<(), Refusal> {
@@ -43,7 +44,7 @@ impl Pool {
         &mut self,
         event: &Event,
         if_revision: Option<u64>,
-        inherit_rates: bool,
+        attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
         event
             .check(self.header.settings.params_bytes_max)
@@ -64,12 +65,7 @@ impl Pool {
             last_pick,
         };
         self.events.insert(event.id.clone(), Box::new(stored));
-        if inherit_rates {
-            self.events_without_inherited_rates.remove(&event.id);
-        } else {
-            self.events_without_inherited_rates
-                .insert(event.id.clone(), ());
-        }
+        self.store_event_attributes(&event.id, attributes);
         self.index.plain.clear();
         Ok(Outcome::Stored { revision })
     }
@@ -86,7 +82,7 @@ impl Pool {
         let revision = old.revision;
         check_revision(if_revision, revision)?;
         self.events.remove(&key);
-        self.events_without_inherited_rates.remove(&key);
+        self.store_event_attributes(event, &[]);
         self.retire_revision(revision);
         self.index.plain.clear();
         self.detach_event_heads(event);

@@ -1,39 +1,44 @@
 //! Tells a retried launch from a different request that reuses the job id (S40).
 
 use crate::collections::digest::hash_of;
-use crate::model::command::Launch;
-use crate::model::quota::LaunchOptions;
+use crate::model::submission::Submission;
 use crate::state::Pool;
 
-impl Launch {
-    /// Distinguishes requests that use the same job id (S40).
-    pub(crate) fn fingerprint(&self, options: &LaunchOptions) -> u64 {
-        self.request_hash.unwrap_or_else(|| {
-            let plain = hash_of(&(
-                (
-                    &self.event,
-                    self.priority,
-                    &self.params,
-                    &self.limits,
-                    &self.targets,
-                ),
-                (self.delay_s, &self.parent, self.executor, self.lease_s),
-            ));
-            match options.is_default() {
-                true => plain,
-                false => hash_of(&(plain, options)),
-            }
-        })
-    }
+/// Distinguishes requests that use the same job id (S40).
+pub(crate) fn fingerprint(submission: &Submission<'_>) -> u64 {
+    let launch = submission.launch;
+    launch.request_hash.unwrap_or_else(|| {
+        let mut hash = hash_of(&(
+            (
+                &launch.event,
+                launch.priority,
+                &launch.params,
+                &launch.limits,
+                &launch.targets,
+            ),
+            (
+                launch.delay_s,
+                &launch.parent,
+                launch.executor,
+                launch.lease_s,
+            ),
+        ));
+        if !submission.options.is_default() {
+            hash = hash_of(&(hash, &submission.options));
+        }
+        // A sum does not depend on the order of the attributes.
+        let data = submission.attributes.iter().filter(|it| it.is_job_data());
+        data.map(hash_of).fold(hash, u64::wrapping_add)
+    })
 }
 
 impl Pool {
     /// Whether a different request already used this job id (S40).
     #[must_use]
-    pub fn is_id_conflict(&self, launch: &Launch) -> bool {
-        let known = self.number_of_job(&launch.id);
+    pub fn conflicts_with_job(&self, submission: &Submission<'_>) -> bool {
+        let known = self.number_of_job(&submission.launch.id);
         known
             .and_then(|number| self.jobs.get(&number))
-            .is_some_and(|job| job.fingerprint != launch.fingerprint(&LaunchOptions::NONE))
+            .is_some_and(|job| job.fingerprint != fingerprint(submission))
     }
 }

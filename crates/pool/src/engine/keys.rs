@@ -66,18 +66,17 @@ impl Pool {
                 most: KEYS_MAX as u64,
             });
         }
-        self.insert_key(StoredKey {
+        self.index_key(key);
+        let stored = StoredKey {
             key: Arc::clone(key),
             created_at: self.now(),
-        });
+        };
+        self.keys.insert(Box::from(&*key.id), stored);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn insert_key(&mut self, stored: StoredKey) {
-        self.index
-            .key_hashes
-            .insert(stored.key.hash, Arc::clone(&stored.key));
-        self.keys.insert(Box::from(&*stored.key.id), stored);
+    pub(super) fn index_key(&mut self, key: &Arc<ApiKey>) {
+        self.index.key_hashes.insert(key.hash, Arc::clone(key));
     }
 
     pub(super) fn revoke_key(&mut self, id: &str) -> Outcome {

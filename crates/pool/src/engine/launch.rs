@@ -2,6 +2,7 @@
 
 use crate::collections::digest::hash_of;
 use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::idempotency::fingerprint;
 use crate::engine::resolve::{Definition, check_capacities};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
@@ -11,7 +12,7 @@ use crate::model::job::{
 use crate::model::job_spec::Terms;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
-use crate::model::quota::LaunchOptions;
+use crate::model::submission::Submission;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
@@ -22,11 +23,14 @@ use alloc::vec::Vec;
 impl Pool {
     pub(crate) fn launch(
         &mut self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let fingerprint = launch.fingerprint(options);
+        let Submission {
+            launch, options, ..
+        } = submission;
+        let owner = self.authorize_sender(submission)?;
+        let fingerprint = fingerprint(submission);
         if let Some(number) = self.number_of_job(&launch.id) {
             let known = self.jobs.get(&number);
             let is_same = known.is_some_and(|job| job.fingerprint == fingerprint);
@@ -34,10 +38,10 @@ impl Pool {
                 .then(|| PendingOutcome::repeated(number))
                 .ok_or(Refusal::IdConflict);
         }
-        let definition = self.check_launch(launch, options, None)?;
+        let definition = self.check_launch(submission, None)?;
         if !options.costs.is_empty() {
             // Checks the costs against the limits before anything is stored.
-            self.resolve_launch(launch, options, None)?;
+            self.resolve_launch(submission, None)?;
         }
         let event = definition.event;
         let late = definition.is_late(launch);
@@ -55,14 +59,14 @@ impl Pool {
                 node,
             })
         });
-        let terms = match self.cached_spec(launch, options, &definition) {
+        let terms = match self.cached_spec(submission, &definition) {
             Some(known) => known,
             None => {
-                let mut terms = self.resolve_spec(launch, options, &definition)?;
+                let mut terms = self.resolve_spec(submission, &definition)?;
                 if late {
                     terms.limits.clear();
                 }
-                self.intern(terms, launch, options)
+                self.intern(terms, submission)
             }
         };
         self.header.stats.launched += 1;
@@ -77,6 +81,7 @@ impl Pool {
         if let Some(options) = &options {
             self.job_options.insert(number, Arc::clone(options));
         }
+        self.store_job_attributes(number, owner, submission.attributes);
         self.add_usage(number);
         match (launch.delay_s.unwrap_or(0), pool) {
             (0, Some(pool)) => {
@@ -96,24 +101,23 @@ impl Pool {
     /// The cached spec for a launch that inherits everything. Definition changes clear the cache.
     fn cached_spec(
         &self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         definition: &Definition<'_>,
     ) -> Option<TermsNumber> {
         let event = definition
             .event
-            .filter(|event| is_plain(launch, options, event))?;
+            .filter(|event| is_plain(submission, event))?;
         let known = self.index.plain.get(&event.id)?;
         self.index.interner.get(*known).map(|_| *known)
     }
 
     /// Interns a spec, and caches it if the launch inherits everything from its event.
-    fn intern(&mut self, terms: Terms, launch: &Launch, options: &LaunchOptions) -> TermsNumber {
+    fn intern(&mut self, terms: Terms, submission: &Submission<'_>) -> TermsNumber {
         let event = terms
             .event
             .as_ref()
             .and_then(|event| self.events.get(event));
-        let plain = event.filter(|stored| is_plain(launch, options, &stored.event));
+        let plain = event.filter(|stored| is_plain(submission, &stored.event));
         let plain = plain.map(|stored| stored.event.id.clone());
         let number = self.spec_number(terms);
         self.index.plain.extend(plain.map(|event| (event, number)));
@@ -306,7 +310,10 @@ impl Pool {
 }
 
 /// Whether a launch inherits its whole spec from the event.
-fn is_plain(launch: &Launch, options: &LaunchOptions, event: &Event) -> bool {
+fn is_plain(submission: &Submission<'_>, event: &Event) -> bool {
+    let Submission {
+        launch, options, ..
+    } = submission;
     launch.limits.is_empty()
         && !options.drops_inherited_rates
         && launch.targets.is_none()

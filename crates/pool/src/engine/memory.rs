@@ -1,11 +1,10 @@
 //! Tracks the size of jobs and enforces the memory budget (S57).
 
-use crate::model::format::MEMORY_BUDGET;
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::within;
 use crate::model::memory::{
     BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, GRACE_S,
-    MemoryUsage, job_bytes, options_bytes,
+    MemoryUsage, attributes_bytes, job_bytes, options_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::state::Pool;
@@ -24,7 +23,9 @@ impl Pool {
 
     pub(crate) fn budget_bytes(&self) -> Option<u64> {
         let stored = || self.memory_budget.get(&()).copied();
-        (self.header.format >= MEMORY_BUDGET).then(|| stored().unwrap_or(BUDGET_BYTES_DEFAULT))
+        self.features()
+            .has_memory_budget()
+            .then(|| stored().unwrap_or(BUDGET_BYTES_DEFAULT))
     }
 
     pub(super) fn set_memory_budget(&mut self, bytes: u64) -> Result<Outcome, Refusal> {
@@ -39,13 +40,11 @@ impl Pool {
     pub(super) fn raise_format(&mut self, to: u32) -> Outcome {
         let used = self.index.usage.all.bytes;
         let needed = used + used / 4;
-        if self.header.format < MEMORY_BUDGET
-            && to >= MEMORY_BUDGET
-            && needed > BUDGET_BYTES_DEFAULT
-        {
+        let had_budget = self.features().has_memory_budget();
+        self.header.format = self.header.format.max(to);
+        if !had_budget && self.features().has_memory_budget() && needed > BUDGET_BYTES_DEFAULT {
             self.memory_budget.insert((), needed);
         }
-        self.header.format = self.header.format.max(to);
         Outcome::Done
     }
 
@@ -107,7 +106,8 @@ impl Pool {
         };
         let options = self
             .options_of(number)
-            .map_or(0, |it| options_bytes(job, it));
+            .map_or(0, |it| options_bytes(job, it))
+            + attributes_bytes(self.job_attributes(number));
         Some(Footprint {
             own_bytes: job_bytes(job, &spec.terms, &spec.rules) + own_params + options,
             shared: [

@@ -10,7 +10,7 @@ mod completion;
 pub(crate) mod context;
 mod definitions;
 pub(crate) mod gates;
-mod idempotency;
+pub(crate) mod idempotency;
 mod invariants;
 mod keys;
 mod launch;

@@ -2,7 +2,6 @@
 
 use crate::collections::digest::hash_of;
 use crate::model::command::Launch;
-use crate::model::format::SHARED_PARAMS;
 use crate::model::job::{JobNumber, Params};
 use crate::model::job_spec::Terms;
 use crate::state::Pool;
@@ -23,7 +22,7 @@ impl Pool {
         let Some(inherited) = event.and_then(|stored| stored.event.params.as_ref()) else {
             return;
         };
-        if self.header.format >= SHARED_PARAMS {
+        if self.features().shares_inherited_params() {
             let key = params_key(inherited);
             if self.shared_params.get(&key).is_none() {
                 self.shared_params.insert(key, Params(inherited.clone()));

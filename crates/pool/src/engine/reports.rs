@@ -87,6 +87,9 @@ impl Pool {
         report: &Report,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
+        if report.is_empty() {
+            return self.completed(job, attempt, code, description, from, context);
+        }
         report.check().map_err(Refusal::Invalid)?;
         let number = self.attempt_of(job, attempt, from)?;
         if let Some(State::Active(active)) = self.jobs.get(&number).map(|job| &job.state)

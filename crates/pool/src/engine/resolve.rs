@@ -9,6 +9,7 @@ use crate::model::limits::{InvalidField, LIMITS_MAX, Limit, LimitKind};
 use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
+use crate::model::submission::Submission;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
@@ -138,14 +139,14 @@ impl Pool {
     /// Validates a launch against the state, and looks up its event and workflow node.
     pub(super) fn check_launch<'a>(
         &'a self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
+        let launch = submission.launch;
         let settings = &self.header.settings;
         launch
             .check(settings.params_bytes_max)
-            .and_then(|()| options.check())
+            .and_then(|()| submission.check_attributes())
             .map_err(Refusal::Invalid)?;
         if self.header.unfinished >= u64::from(settings.unfinished_max) || self.is_memory_full() {
             return Err(Refusal::ClusterFull);
@@ -169,15 +170,17 @@ impl Pool {
     /// Resolves a launch against the current definitions and the `pending` launches before it.
     pub(crate) fn resolve_launch(
         &self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
     ) -> Result<ResolvedLaunch, Refusal> {
-        let definition = self.check_launch(launch, options, pending)?;
+        let Submission {
+            launch, options, ..
+        } = submission;
+        let definition = self.check_launch(submission, pending)?;
         let priority = launch
             .priority
             .or(definition.event.map(|event| event.priority));
-        let terms = Arc::new(self.resolve_spec(launch, options, &definition)?);
+        let terms = Arc::new(self.resolve_spec(submission, &definition)?);
         let interned = InternedSpec::of(terms);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
         check_costs(options, &interned, &pool_name).map_err(Refusal::Invalid)?;
@@ -192,10 +195,12 @@ impl Pool {
     /// The job that a launch would create.
     pub(crate) fn applicant_for(
         &self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         resolved: &ResolvedLaunch,
     ) -> Applicant {
+        let Submission {
+            launch, options, ..
+        } = submission;
         let interned = Arc::clone(&resolved.interned);
         // No scope or spec has number 0, so a new one looks empty.
         let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
@@ -255,10 +260,12 @@ impl Pool {
     /// Builds the job spec from the current definitions (S7).
     pub(super) fn resolve_spec(
         &self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        submission: &Submission<'_>,
         definition: &Definition<'_>,
     ) -> Result<Terms, Refusal> {
+        let Submission {
+            launch, options, ..
+        } = submission;
         let first_start = definition.is_first_start();
         let Definition { event, node } = definition;
         let node_limits = node.map_or(&[][..], |node| &node.limits);

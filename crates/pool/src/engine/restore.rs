@@ -10,10 +10,9 @@ use crate::model::format::FORMAT_FIRST;
 use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
 use crate::model::queue::ManagedQueue;
 use crate::model::queue_order::order_of;
-use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Head, Scope, Waits};
 use crate::state::Pool;
-use crate::state::snapshot::Row;
+use crate::state::tables::Row;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -63,69 +62,25 @@ impl Restore {
                 "a row is newer than the snapshot's format",
             ));
         }
+        if let Row::Header(_, digest) = row {
+            self.digest = Some(digest);
+        }
         match row {
-            Row::Header(header, digest) => {
-                pool.header = *header;
-                self.digest = Some(digest);
-            }
-            Row::Event(event) => {
-                let event = event.into_owned();
-                pool.events.insert(event.event.id.clone(), Box::new(event));
-            }
-            Row::Category(category) => {
-                let category = category.into_owned();
-                pool.categories
-                    .insert(category.category.id.clone(), Box::new(category));
-            }
-            Row::Server(number, server) => {
-                pool.index
-                    .fleet
-                    .place(&server.definition.id, number, Some(&server));
-                pool.index
-                    .fleet
-                    .define(number, &[], &server.definition.groups);
-                pool.servers.insert(number, Box::new(server.into_owned()));
-            }
-            Row::Terms(number, terms) => {
-                let terms = Arc::new(terms.into_owned());
-                pool.terms.insert(number, Arc::clone(&terms));
-                pool.index.interner.insert(number, terms);
-            }
-            Row::Scope(number, scope) => pool.restore_scope(number, scope.into_owned()),
-            Row::Job(number, job) => pool.restore_job(number, job.into_owned())?,
-            Row::Params(number, params) => {
-                pool.params.insert(number, params.into_owned());
-                pool.params.seal();
-            }
-            Row::Run(window, at, starts) => pool.history.runs.insert((window, at), starts),
-            Row::Stretch(class, begin, gate) => pool.segments.insert((class, begin), gate),
-            Row::Audit(number, record) => {
-                pool.audit.insert(number, Box::new(record.into_owned()));
-            }
-            Row::AuditValues(number, values) => {
-                pool.audit_values.insert(number, values.into_owned());
-            }
-            Row::SharedParams(key, params) => pool.shared_params.insert(key, params.into_owned()),
-            Row::ParamsKey(number, key) => {
-                if pool.shared_params.get(&key).is_none() {
-                    return Err(RestoreError::Inconsistent("a job's parameters are missing"));
+            // These two indexes read the row from its table.
+            Row::Terms(number, _) => {
+                pool.insert_row(row);
+                if let Some(terms) = pool.terms.get(&number) {
+                    pool.index.interner.insert(number, Arc::clone(terms));
                 }
-                pool.params_keys.insert(number, key);
             }
-            Row::MemoryBudget(bytes) => pool.memory_budget.insert((), bytes),
-            Row::Key(stored) => pool.insert_key(stored),
-            Row::RevokedKey(number, hash) => pool.revoked_keys.insert(number, hash),
-            Row::KeysRequired(required) => pool.keys_required.insert((), required),
-            Row::JobOrigin(number, origin) => pool.job_origins.insert(number, origin),
-            Row::ServerOwner(number, owner) => pool.server_owners.insert(number, owner),
-            Row::LargeRun(window, at, units) => pool.history.large_runs.insert((window, at), units),
-            Row::LargeOverride(scope, count) => pool.large_overrides.insert(scope, count),
-            Row::Backoff(scope, until) => pool.insert_backoff(scope, until),
-            Row::JobOptions(number, options) => pool.restore_options(number, options),
-            Row::Throttles(number, count) => pool.throttles.insert(number, count),
-            Row::Queue(key, queue) => pool.queues.insert(key, queue.into_owned()),
-            Row::LastTurn(turn) => pool.last_turn.insert((), turn),
-            Row::NoInheritedRates(event) => pool.events_without_inherited_rates.insert(event, ()),
+            Row::JobOptions(number, _) => {
+                pool.insert_row(row);
+                pool.move_to_tenant_queue(number);
+            }
+            _ => {
+                pool.index_row(&row)?;
+                pool.insert_row(row);
+            }
         }
         Ok(())
     }
@@ -135,7 +90,6 @@ impl Restore {
     /// # Errors
     /// The rows are inconsistent or do not match the digest.
     pub fn finish(mut self) -> Result<Pool, RestoreError> {
-        self.pool.seal();
         if self.digest != Some(self.pool.digest()) {
             return Err(RestoreError::Digest);
         }
@@ -149,7 +103,6 @@ impl Restore {
 
     /// Finishes a partial copy for a dry run, without verification.
     pub(crate) fn finish_partial(mut self) -> Pool {
-        self.pool.seal();
         self.pool.restore_waiting();
         self.pool.is_partial = true;
         self.pool
@@ -157,7 +110,27 @@ impl Restore {
 }
 
 impl Pool {
-    fn restore_scope(&mut self, number: ScopeNumber, scope: Scope) {
+    /// Adds a row to the indexes, if it has any.
+    fn index_row(&mut self, row: &Row<'_>) -> Result<(), RestoreError> {
+        match row {
+            Row::Server(number, server) => {
+                let fleet = &mut self.index.fleet;
+                fleet.place(&server.definition.id, *number, Some(server));
+                fleet.define(*number, &[], &server.definition.groups);
+            }
+            Row::Scope(number, scope) => self.index_scope(*number, scope),
+            Row::Job(number, job) => self.index_job(*number, job)?,
+            Row::ParamsKey(_, key) if self.shared_params.get(key).is_none() => {
+                return Err(RestoreError::Inconsistent("a job's parameters are missing"));
+            }
+            Row::Key(stored) => self.index_key(&stored.key),
+            Row::Backoff(scope, until) => self.index_backoff(*scope, *until),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn index_scope(&mut self, number: ScopeNumber, scope: &Scope) {
         self.index
             .scope_names
             .insert(Arc::from(&*scope.name), number);
@@ -168,10 +141,9 @@ impl Pool {
                 .override_ends
                 .extend(sizes.expires_at.map(|at| (at, number)));
         }
-        self.scopes.insert(number, Box::new(scope));
     }
 
-    fn restore_job(&mut self, number: JobNumber, job: Job) -> Result<(), RestoreError> {
+    fn index_job(&mut self, number: JobNumber, job: &Job) -> Result<(), RestoreError> {
         let interned = self.index.interner.acquire_spec(job.terms);
         let interned = interned.ok_or(RestoreError::Inconsistent("a job's spec is missing"))?;
         let hash = hash_of(&*job.id);
@@ -184,9 +156,9 @@ impl Pool {
             let known = known.ok_or(RestoreError::Inconsistent("a job's pool is missing"))?;
             match &job.state {
                 State::Queued => {
-                    let order = order_of(number, &job);
+                    let order = order_of(number, job);
                     known.queue.insert(order);
-                    self.index.queue_ages.add(&job);
+                    self.index.queue_ages.add(job);
                     self.index.demand.update(true, &interned, (order, pool));
                 }
                 State::Delayed { .. } => known.delayed += 1,
@@ -214,15 +186,11 @@ impl Pool {
                 self.index.finished.insert((end.at, number));
             }
         }
-        self.jobs.insert(number, job);
-        // Hash the row while it is in the CPU cache.
-        self.jobs.seal();
         Ok(())
     }
 
-    /// Moves a queued job with a tenant out of the queue that [`Pool::restore_job`] put it in.
-    fn restore_options(&mut self, number: JobNumber, options: Arc<LaunchOptions>) {
-        self.job_options.insert(number, options);
+    /// Moves a queued job with a tenant out of the queue that [`Pool::index_job`] put it in.
+    fn move_to_tenant_queue(&mut self, number: JobNumber) {
         if let Some(job) = self
             .applicant(number)
             .filter(|it| it.queue.tenant.is_some())

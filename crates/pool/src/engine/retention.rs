@@ -25,6 +25,7 @@ impl Pool {
             self.remove_params(number);
             self.job_origins.remove(&number);
             self.job_options.remove(&number);
+            self.job_attributes.remove(&number);
             self.throttles.remove(&number);
             let Some(job) = self.jobs.remove(&number) else {
                 continue;

@@ -25,7 +25,6 @@
 
 use crate::engine::context::ApplyContext;
 use crate::engine::gates::Blocked;
-use crate::model::format::QUOTAS;
 use crate::model::job::{JobNumber, KindNumber, ScopeNumber, ServerNumber};
 use crate::model::limits::Mode;
 use crate::model::outcome::{RateOutcome, Reason};
@@ -271,16 +270,21 @@ impl Pool {
             WakeSource::Due => {}
             WakeSource::Rate(scope) => self.refresh_rate(scope),
             WakeSource::Server(server) => {
-                if !self.offer_server(server) || self.header.format >= QUOTAS {
+                if self.offer_server_in_pass(server) {
                     pass.servers.insert(server);
                 }
             }
         }
     }
 
+    /// Offers a server, and returns whether the pass must remember it.
+    fn offer_server_in_pass(&mut self, server: ServerNumber) -> bool {
+        !self.offer_server(server) || self.features().reoffers_servers_to_unparked_classes()
+    }
+
     fn offer_servers_again(&mut self, pass: &mut Pass) {
         pass.servers
-            .retain(|server| !self.offer_server(*server) || self.header.format >= QUOTAS);
+            .retain(|server| self.offer_server_in_pass(*server));
     }
 
     fn unpark_all(&mut self, pass: &mut Pass, before: u64) {

@@ -1,7 +1,6 @@
 //! Advances time and handles the deadlines that have passed (S36).
 
 use crate::engine::context::ApplyContext;
-use crate::model::format::MISSED_START;
 use crate::model::job::{JobNumber, PutBackCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
@@ -54,7 +53,7 @@ impl Pool {
     /// Takes the server that missed this job's start offline (S55). Its other attempts keep their
     /// own deadlines, because the worker may only be slow.
     fn avoid_server_of(&mut self, number: JobNumber) {
-        if self.header.format >= MISSED_START
+        if self.features().avoids_server_after_missed_start()
             && let Some(server) = self.jobs.get(&number).and_then(|job| job.current()?.server)
         {
             self.change_server(server, |server| server.online = false);

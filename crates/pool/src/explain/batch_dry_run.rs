@@ -13,19 +13,20 @@ use crate::engine::params::params_key;
 use crate::engine::resolve::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::{Restore, RestoreError};
 use crate::explain::report::Why;
-use crate::model::command::{Command, Entry, Executor, Launch};
+use crate::model::attribute::Attribute;
+use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::job_spec::Terms;
 use crate::model::outcome::{Refusal, Standing};
 use crate::model::queue_order::job_of;
-use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Head, Scope, Waits};
+use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::state::Pool;
 use crate::state::index::interner::InternedSpec;
 use crate::state::index::usage::{SharedRow, Usage};
-use crate::state::snapshot::Row;
+use crate::state::tables::Row;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -90,29 +91,14 @@ impl Pool {
     ///
     /// # Errors
     /// The batch involves too many jobs and servers.
-    pub fn rehearse<'a>(
+    pub fn dry_run_batch<'a>(
         &self,
-        launches: &[&Launch],
-        at: Instant,
-        calendar: Calendar<'a>,
-    ) -> Result<Rehearsal<'a>, RehearsalError> {
-        let none = LaunchOptions::NONE;
-        let launches: Vec<_> = launches.iter().map(|launch| (*launch, &none)).collect();
-        self.rehearse_with(&launches, at, calendar)
-    }
-
-    /// Like [`Pool::rehearse`], for launches with options.
-    ///
-    /// # Errors
-    /// The batch involves too many jobs and servers.
-    pub fn rehearse_with<'a>(
-        &self,
-        launches: &[(&Launch, &LaunchOptions)],
+        batch: &[Submission<'_>],
         at: Instant,
         calendar: Calendar<'a>,
     ) -> Result<Rehearsal<'a>, RehearsalError> {
         let at = at.max(self.now());
-        let (touched, is_uncontended) = self.working_set(launches)?;
+        let (touched, is_uncontended) = self.working_set(batch)?;
         let pool = self
             .copy_of(&touched)
             .map_err(RehearsalError::Inconsistent)?;
@@ -128,14 +114,12 @@ impl Pool {
         Ok(rehearsal)
     }
 
-    fn working_set(
-        &self,
-        launches: &[(&Launch, &LaunchOptions)],
-    ) -> Result<(WorkingSet, bool), RehearsalError> {
+    fn working_set(&self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), RehearsalError> {
         let mut touched = WorkingSet::default();
         let mut is_uncontended = self.index.delayed.is_empty();
         let mut before = PendingSpecs::new();
-        for (launch, options) in launches {
+        for submission in batch {
+            let launch = submission.launch;
             touched.events.extend(launch.event.clone());
             let parent = launch.parent.as_ref().map(|parent| &*parent.job);
             if let Some(parent) = parent.and_then(|parent| self.number_of_job(parent)) {
@@ -147,7 +131,7 @@ impl Pool {
                 touched.pools.extend(pool);
             }
             // The copy will reject this launch too.
-            let Ok(resolved) = self.resolve_launch(launch, options, Some(&before)) else {
+            let Ok(resolved) = self.resolve_launch(submission, Some(&before)) else {
                 continue;
             };
             let interned = &resolved.interned;
@@ -156,7 +140,7 @@ impl Pool {
             let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
-            let queue = self.applicant_for(launch, options, &resolved).queue;
+            let queue = self.applicant_for(submission, &resolved).queue;
             touched
                 .jobs
                 .extend(self.queues.get(&queue).map(|it| it.head));
@@ -350,6 +334,9 @@ impl Pool {
             restore.push(row)?;
         }
         let mut pool = restore.finish_partial();
+        for event in &touched.events {
+            pool.store_event_attributes(event, self.event_attributes(event));
+        }
         self.copy_usage(touched, &mut pool);
         for (scope, gate) in gates {
             pool.set_gate(scope, gate);
@@ -357,11 +344,9 @@ impl Pool {
         Ok(pool)
     }
 
-    /// The backoffs, costs, tenants and turns that belong to the copied rows.
+    /// The backoffs, attributes and turns that belong to the copied rows.
     fn quota_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
         let mut rows = Vec::from_iter(self.last_turn.get(&()).copied().map(Row::LastTurn));
-        let events = touched.events.iter().filter(|it| !self.inherits_rates(it));
-        rows.extend(events.cloned().map(Row::NoInheritedRates));
         for &scope in scopes {
             let count = self.large_overrides.get(&scope);
             rows.extend(count.map(|count| Row::LargeOverride(scope, *count)));
@@ -370,6 +355,8 @@ impl Pool {
         for &job in &touched.jobs {
             let options = self.options_of(job).cloned();
             rows.extend(options.map(|options| Row::JobOptions(job, options)));
+            let attributes = self.job_attributes.get(&job).cloned();
+            rows.extend(attributes.map(|list| Row::JobAttributes(job, list)));
             if let Some(head) = self.index.managed.get(job)
                 && let Some(queue) = self.queues.get(&head.job.queue)
             {
@@ -400,18 +387,8 @@ impl Rehearsal<'_> {
     ///
     /// # Errors
     /// Returns the rejection that the launch would get.
-    pub fn would(&self, launch: &Launch) -> Result<Why<'_>, Refusal> {
-        self.would_with(launch, &LaunchOptions::NONE)
-    }
-
-    /// Like [`Rehearsal::would`], for a launch with options.
-    ///
-    /// # Errors
-    /// Returns the rejection that the launch would get.
-    pub fn would_with(&self, launch: &Launch, options: &LaunchOptions) -> Result<Why<'_>, Refusal> {
-        let mut why = self
-            .pool
-            .would_with(launch, options, self.at, self.calendar)?;
+    pub fn predict(&self, submission: &Submission<'_>) -> Result<Why<'_>, Refusal> {
+        let mut why = self.pool.dry_run(submission, self.at, self.calendar)?;
         match &mut why.standing {
             Standing::Starting { server, .. } if self.is_random => *server = None,
             Standing::Starting { .. } => {}
@@ -422,26 +399,18 @@ impl Rehearsal<'_> {
     }
 
     /// Applies a launch to the copy, so that later launches see its effects.
-    pub fn launch(&mut self, launch: &Launch) {
-        self.launch_with(launch, &LaunchOptions::NONE);
-    }
-
-    /// Like [`Rehearsal::launch`], for a launch with options.
-    pub fn launch_with(&mut self, launch: &Launch, options: &LaunchOptions) {
+    pub fn submit(&mut self, submission: &Submission<'_>) {
+        let launch = submission.launch;
         let event = launch.event.as_ref();
         let event = event.and_then(|event| self.pool.events.get(event));
         self.is_random |= event.is_some_and(|it| it.event.algo == Algo::Random);
-        // The caller already has the outcome from `would`.
-        let launch = Box::new(launch.clone());
-        self.pool.apply_extra(match options.is_default() {
-            true => Command::Launch(launch),
-            false => Command::LaunchWithOptions {
-                launch,
-                options: Box::new(options.clone()),
-                key: None,
-                trace: None,
-            },
-        });
+        // The copy has no keys.
+        let mut attributes = submission.attributes.to_vec();
+        attributes.retain(|attribute| !matches!(attribute, Attribute::Key(_)));
+        let command = Command::Launch(Box::new(launch.clone())).with(attributes);
+        // The caller already has the outcome from `predict`.
+        self.pool
+            .apply_extra(command.for_format(self.pool.format()));
     }
 
     fn advance_time(&mut self) {

@@ -1,13 +1,14 @@
 //! Predicts the result of one launch without changing the state.
 
 use crate::engine::admission::Decision;
+use crate::engine::idempotency::fingerprint;
 use crate::explain::prediction::Subject;
 use crate::explain::report::Why;
-use crate::model::command::{Executor, Launch};
+use crate::model::command::Executor;
 use crate::model::definitions::Algo;
 use crate::model::outcome::{Refusal, Standing};
-use crate::model::quota::LaunchOptions;
 use crate::model::scope::Gate;
+use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
@@ -18,38 +19,25 @@ impl Pool {
     ///
     /// # Errors
     /// Returns the rejection that the launch would get.
-    pub fn would(
+    pub fn dry_run(
         &self,
-        launch: &Launch,
+        submission: &Submission<'_>,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Result<Why<'_>, Refusal> {
-        self.would_with(launch, &LaunchOptions::NONE, at, calendar)
-    }
-
-    /// Like [`Pool::would`], for a launch with options.
-    ///
-    /// # Errors
-    /// Returns the rejection that the launch would get.
-    pub fn would_with(
-        &self,
-        launch: &Launch,
-        options: &LaunchOptions,
-        at: Instant,
-        calendar: Calendar<'_>,
-    ) -> Result<Why<'_>, Refusal> {
+        let launch = submission.launch;
         let at = at.max(self.now());
         if let Some(known) = self.job(&launch.id) {
             return match self.why(&known.job.id, at, calendar) {
-                Some(why) if known.job.fingerprint == launch.fingerprint(options) => Ok(why),
+                Some(why) if known.job.fingerprint == fingerprint(submission) => Ok(why),
                 _ => Err(Refusal::IdConflict),
             };
         }
-        let resolved = self.resolve_launch(launch, options, None)?;
+        let resolved = self.resolve_launch(submission, None)?;
         let name = &*resolved.pool_name;
         let delay_s = launch.delay_s.filter(|delay_s| *delay_s > 0);
         let mut subject = Subject {
-            job: self.applicant_for(launch, options, &resolved),
+            job: self.applicant_for(submission, &resolved),
             name,
             gate: Gate::Due,
             due: delay_s.map(|delay_s| at.plus_s(delay_s)),

@@ -1,12 +1,13 @@
 //! Log entries and their commands.
 //!
 //! The leader batches the commands that arrive during replication into the next [`Entry`]. These
-//! types are stored: only append variants, and add fields only with a new format version.
+//! types are stored: only append variants. A new field is an [`Attribute`].
 //!
 //! Commands are untrusted. The HTTP server validates them to fail early, and the state machine
 //! validates them again, because only then is the state known.
 
 use crate::model::access::ApiKey;
+use crate::model::attribute::Attribute;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::limits::Limit;
 use crate::model::quota::{LaunchOptions, Report, Take};
@@ -211,7 +212,7 @@ pub enum Command {
         /// The budget.
         bytes: u64,
     },
-    /// Launches a job and records its origin (S59, S61). Since format 2.
+    /// Format 2's launch with [`Attribute::Key`] or [`Attribute::Trace`].
     LaunchWith {
         /// The request.
         launch: Box<Launch>,
@@ -236,7 +237,7 @@ pub enum Command {
         /// The key's id.
         key: Arc<str>,
     },
-    /// [`Command::LaunchWith`] with costs, a tenant or fewer rates (S62, S69, S73). Since format 2.
+    /// Format 2's launch with other attributes.
     LaunchWithOptions {
         /// The request.
         launch: Box<Launch>,
@@ -247,7 +248,7 @@ pub enum Command {
         /// The sender's trace context.
         trace: Option<TraceContext>,
     },
-    /// [`Command::Completed`] with actual costs or a throttle (S65, S67). Since format 2.
+    /// Format 2's completion with [`Attribute::Costs`] or [`Attribute::Throttle`].
     CompletedWithReport {
         /// The job.
         job: Box<str>,
@@ -276,7 +277,7 @@ pub enum Command {
     },
     /// Charges a bucket without a job (S72). Since format 2.
     Take(Box<Take>),
-    /// [`Command::PutEvent`] with a choice of inherited rates (S73). Since format 2.
+    /// Format 2's [`Command::PutEvent`] with [`Attribute::NoInheritedRates`].
     PutEventWith {
         /// The definition.
         event: Box<Event>,
@@ -285,7 +286,7 @@ pub enum Command {
         /// Whether the `rate` limits of later places in S7 apply.
         inherit_rates: bool,
     },
-    /// [`Command::PutOverride`] with a count of up to 10^12 (S68). Since format 2.
+    /// Format 2's [`Command::PutOverride`] with [`Attribute::Count`].
     PutLargeOverride {
         /// The pool or bucket.
         scope: Box<str>,
@@ -293,6 +294,13 @@ pub enum Command {
         sizes: Override,
         /// The count.
         count: u64,
+    },
+    /// A command with optional fields (S74). Since format 3.
+    With {
+        /// The command, which must not be a `By` or another `With`.
+        command: Box<Command>,
+        /// The fields.
+        attributes: Vec<Attribute>,
     },
 }
 

@@ -93,7 +93,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn ids_and_keys_at_their_ends() {
+    fn id_and_key_length_bounds() {
         assert!(check_id("id", &"a".repeat(64)).is_ok());
         assert!(check_id("id", &"a".repeat(65)).is_err());
         assert!(check_id("id", "").is_err());
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_field_and_shows_no_control_character() {
+    fn errors_name_the_field_and_escape_control_characters() {
         let error = check_id("job", "a\u{1b}[31m").expect_err("an escape is no id");
         assert_eq!(error.field, "job");
         assert!(!error.to_string().contains('\u{1b}'));
     }
 
     #[test]
-    fn scope_names() {
+    fn scope_names_are_validated() {
         for good in ["cap:any thing", "rate:x", "event:e", "job:j.1", "node:n@w1"] {
             assert!(check_scope_name("id", good).is_ok(), "{good}");
         }

@@ -3,6 +3,7 @@
 //! Sizes are nominal, because `size_of` differs between binaries and replicas must agree. Every
 //! constant here is part of format 2.
 
+use crate::model::attribute::Attribute;
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
 use crate::model::job_spec::{Rules, Terms};
@@ -35,7 +36,7 @@ const SPEC_BYTES: usize = 2_048;
 const ITEM_BYTES: usize = 512;
 /// A target with its index entries.
 const TARGET_BYTES: usize = 256;
-/// A job's options with its tenant, or one cost with its meta log line.
+/// A job's options with its tenant, one cost with its meta log line, or one listed attribute.
 const OPTION_BYTES: usize = 256;
 /// The queue and head that an unfinished job with options may need.
 const QUEUE_BYTES: usize = 1_024;
@@ -72,6 +73,10 @@ pub(crate) fn job_bytes(job: &Job, terms: &Terms, rules: &Rules) -> u64 {
 pub(crate) fn options_bytes(job: &Job, options: &LaunchOptions) -> u64 {
     let is_unfinished = !matches!(job.state, State::Ended(_));
     ((1 + options.costs.len()) * OPTION_BYTES + usize::from(is_unfinished) * QUEUE_BYTES) as u64
+}
+
+pub(crate) fn attributes_bytes(attributes: &[Attribute]) -> u64 {
+    (attributes.iter().filter(|it| it.is_job_data()).count() * OPTION_BYTES) as u64
 }
 
 pub(crate) fn spec_bytes(terms: &Terms) -> u64 {

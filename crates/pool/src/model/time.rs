@@ -186,7 +186,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn shows_as_rfc_3339_rounded_up() {
+    fn displays_as_rfc_3339_rounded_up() {
         assert_eq!(Instant::from_us(0).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(Instant::from_us(1).to_string(), "1970-01-01T00:00:00.001Z");
         assert_eq!(

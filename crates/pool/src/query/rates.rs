@@ -2,10 +2,9 @@
 
 use super::jobs::JobView;
 use super::pools::beyond;
-use crate::model::command::Launch;
 use crate::model::limits::Style;
-use crate::model::quota::LaunchOptions;
 use crate::model::rate::Rate;
+use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
@@ -100,19 +99,14 @@ impl Pool {
 
     /// The windows that a launch's job has or would have. Empty if the launch would be rejected.
     #[must_use]
-    pub fn launch_rates(
-        &self,
-        launch: &Launch,
-        options: &LaunchOptions,
-        at: Instant,
-    ) -> Vec<JobRate> {
-        if let Some(known) = self.job(&launch.id) {
+    pub fn submission_rates(&self, submission: &Submission<'_>, at: Instant) -> Vec<JobRate> {
+        if let Some(known) = self.job(&submission.launch.id) {
             return self.job_rates(&known, at);
         }
-        let Ok(resolved) = self.resolve_launch(launch, options, None) else {
+        let Ok(resolved) = self.resolve_launch(submission, None) else {
             return Vec::new();
         };
-        let job = self.applicant_for(launch, options, &resolved);
+        let job = self.applicant_for(submission, &resolved);
         self.rates_of(&job, &resolved.pool_name, at)
     }
 

@@ -122,13 +122,6 @@ impl Pool {
         self.backoff_of(*self.index.scope_names.get(name)?, at.max(self.now()))
     }
 
-    /// Whether an event keeps the `rate` limits of later places in S7 (S73).
-    #[must_use]
-    pub fn inherits_rates(&self, event: &str) -> bool {
-        let table = &self.events_without_inherited_rates;
-        table.len() == 0 || table.get(&event.into()).is_none()
-    }
-
     /// The costs and tenant that a job was launched with.
     #[must_use]
     pub fn launch_options(&self, job: JobNumber) -> &LaunchOptions {

@@ -1,12 +1,16 @@
-//! The header and tables, which are everything that a snapshot stores.
+//! The tables, which with the header are everything that a snapshot stores.
+//!
+//! Each table is declared once. Rows are encoded by position, so only append to the list.
 
 use crate::collections::digest::hash_of;
 use crate::collections::table::{PagedTable, Table};
 use crate::model::access::{JobOrigin, KeyHash, StoredKey};
+use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
-use crate::model::command::Claim;
-use crate::model::definitions::{Category, Event, Settings};
-use crate::model::format::FORMAT_FIRST;
+use crate::model::format::{
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, Features, MEMORY_BUDGET, QUOTAS,
+    SHARED_PARAMS,
+};
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
 };
@@ -15,197 +19,215 @@ use crate::model::queue::{ManagedQueue, QueueKey};
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
 use crate::model::server::Server;
-use crate::model::stats::Stats;
-use crate::model::time::{Instant, Stamp};
+use crate::model::time::Instant;
 use crate::model::window::history::History;
+use crate::state::declare::tables;
+use crate::state::header::{Header, StoredCategory, StoredEvent};
 use crate::state::index::Index;
 use crate::state::snapshot::WalkState;
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
-use serde::{Deserialize, Serialize};
 
-/// The cluster-wide values of the state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Header {
-    /// The format version of the state and its rules. Starts at [`FORMAT_FIRST`] and never
-    /// decreases.
-    pub format: u32,
-    /// The current leader term (S39).
-    pub claim: Claim,
-    /// The number of takeovers.
-    pub takeovers: u64,
-    /// The latest timestamp.
-    pub stamp: Stamp,
-    /// The sequence counters.
-    pub last: LastNumbers,
-    /// The last pick of `round_robin` for launches without an event (S18).
-    pub last_pick: Option<Arc<str>>,
-    /// Unfinished jobs.
-    pub unfinished: u64,
-    /// The settings.
-    pub settings: Settings,
-    /// Counts the edits of the settings.
-    pub settings_revision: u64,
-    /// The counters.
-    pub stats: Stats,
-}
+tables! {
+    /// The replicated state machine, which holds all pools of a cluster.
+    pub struct Pool {
+        history: History,
+        index: Index,
+        walk: Option<WalkState>,
+        records_rate_checks: bool,
+        /// Set on the partial copy of a dry run, for which the invariants do not hold.
+        is_partial: bool,
+    }
 
-/// The last number allocated in each sequence. Numbers are never reused.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "named after their tables")]
-pub struct LastNumbers {
-    pub job: u64,
-    pub terms: u64,
-    pub scope: u64,
-    pub server: u32,
-    pub window: u64,
-    pub kind: u64,
-    pub audit: u64,
-    /// The highest revision of any deleted definition. New definitions start above it, so a stale
-    /// conditional update cannot match a recreated one.
-    pub deleted_revision: u64,
-}
+    /// An event.
+    Event(stored: Cow<'a, StoredEvent>) since FORMAT_FIRST
+    in events: Table<Box<str>, Box<StoredEvent>>,
+        write |_, it| (Cow::Borrowed(it)),
+        read (stored.event.id.clone(), Box::new(stored.into_owned()));
 
-/// A row of the event table.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredEvent {
-    /// The definition.
-    pub event: Event,
-    /// Increases with each update.
-    pub revision: u64,
-    /// The last pick of `round_robin` (S18).
-    pub last_pick: Option<Arc<str>>,
-}
+    /// A category.
+    Category(stored: Cow<'a, StoredCategory>) since FORMAT_FIRST
+    in categories: Table<Box<str>, Box<StoredCategory>>,
+        write |_, it| (Cow::Borrowed(it)),
+        read (stored.category.id.clone(), Box::new(stored.into_owned()));
 
-/// A row of the category table.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredCategory {
-    /// The definition.
-    pub category: Category,
-    /// Increases with each update.
-    pub revision: u64,
-}
+    /// A server.
+    Server(number: ServerNumber, server: Cow<'a, Server>) since FORMAT_FIRST
+    in servers: Table<ServerNumber, Box<Server>>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, Box::new(server.into_owned()));
 
-/// The replicated state machine, which holds all pools of a cluster.
-#[derive(Debug, Default)]
-pub struct Pool {
-    pub(crate) header: Header,
-    pub(crate) events: Table<Box<str>, Box<StoredEvent>>,
-    pub(crate) categories: Table<Box<str>, Box<StoredCategory>>,
-    pub(crate) servers: Table<ServerNumber, Box<Server>>,
-    pub(crate) terms: Table<TermsNumber, Arc<Terms>>,
-    pub(crate) scopes: Table<ScopeNumber, Box<Scope>>,
-    pub(crate) jobs: PagedTable<JobNumber, Job>,
-    pub(crate) params: PagedTable<JobNumber, Params>,
-    pub(crate) history: History,
-    /// The gate of each waiter class segment, keyed by class and first order.
-    pub(crate) segments: Table<(KindNumber, u64), Gate>,
-    pub(crate) audit: Table<u64, Box<AuditRecord>>,
-    pub(crate) audit_values: Table<u64, AuditValues>,
+    /// An interned job spec.
+    Terms(number: TermsNumber, spec: Cow<'a, Terms>) since FORMAT_FIRST
+    in terms: Table<TermsNumber, Arc<Terms>>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, Arc::new(spec.into_owned()));
+
+    /// A pool or bucket.
+    Scope(number: ScopeNumber, scope: Cow<'a, Scope>) since FORMAT_FIRST
+    in scopes: Table<ScopeNumber, Box<Scope>>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, Box::new(scope.into_owned()));
+
+    /// A job.
+    Job(number: JobNumber, job: Cow<'a, Job>) since FORMAT_FIRST
+    in jobs: PagedTable<JobNumber, Job>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, job.into_owned());
+
+    /// The parameters of a job.
+    Params(job: JobNumber, params: Cow<'a, Params>) since FORMAT_FIRST
+    in params: PagedTable<JobNumber, Params>,
+        write |job, it| (*job, Cow::Borrowed(it)),
+        read (job, params.into_owned());
+
+    /// Sliding window history: window number, time and number of starts.
+    Run(window: u64, at: Instant, starts: u32) since FORMAT_FIRST
+    in history.runs,
+        write |(window, at), starts| (*window, *at, *starts),
+        read ((window, at), starts);
+
+    /// A waiter class segment: class, order of the first head, and gate.
+    Stretch(class: KindNumber, begin: u64, gate: Gate) since FORMAT_FIRST
+    in segments: Table<(KindNumber, u64), Gate>,
+        write |(class, begin), gate| (*class, *begin, *gate),
+        read ((class, begin), gate);
+
+    /// An audit record and its number.
+    Audit(number: u64, record: Cow<'a, AuditRecord>) since FORMAT_FIRST
+    in audit: Table<u64, Box<AuditRecord>>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, Box::new(record.into_owned()));
+
+    /// The before and after values of the audit record with this number.
+    AuditValues(number: u64, values: Cow<'a, AuditValues>) since AUDIT_VALUES
+    in audit_values: Table<u64, AuditValues>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, values.into_owned());
+
     /// Inherited parameters, keyed by their hash (S56).
-    pub(crate) shared_params: Table<u64, Params>,
-    /// Each job's key into `shared_params`. Such a job has no row in `params`.
-    pub(crate) params_keys: PagedTable<JobNumber, u64>,
-    /// At most one row. Without it, the default applies (S57).
-    pub(crate) memory_budget: Table<(), u64>,
-    pub(crate) keys: Table<Box<str>, StoredKey>,
-    /// The hashes of the latest revoked keys, numbered from 1 (S58).
-    pub(crate) revoked_keys: Table<u64, KeyHash>,
-    /// At most one row. Without it, keys are not required.
-    pub(crate) keys_required: Table<(), bool>,
-    pub(crate) job_origins: PagedTable<JobNumber, JobOrigin>,
-    pub(crate) server_owners: Table<ServerNumber, Arc<str>>,
-    /// The counts that replace those of the scopes' overrides (S68).
-    pub(crate) large_overrides: Table<ScopeNumber, u64>,
-    /// When each backoff ends. One that has ended may await its sweep (S66).
-    pub(crate) backoffs: Table<ScopeNumber, Instant>,
-    pub(crate) job_options: PagedTable<JobNumber, Arc<LaunchOptions>>,
-    /// How often each job was requeued by a throttle (S67).
-    pub(crate) throttles: PagedTable<JobNumber, u32>,
-    pub(crate) queues: Table<QueueKey, ManagedQueue>,
-    /// At most one row: the number of turns taken (S69).
-    pub(crate) last_turn: Table<(), u64>,
-    pub(crate) events_without_inherited_rates: Table<Box<str>, ()>,
-    pub(crate) index: Index,
-    pub(crate) walk: Option<WalkState>,
-    pub(crate) records_rate_checks: bool,
-    /// Set on the partial copy of a dry run, for which the invariants do not hold.
-    pub(crate) is_partial: bool,
+    SharedParams(key: u64, params: Cow<'a, Params>) since SHARED_PARAMS
+    in shared_params: Table<u64, Params>,
+        write |key, it| (*key, Cow::Borrowed(it)),
+        read (key, params.into_owned());
+
+    /// The key of the parameters that a job inherited. Such a job has no [`Row::Params`].
+    ParamsKey(job: JobNumber, key: u64) since SHARED_PARAMS
+    in params_keys: PagedTable<JobNumber, u64>,
+        write |job, key| (*job, *key),
+        read (job, key);
+
+    /// The memory budget in bytes. Without this row, the default applies (S57).
+    MemoryBudget(bytes: u64) since MEMORY_BUDGET
+    in memory_budget: Table<(), u64>,
+        write |(), bytes| (*bytes),
+        read ((), bytes);
+
+    /// An API key.
+    Key(stored: StoredKey) since API_KEYS
+    in keys: Table<Box<str>, StoredKey>,
+        write |_, stored| (stored.clone()),
+        read (Box::from(&*stored.key.id), stored);
+
+    /// The number of a revocation, from 1, and the hash of the revoked key (S58).
+    RevokedKey(number: u64, hash: KeyHash) since API_KEYS
+    in revoked_keys: Table<u64, KeyHash>,
+        write |number, hash| (*number, *hash),
+        read (number, hash);
+
+    /// Whether nodes without a bootstrap key require keys. Without this row, they do not.
+    KeysRequired(required: bool) since API_KEYS
+    in keys_required: Table<(), bool>,
+        write |(), required| (*required),
+        read ((), required);
+
+    /// The owner of a job, and its trace context if it was launched on format 2.
+    JobOrigin(job: JobNumber, origin: JobOrigin) since API_KEYS
+    in job_origins: PagedTable<JobNumber, JobOrigin>,
+        write |job, origin| (*job, origin.clone()),
+        read (job, origin);
+
+    /// The owner of a server.
+    ServerOwner(server: ServerNumber, owner: Arc<str>) since API_KEYS
+    in server_owners: Table<ServerNumber, Arc<str>>,
+        write |server, owner| (*server, Arc::clone(owner)),
+        read (server, owner);
+
+    /// The units of a [`Row::Run`] that exceed 32 bits.
+    LargeRun(window: u64, at: Instant, units: u64) since QUOTAS
+    in history.large_runs,
+        write |(window, at), units| (*window, *at, *units),
+        read ((window, at), units);
+
+    /// The count that replaces that of a scope's override (S68).
+    LargeOverride(scope: ScopeNumber, count: u64) since QUOTAS
+    in large_overrides: Table<ScopeNumber, u64>,
+        write |scope, count| (*scope, *count),
+        read (scope, count);
+
+    /// The end of a backoff. One that has ended may await its sweep (S66).
+    Backoff(scope: ScopeNumber, until: Instant) since QUOTAS
+    in backoffs: Table<ScopeNumber, Instant>,
+        write |scope, until| (*scope, *until),
+        read (scope, until);
+
+    /// The costs and tenant of a job.
+    JobOptions(job: JobNumber, options: Arc<LaunchOptions>) since QUOTAS
+    in job_options: PagedTable<JobNumber, Arc<LaunchOptions>>,
+        write |job, options| (*job, Arc::clone(options)),
+        read (job, options);
+
+    /// How often a job was requeued by a throttle (S67).
+    Throttles(job: JobNumber, count: u32) since QUOTAS
+    in throttles: PagedTable<JobNumber, u32>,
+        write |job, count| (*job, *count),
+        read (job, count);
+
+    /// A queue whose head is managed.
+    Queue(key: QueueKey, queue: Cow<'a, ManagedQueue>) since QUOTAS
+    in queues: Table<QueueKey, ManagedQueue>,
+        write |key, it| (key.clone(), Cow::Borrowed(it)),
+        read (key, queue.into_owned());
+
+    /// The number of turns taken (S69).
+    LastTurn(turn: u64) since QUOTAS
+    in last_turn: Table<(), u64>,
+        write |(), turn| (*turn),
+        read ((), turn);
+
+    /// An event that was stored on format 2 and drops inherited rates.
+    NoInheritedRates(event: Box<str>) since QUOTAS
+    in events_without_inherited_rates: Table<Box<str>, ()>,
+        write |event, ()| (event.clone()),
+        read (event, ());
+
+    /// The attributes of a job (S74).
+    JobAttributes(job: JobNumber, list: Arc<[Attribute]>) since ATTRIBUTES
+    in job_attributes: PagedTable<JobNumber, Arc<[Attribute]>>,
+        write |job, list| (*job, Arc::clone(list)),
+        read (job, list);
+
+    /// The attributes of a definition (S74).
+    DefinitionAttributes(id: DefinitionId, list: Arc<[Attribute]>) since ATTRIBUTES
+    in definition_attributes: Table<DefinitionId, Arc<[Attribute]>>,
+        write |id, list| (id.clone(), Arc::clone(list)),
+        read (id, list);
 }
 
 impl Pool {
-    /// The sum of the digests of all tables.
-    pub(crate) fn digest_of_tables(&self) -> u64 {
-        [
-            self.events.digest(),
-            self.categories.digest(),
-            self.servers.digest(),
-            self.terms.digest(),
-            self.scopes.digest(),
-            self.jobs.digest(),
-            self.params.digest(),
-            self.history.runs.digest(),
-            self.segments.digest(),
-            self.audit.digest(),
-            self.audit_values.digest(),
-            self.shared_params.digest(),
-            self.params_keys.digest(),
-            self.memory_budget.digest(),
-            self.keys.digest(),
-            self.revoked_keys.digest(),
-            self.keys_required.digest(),
-            self.job_origins.digest(),
-            self.server_owners.digest(),
-            self.history.large_runs.digest(),
-            self.large_overrides.digest(),
-            self.backoffs.digest(),
-            self.job_options.digest(),
-            self.throttles.digest(),
-            self.queues.digest(),
-            self.last_turn.digest(),
-            self.events_without_inherited_rates.digest(),
-        ]
-        .into_iter()
-        .fold(0, u64::wrapping_add)
-    }
-
-    /// Brings the digests of all tables up to date.
-    pub(crate) fn seal(&mut self) {
-        self.events.seal();
-        self.categories.seal();
-        self.servers.seal();
-        self.terms.seal();
-        self.scopes.seal();
-        self.jobs.seal();
-        self.params.seal();
-        self.history.runs.seal();
-        self.segments.seal();
-        self.audit.seal();
-        self.audit_values.seal();
-        self.shared_params.seal();
-        self.params_keys.seal();
-        self.memory_budget.seal();
-        self.keys.seal();
-        self.revoked_keys.seal();
-        self.keys_required.seal();
-        self.job_origins.seal();
-        self.server_owners.seal();
-        self.history.large_runs.seal();
-        self.large_overrides.seal();
-        self.backoffs.seal();
-        self.job_options.seal();
-        self.throttles.seal();
-        self.queues.seal();
-        self.last_turn.seal();
-        self.events_without_inherited_rates.seal();
-    }
-
     /// Creates an empty state.
     #[must_use]
     pub fn new() -> Pool {
         let mut pool = Pool::default();
         pool.header.format = FORMAT_FIRST;
         pool
+    }
+
+    /// The rules of the state's format.
+    #[must_use]
+    pub fn features(&self) -> Features {
+        Features::of(self.header.format)
     }
 
     /// A checksum that is equal on all replicas that applied the same entries (S37).

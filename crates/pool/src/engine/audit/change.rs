@@ -1,16 +1,17 @@
 //! What an administrative command is about to change.
 
 use crate::model::access::ApiKey;
+use crate::model::attribute::Attribute;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::time::Instant;
 
 pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
+pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
 /// The affected object before and after the command. `None` means that it does not exist.
 pub(super) enum Change<'a> {
-    /// With whether each version inherits rates.
-    Event(Option<(&'a Event, bool)>, Option<(&'a Event, bool)>),
+    Event(Option<EventVersion<'a>>, Option<EventVersion<'a>>),
     Category(Option<&'a Category>, Option<&'a Category>),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),

@@ -1,10 +1,11 @@
 //! Computes the before and after values of a change (S53).
 
-use super::change::{Change, CountedOverride};
+use super::change::{Change, CountedOverride, EventVersion};
 use crate::model::access::ApiKey;
+use crate::model::attribute::Attribute;
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
-use crate::model::definitions::{Category, Event, Node, ServerDefinition, Settings};
+use crate::model::definitions::{Category, Node, ServerDefinition, Settings};
 use crate::model::limits::{Limit, LimitKind};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -91,9 +92,11 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
     }
 }
 
-fn event((event, inherits_rates): (&Event, bool)) -> Fields {
+fn event((event, attributes): EventVersion<'_>) -> Fields {
     // The default is unset, so that records of other events do not list the field.
-    let inherits_rates = Some(inherits_rates).filter(|inherits| !inherits);
+    let inherits_rates = attributes
+        .contains(&Attribute::NoInheritedRates)
+        .then_some(false);
     vec![
         (Field::Title, text(&event.title)),
         (Field::Kind, Value::Kind(event.kind)),

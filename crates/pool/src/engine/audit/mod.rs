@@ -7,28 +7,28 @@
 
 mod change;
 mod diff;
-mod format1;
+mod legacy;
 
-use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::context::PendingOutcome;
+use crate::find_attribute;
+use crate::model::attribute::Attribute;
 use crate::model::audit::{
     ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX,
 };
 use crate::model::command::{Command, MemberChange};
-use crate::model::definitions::Event;
-use crate::model::format::AUDIT_VALUES;
-use crate::model::limits::InvalidField;
-use crate::model::outcome::{Outcome, Refusal};
+use crate::model::legacy::commands::legacy_command;
+use crate::model::outcome::Outcome;
 use crate::model::validation::truncate;
 use crate::state::Pool;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use change::{Change, CountedOverride};
+use change::{Change, CountedOverride, EventVersion};
 
 /// The action, target and change of an audited command.
 type Audited<'a> = (Action, Box<str>, Change<'a>);
 
 /// A record prepared before its command runs, while the old values still exist.
-struct Draft {
+pub(super) struct Draft {
     action: Action,
     target: Box<str>,
     text: String,
@@ -36,31 +36,17 @@ struct Draft {
 }
 
 impl Pool {
-    /// Executes a command, and records it if it is administrative.
-    pub(crate) fn audited(
-        &mut self,
+    /// Returns `None` unless the command is administrative.
+    pub(super) fn draft_audit_record(
+        &self,
         command: &Command,
-        context: &mut ApplyContext,
-    ) -> Result<PendingOutcome, Refusal> {
-        command.check_format(self.header.format)?;
-        let (actor, command) = match command {
-            Command::By { actor, command } => (&**actor, &**command),
-            other => ("", other),
-        };
-        let draft = self.draft(command);
-        let answer = self.command(command, context)?;
-        if let Some(draft) = draft {
-            self.record(actor, draft, &answer, context.index);
-        }
-        Ok(answer)
-    }
-
-    fn draft(&self, command: &Command) -> Option<Draft> {
-        let (action, target, change) = self.change_of(command)?;
-        let (text, values) = if self.header.format >= AUDIT_VALUES {
+        attributes: &[Attribute],
+    ) -> Option<Draft> {
+        let (action, target, change) = self.change_of(command, attributes)?;
+        let (text, values) = if self.features().audits_values() {
             (String::new(), Some(diff::values(&change)))
         } else {
-            (format1::describe(&change), None)
+            (legacy::describe(&change), None)
         };
         Some(Draft {
             action,
@@ -70,13 +56,11 @@ impl Pool {
         })
     }
 
-    fn audited_event(&self, id: &str) -> Option<(&Event, bool)> {
-        Some((&self.events.get(&id.into())?.event, self.inherits_rates(id)))
-    }
-
-    fn event_change<'a>(&'a self, event: &'a Event, inherits_rates: bool) -> Audited<'a> {
-        let change = Change::Event(self.audited_event(&event.id), Some((event, inherits_rates)));
-        (Action::PutEvent, event.id.clone(), change)
+    fn audited_event(&self, id: &str) -> Option<EventVersion<'_>> {
+        Some((
+            &self.events.get(&id.into())?.event,
+            self.event_attributes(id),
+        ))
     }
 
     fn override_change<'a>(&'a self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
@@ -91,16 +75,19 @@ impl Pool {
         (Action::ClearBackoff, scope.into(), change)
     }
 
-    fn change_of<'a>(&'a self, command: &'a Command) -> Option<Audited<'a>> {
+    fn change_of<'a>(
+        &'a self,
+        command: &'a Command,
+        attributes: &'a [Attribute],
+    ) -> Option<Audited<'a>> {
         let category_of = |id| self.categories.get(id).map(|stored| &stored.category);
         let server_of = |id: &str| Some(&self.server_named(id).ok()?.1.definition);
         Some(match command {
-            Command::PutEvent { event, .. } => self.event_change(event, true),
-            Command::PutEventWith {
-                event,
-                inherit_rates,
-                ..
-            } => self.event_change(event, *inherit_rates),
+            Command::PutEvent { event, .. } => {
+                let old = self.audited_event(&event.id);
+                let change = Change::Event(old, Some((event, attributes)));
+                (Action::PutEvent, event.id.clone(), change)
+            }
             Command::DeleteEvent { event, .. } => {
                 let change = Change::Event(self.audited_event(event), None);
                 (Action::DeleteEvent, event.clone(), change)
@@ -138,13 +125,10 @@ impl Pool {
                 (Action::DrainServer, server.clone(), change)
             }
             Command::PutOverride { scope, sizes } => {
-                self.override_change(scope, Some((sizes, sizes.count.map(u64::from))))
+                let count = find_attribute!(attributes, Count).copied();
+                let count = count.or(sizes.count.map(u64::from));
+                self.override_change(scope, Some((sizes, count)))
             }
-            Command::PutLargeOverride {
-                scope,
-                sizes,
-                count,
-            } => self.override_change(scope, Some((sizes, Some(*count)))),
             Command::DeleteOverride { scope } => self.override_change(scope, None),
             Command::ClearBackoff { scope } => self.backoff_change(scope),
             Command::Reset { scope } => (Action::Reset, scope.clone(), Change::Reset),
@@ -166,9 +150,6 @@ impl Pool {
             Command::MembersChanged(change) => membership_change(change),
             Command::Takeover
             | Command::Launch(_)
-            | Command::LaunchWith { .. }
-            | Command::LaunchWithOptions { .. }
-            | Command::CompletedWithReport { .. }
             | Command::BackOff { .. }
             | Command::Take(_)
             | Command::CreateKey(_)
@@ -187,11 +168,19 @@ impl Pool {
             | Command::ServerTold { .. }
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }
-            | Command::By { .. } => return None,
+            | Command::By { .. }
+            | Command::With { .. }
+            | legacy_command!() => return None,
         })
     }
 
-    fn record(&mut self, actor: &str, draft: Draft, answer: &PendingOutcome, index: u64) {
+    pub(super) fn store_audit_record(
+        &mut self,
+        actor: &str,
+        draft: Draft,
+        outcome: &PendingOutcome,
+        index: u64,
+    ) {
         self.header.last.audit += 1;
         let record = AuditRecord {
             at: self.now(),
@@ -199,7 +188,7 @@ impl Pool {
             actor: truncate(actor, ACTOR_BYTES_MAX).into(),
             action: draft.action,
             target: draft.target,
-            revision: match answer {
+            revision: match outcome {
                 PendingOutcome::Plain(Outcome::Stored { revision }) => Some(*revision),
                 _ => None,
             },
@@ -228,11 +217,6 @@ impl Pool {
     pub fn audit_values(&self, number: u64) -> Option<&AuditValues> {
         self.audit_values.get(&number)
     }
-}
-
-/// A command has one actor.
-pub(crate) fn nested_actor() -> Refusal {
-    Refusal::Invalid(InvalidField::new("command", "two actors", "one actor"))
 }
 
 fn membership_change(change: &MemberChange) -> Audited<'_> {

@@ -1,21 +1,24 @@
 //! Versions of the replicated state, and which version introduced what (S52).
 //!
-//! Nodes of one cluster can run different binaries. Rules therefore branch on the format stored in
-//! the state, never on [`FORMAT_LATEST`]. `docs/formats.md` explains how to extend a format.
+//! Nodes of one cluster can run different binaries. Rules therefore branch on the [`Features`] of
+//! the state's format, never on [`FORMAT_LATEST`].
+//! `docs/formats.md` explains how to extend a format.
 
-mod escaped;
-pub(crate) mod text;
+mod features;
 
+use crate::model::attribute::Attribute;
 use crate::model::command::Command;
 use crate::model::limits::{InvalidField, Limit};
 use crate::model::outcome::Refusal;
 use alloc::format;
 
+pub use features::Features;
+
 /// The format of an empty state.
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 2;
+pub const FORMAT_LATEST: u32 = 3;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
@@ -44,6 +47,9 @@ pub const TRACE_CONTEXT: u32 = 2;
 /// From this format on, there are costs, backoffs, tenants, takes and large counts (S62–S73).
 pub const QUOTAS: u32 = 2;
 
+/// From this format on, commands, jobs and definitions have attribute lists (S74).
+pub const ATTRIBUTES: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -53,6 +59,13 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Command::By { command, .. } => command.format(),
+            Command::With {
+                command,
+                attributes,
+            } => {
+                let formats = attributes.iter().map(Attribute::format);
+                formats.fold(command.format().max(ATTRIBUTES), u32::max)
+            }
             _ if self.large_count().is_some() => QUOTAS,
             Command::PutEvent { event, .. } => match &event.on_start {
                 Some(action) if action.url.starts_with("https://") => HTTPS_START_ACTIONS,

@@ -137,7 +137,7 @@ mod tests {
 
     /// Uses values that `f64` cannot represent exactly.
     #[test]
-    fn nothing_is_rounded_however_large_the_bucket_is() {
+    fn large_buckets_do_not_round() {
         let effective = Rate {
             count: 1,
             window_s: 604_800,

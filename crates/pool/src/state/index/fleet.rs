@@ -467,7 +467,7 @@ mod tests {
     use alloc::format;
 
     #[test]
-    fn labels_keep_the_order_of_ids_when_there_is_no_room_left_between_two() {
+    fn relabelling_preserves_id_order() {
         let mut fleet = Fleet::default();
         let mut server = Server {
             online: true,

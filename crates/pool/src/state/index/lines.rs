@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_share_a_group_again_after_their_own_resources_were_held() {
+    fn heads_regroup_after_their_resources_are_released() {
         let resource = |number| Resource::Pool(ScopeNumber(number));
         let mut lines = Lines::default();
         for job in 1..=100 {

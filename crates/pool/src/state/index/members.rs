@@ -5,9 +5,9 @@
 
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::format::text;
 use crate::model::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
 use crate::model::limits::{Align, Style};
+use crate::model::mismatch;
 use crate::model::rate::Rate;
 use crate::state::index::interner::InternedSpec;
 use alloc::string::{String, ToString};
@@ -146,16 +146,26 @@ impl Members {
             }
         };
         if let Some((theirs, terms)) = differing(&self.amounts, pool, amount) {
-            warn(text::AMOUNT, amount.to_string(), theirs.to_string(), terms);
+            warn(
+                mismatch::AMOUNT,
+                amount.to_string(),
+                theirs.to_string(),
+                terms,
+            );
         }
         if let Some((theirs, terms)) = self.differing_rate(pool, rate) {
-            warn(text::RATE, text::rate(rate), text::rate(theirs), terms);
+            warn(
+                mismatch::RATE,
+                mismatch::rate(rate),
+                mismatch::rate(theirs),
+                terms,
+            );
         }
         if let Some(ours) = queue
             && let Some((theirs, terms)) = differing(&self.queues, pool, ours)
         {
             warn(
-                text::QUEUE_AMOUNT,
+                mismatch::QUEUE_AMOUNT,
                 ours.to_string(),
                 theirs.to_string(),
                 terms,

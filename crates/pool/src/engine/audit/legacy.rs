@@ -3,7 +3,7 @@
 use super::change::Change;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
-use crate::model::format::text::quote;
+use crate::model::legacy::quote::quote;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,0 +1,163 @@
+//! The optional fields of commands, jobs and definitions (S74).
+//!
+//! Stored structs cannot gain fields, so a new field is a new [`Attribute`]. A command carries its
+//! attributes in [`Command::With`], and the job or definition that it creates keeps them.
+
+use crate::model::command::Command;
+use crate::model::format::ATTRIBUTES;
+use crate::model::limits::InvalidField;
+use crate::model::quota::{Cost, Report, Throttle};
+use crate::model::trace::TraceContext;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem::discriminant;
+use serde::{Deserialize, Serialize};
+
+/// An optional field. Stored by position: only append variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Attribute {
+    /// The id of the API key that sent a launch (S59).
+    Key(Arc<str>),
+    /// The trace context of a launch (S61).
+    Trace(TraceContext),
+    /// The estimated costs of a launch (S62), or the actual costs of a completion (S65).
+    Costs(Vec<Cost>),
+    /// The tenant of a launch (S69).
+    Tenant(Arc<str>),
+    /// A launch or event drops the `rate` limits of later places in S7 (S73).
+    NoInheritedRates,
+    /// A completed attempt was throttled (S67).
+    Throttle(Throttle),
+    /// The count of an override, up to 10^12. It replaces the override's own count (S68).
+    Count(u64),
+}
+
+/// A definition that can have attributes. Stored by position: only append variants.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DefinitionId {
+    /// An event.
+    Event(Box<str>),
+}
+
+/// The commands that take attributes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Launch,
+    Completion,
+    Event,
+    Override,
+}
+
+impl Attribute {
+    /// The field's name, the format that introduced it, and the commands that take it.
+    fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
+        use Target::{Completion, Event, Launch, Override};
+        match self {
+            Self::Key(_) => ("key", ATTRIBUTES, &[Launch]),
+            Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
+            Self::Costs(_) => ("cost", ATTRIBUTES, &[Launch, Completion]),
+            Self::Tenant(_) => ("tenant", ATTRIBUTES, &[Launch]),
+            Self::NoInheritedRates => ("inherit_rates", ATTRIBUTES, &[Launch, Event]),
+            Self::Throttle(_) => ("throttled", ATTRIBUTES, &[Completion]),
+            Self::Count(_) => ("count", ATTRIBUTES, &[Override]),
+        }
+    }
+
+    pub(crate) fn format(&self) -> u32 {
+        self.declaration().1
+    }
+
+    /// Whether a job keeps this in its attribute list. The others have rows of their own.
+    pub(crate) fn is_listed_on_job(&self) -> bool {
+        !matches!(
+            self,
+            Self::Key(_) | Self::Costs(_) | Self::Tenant(_) | Self::NoInheritedRates
+        )
+    }
+
+    /// Whether this is listed and counts toward the job's fingerprint (S40) and size (S57).
+    pub(crate) fn is_job_data(&self) -> bool {
+        self.is_listed_on_job() && !matches!(self, Self::Trace(_))
+    }
+}
+
+/// Returns the value of one variant in a list of attributes.
+///
+/// ```
+/// use fermata_pool::attribute::Attribute;
+///
+/// let attributes = [Attribute::Count(7)];
+/// assert_eq!(fermata_pool::find_attribute!(attributes, Count), Some(&7));
+/// ```
+#[macro_export]
+macro_rules! find_attribute {
+    ($attributes:expr, $variant:ident) => {
+        $attributes.iter().find_map(|attribute| match attribute {
+            $crate::attribute::Attribute::$variant(value) => Some(value),
+            _ => None,
+        })
+    };
+}
+
+/// Checks that the command takes each attribute, and that none is repeated.
+pub(crate) fn check_attributes(
+    command: &Command,
+    attributes: &[Attribute],
+) -> Result<(), InvalidField> {
+    let target = match command {
+        Command::Launch(_) => Some(Target::Launch),
+        Command::Completed { .. } => Some(Target::Completion),
+        Command::PutEvent { .. } => Some(Target::Event),
+        Command::PutOverride { .. } => Some(Target::Override),
+        _ => None,
+    };
+    for (position, attribute) in attributes.iter().enumerate() {
+        let (name, _, targets) = attribute.declaration();
+        if !target.is_some_and(|target| targets.contains(&target)) {
+            let allowed = "attributes that the command takes";
+            return Err(InvalidField::new("attributes", name, allowed));
+        }
+        let is_same = |other: &Attribute| discriminant(other) == discriminant(attribute);
+        if attributes[..position].iter().any(is_same) {
+            let given = format!("{name} twice");
+            return Err(InvalidField::new("attributes", given, "each at most once"));
+        }
+    }
+    Ok(())
+}
+
+impl Command {
+    /// Adds attributes to a command that has none.
+    #[must_use]
+    pub fn with(self, attributes: Vec<Attribute>) -> Command {
+        if attributes.is_empty() {
+            return self;
+        }
+        Command::With {
+            command: Box::new(self),
+            attributes,
+        }
+    }
+}
+
+impl Report {
+    /// The attributes of a completion with this report.
+    #[must_use]
+    pub fn into_attributes(self) -> Vec<Attribute> {
+        let costs = (!self.costs.is_empty()).then_some(Attribute::Costs(self.costs));
+        let throttle = self.throttle.map(Attribute::Throttle);
+        costs.into_iter().chain(throttle).collect()
+    }
+
+    pub(crate) fn from_attributes(attributes: &[Attribute]) -> Report {
+        let costs = find_attribute!(attributes, Costs);
+        Report {
+            costs: costs.cloned().unwrap_or_default(),
+            throttle: find_attribute!(attributes, Throttle).cloned(),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Every rule that differs by format, as a named predicate (S52).
+
+use super::{
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, QUOTAS,
+    SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
+};
+
+/// The rules of one format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Features {
+    format: u32,
+}
+
+impl Features {
+    pub(crate) fn of(format: u32) -> Self {
+        Self { format }
+    }
+
+    /// Nodes of release 0.1.0 can be members, and so may lead.
+    #[must_use]
+    pub fn may_include_first_release(self) -> bool {
+        self.format <= FORMAT_FIRST
+    }
+
+    /// There are costs, backoffs, tenants, takes and large counts (S62–S73).
+    #[must_use]
+    pub fn has_quotas(self) -> bool {
+        self.format >= QUOTAS
+    }
+
+    /// The state holds API keys, and jobs and servers have owners (S58, S59).
+    #[must_use]
+    pub fn has_api_keys(self) -> bool {
+        self.format >= API_KEYS
+    }
+
+    /// A job keeps the trace context of its launch (S61).
+    #[must_use]
+    pub fn keeps_trace_context(self) -> bool {
+        self.format >= TRACE_CONTEXT
+    }
+
+    /// Audit records hold before and after values instead of text (S53).
+    pub(crate) fn audits_values(self) -> bool {
+        self.format >= AUDIT_VALUES
+    }
+
+    /// A job that was told to stop keeps its exit code (S54).
+    pub(crate) fn keeps_stopped_exit_code(self) -> bool {
+        self.format >= STOPPED_EXIT_CODE
+    }
+
+    /// A server that misses a start is offline until it polls again (S55).
+    pub(crate) fn avoids_server_after_missed_start(self) -> bool {
+        self.format >= MISSED_START
+    }
+
+    /// Jobs that inherit their parameters share one copy (S56).
+    pub(crate) fn shares_inherited_params(self) -> bool {
+        self.format >= SHARED_PARAMS
+    }
+
+    /// Jobs are limited by a memory budget (S57).
+    pub(crate) fn has_memory_budget(self) -> bool {
+        self.format >= MEMORY_BUDGET
+    }
+
+    /// A scheduling pass offers a server again to the waiter classes that a start unparks, even if
+    /// the server already has a candidate.
+    pub(crate) fn reoffers_servers_to_unparked_classes(self) -> bool {
+        self.format >= QUOTAS
+    }
+
+    /// Commands, jobs and definitions have attribute lists (S74).
+    pub(crate) fn has_attributes(self) -> bool {
+        self.format >= ATTRIBUTES
+    }
+}

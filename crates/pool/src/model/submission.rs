@@ -1,0 +1,51 @@
+//! A launch with its attributes: the only form of a launch that the engine knows.
+
+use crate::find_attribute;
+use crate::model::attribute::Attribute;
+use crate::model::command::Launch;
+use crate::model::limits::InvalidField;
+use crate::model::quota::LaunchOptions;
+
+/// A launch with its attributes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Submission<'a> {
+    /// The request.
+    pub launch: &'a Launch,
+    /// All its attributes.
+    pub attributes: &'a [Attribute],
+    /// The attributes that the scheduler reads.
+    pub(crate) options: LaunchOptions,
+}
+
+impl<'a> Submission<'a> {
+    /// Combines a launch and its attributes.
+    #[must_use]
+    pub fn new(launch: &'a Launch, attributes: &'a [Attribute]) -> Self {
+        let costs = find_attribute!(attributes, Costs);
+        let options = LaunchOptions {
+            costs: costs.cloned().unwrap_or_default(),
+            tenant: find_attribute!(attributes, Tenant).cloned(),
+            drops_inherited_rates: attributes.contains(&Attribute::NoInheritedRates),
+        };
+        Self {
+            launch,
+            attributes,
+            options,
+        }
+    }
+
+    /// The costs, tenant and choice of inherited rates.
+    #[must_use]
+    pub fn options(&self) -> &LaunchOptions {
+        &self.options
+    }
+
+    /// Validates the attributes, as far as they do not depend on the job's limits.
+    ///
+    /// # Errors
+    /// Returns the first invalid field.
+    pub fn check_attributes(&self) -> Result<(), InvalidField> {
+        self.options.check()
+    }
+}
