@@ -5,7 +5,7 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --release --locked && strip -o /fermata target/release/fermata
+    cargo build --profile dist --locked && strip -o /fermata target/dist/fermata
 
 FROM debian:bookworm-slim
 # curl is for health checks.
