@@ -1,24 +1,32 @@
 //! Rejects requests that need a newer format than the cluster has, and names the nodes responsible.
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_replica::FormatBlocker;
 use http::Uri;
 
+use crate::middleware::Continuation;
 use crate::state::AppState;
 
 /// The format that a request to some route needs.
-pub(crate) type FormatNeeded = fn(&Uri) -> u32;
+#[derive(Clone, Copy)]
+pub(crate) enum FormatNeeded {
+    Fixed(u32),
+    ByUri(fn(&Uri) -> u32),
+}
 
 /// Runs before leader forwarding, because an older leader would only report an unknown route or
 /// field. Every other case is left to the leader, since this node's copy may lag behind a raise.
 pub(crate) async fn reject_if_unsupported(
-    State((app, needed)): State<(AppState, FormatNeeded)>,
+    app: &AppState,
+    needed: FormatNeeded,
     request: Request,
-    next: Next,
+    next: impl Continuation,
 ) -> Response {
-    let format = needed(request.uri());
+    let format = match needed {
+        FormatNeeded::Fixed(format) => format,
+        FormatNeeded::ByUri(format) => format(request.uri()),
+    };
     let blockers = app
         .replica
         .format_blockers(format)

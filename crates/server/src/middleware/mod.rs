@@ -1,7 +1,7 @@
 //! Steps that run around the handlers. `routes` sets their order.
 //!
-//! axum clones all inner services at each layer, on every request. The steps that every launch
-//! passes are therefore plain functions, which take the remaining steps as a [`Continuation`].
+//! axum clones all inner services at each layer, on every request. The steps are therefore plain
+//! functions, which take the remaining steps as a [`Continuation`].
 
 pub(crate) mod auth;
 pub(crate) mod format_gate;

@@ -1,41 +1,28 @@
-//! Builds and serves the OpenAPI document.
+//! Builds the OpenAPI document.
 //!
-//! Schemas come from the types of `fermata-api`, roles from the access table, and error responses
-//! from the error codes. `docs/openapi.json` is a copy that a test keeps current.
+//! Schemas come from the types of `fermata-api`, operations from the route declarations, and error
+//! responses from the error codes. `docs/openapi.json` is a copy that a test keeps current.
 
 mod operation;
-mod operations;
-mod schemas;
+pub(crate) mod schemas;
 
-use std::sync::LazyLock;
-
-use axum::response::{IntoResponse, Response};
-use fermata_api::headers::{JSON, PROBLEM_JSON};
-use fermata_api::problem::{ErrorCode, Problem};
-use http::header::CONTENT_TYPE;
+use fermata_api::headers::PROBLEM_JSON;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use serde_json::{Value, json};
 
 use self::schemas::{Schemas, of, reference};
-use crate::middleware::auth::policy::RULES;
 
-static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
+pub(crate) use operation::Operation;
 
-pub(crate) async fn get() -> Response {
-    ([(CONTENT_TYPE, JSON)], DOCUMENT.as_str()).into_response()
-}
-
-fn document() -> Value {
+pub(crate) fn document(operations: Vec<Operation>) -> Value {
     let mut document: Value = serde_json::from_str(include_str!("base.json")).unwrap_or_default();
     document["info"]["version"] = json!(env!("CARGO_PKG_VERSION"));
     let mut schemas = Schemas::default();
-    let operations = operations::all();
-    for &(method, route, access) in RULES {
-        if let Some(operation) = operations.iter().find(|it| it.is(method, route)) {
-            document["paths"][route][method.to_lowercase()] =
-                operation.render(access, &mut schemas);
-        }
+    for operation in operations {
+        let (path, method) = (operation.rule.path, operation.rule.method.to_lowercase());
+        document["paths"][path][method] = operation.render(&mut schemas);
     }
-    let problem = of::<Problem>(&mut schemas);
+    let problem = of::<ProblemDetails>(&mut schemas);
     for status in ErrorCode::ALL
         .map(ErrorCode::status)
         .into_iter()
@@ -66,39 +53,11 @@ fn error(status: u16, problem: &Value) -> Value {
     let mut response = json!({"description": description});
     response["content"][PROBLEM_JSON]["schema"] = problem.clone();
     if let Some(&code) = codes.first() {
-        response["content"][PROBLEM_JSON]["example"] = json!(Problem::new(code, code.title()));
+        response["content"][PROBLEM_JSON]["example"] =
+            json!(ProblemDetails::new(code, code.title()));
     }
     if matches!(status, 429 | 503) {
         response["headers"]["Retry-After"] = reference("headers", "Retry-After");
     }
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_route_is_described_with_its_role() {
-        let document = document();
-        for (method, route, access) in RULES {
-            let operation = &document["paths"][route][method.to_lowercase()];
-            assert_eq!(operation["x-role"], access.name(), "{method} {route}");
-            if let Some(body) = operation.get("requestBody") {
-                assert!(
-                    body["content"][JSON]["example"].is_object(),
-                    "{method} {route}"
-                );
-            }
-        }
-        assert_eq!(operations::all().len(), RULES.len());
-    }
-
-    #[test]
-    fn every_reference_resolves() {
-        let document = document();
-        for pointer in DOCUMENT.split('"').filter(|it| it.starts_with("#/")) {
-            assert!(document.pointer(&pointer[1..]).is_some(), "{pointer}");
-        }
-    }
 }

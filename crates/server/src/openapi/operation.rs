@@ -3,58 +3,75 @@
 use fermata_api::bounds::{PAGE_ITEMS_MAX, WAIT_S_MAX};
 use fermata_api::headers::JSON;
 use fermata_api::query::CallQuery;
-use fermata_api::routes;
 use serde_json::{Value, json};
 
 use super::schemas::{Schemas, Source, inline, reference, set_range};
-use crate::middleware::auth::policy::Access;
+use crate::middleware::auth::policy::{Access, Rule};
 
 /// Statuses that the middleware can give any request under `/v1`.
 const COMMON_STATUSES: [u16; 9] = [307, 400, 401, 403, 404, 413, 421, 500, 503];
 
-pub(super) struct Operation {
-    method: &'static str,
-    route: &'static str,
+pub(crate) struct Operation {
+    pub(super) rule: Rule,
     /// The parts that need no schema.
     fixed: Value,
+    /// The schema of `{id}`, and an example.
+    path_id: (Value, Value),
     query: Option<Source>,
     body: &'static [Source],
     responses: Vec<(u16, &'static [Source])>,
 }
 
 impl Operation {
-    pub(super) fn new(method: &'static str, route: &'static str, id: &str, summary: &str) -> Self {
-        let resource = route
+    pub(crate) fn new(rule: Rule, id: &str, summary: &str) -> Self {
+        let resource = rule
+            .path
             .strip_prefix("/v1/")
             .and_then(|it| it.split('/').next());
         let tag = resource.unwrap_or("node");
-        let has_query = resource.is_some() && route != routes::SESSION;
         let operation = Self {
-            method,
-            route,
+            rule,
             fixed: json!({"operationId": id, "summary": summary, "tags": [tag], "parameters": []}),
-            query: has_query.then_some(inline::<CallQuery>),
+            path_id: text_id("^[A-Za-z0-9._:-]{1,64}$", "sync"),
+            query: resource.is_some().then_some(inline::<CallQuery>),
             body: &[],
             responses: Vec::new(),
         };
-        match (resource, method) {
+        match (resource, rule.method) {
             (None, _) => operation,
             (_, "GET") => operation.errors(&COMMON_STATUSES),
             _ => operation.errors(&COMMON_STATUSES).errors(&[409, 415]),
         }
     }
 
-    pub(super) fn is(&self, method: &str, route: &str) -> bool {
-        self.method == method && self.route == route
+    pub(crate) fn integer_id(mut self, example: u64) -> Self {
+        self.path_id = (json!({"type": "integer", "minimum": 0}), json!(example));
+        self
     }
 
-    pub(super) fn query(mut self, query: Source) -> Self {
+    pub(crate) fn id_pattern(mut self, pattern: &str, example: &str) -> Self {
+        self.path_id = text_id(pattern, example);
+        self
+    }
+
+    /// The id is that of a pool or window.
+    pub(crate) fn scope_id(self) -> Self {
+        self.id_pattern("^(cap|event|node|job|rate):.+$", "cap:salesforce")
+    }
+
+    /// Omits the parameters that other routes under `/v1` share.
+    pub(crate) fn no_query(mut self) -> Self {
+        self.query = None;
+        self
+    }
+
+    pub(crate) fn query(mut self, query: Source) -> Self {
         self.query = Some(query);
         self
     }
 
     /// A JSON body with one of these schemas.
-    pub(super) fn body(mut self, schemas: &'static [Source], example: &str) -> Self {
+    pub(crate) fn body(mut self, schemas: &'static [Source], example: &str) -> Self {
         self.body = schemas;
         let body = &mut self.fixed["requestBody"];
         body["required"] = json!(true);
@@ -62,14 +79,14 @@ impl Operation {
         self
     }
 
-    pub(super) fn optional_body(mut self, schemas: &'static [Source], example: &str) -> Self {
+    pub(crate) fn optional_body(mut self, schemas: &'static [Source], example: &str) -> Self {
         self = self.body(schemas, example);
         self.fixed["requestBody"]["required"] = json!(false);
         self
     }
 
     /// A response with one of these schemas, or without a body.
-    pub(super) fn response(mut self, status: u16, text: &str, schemas: &'static [Source]) -> Self {
+    pub(crate) fn response(mut self, status: u16, text: &str, schemas: &'static [Source]) -> Self {
         self.fixed["responses"][status.to_string()]["description"] = json!(text);
         if !schemas.is_empty() {
             self.responses.push((status, schemas));
@@ -77,16 +94,16 @@ impl Operation {
         self
     }
 
-    pub(super) fn ok(self, schemas: &'static [Source]) -> Self {
+    pub(crate) fn ok(self, schemas: &'static [Source]) -> Self {
         self.response(200, "Success.", schemas)
     }
 
-    pub(super) fn no_content(self) -> Self {
+    pub(crate) fn no_content(self) -> Self {
         self.response(204, "Success.", &[])
     }
 
     /// A response that has no Rust type.
-    pub(super) fn ok_as(mut self, media_type: &str) -> Self {
+    pub(crate) fn ok_as(mut self, media_type: &str) -> Self {
         self.fixed["responses"]["200"]["content"][media_type]["schema"] = match media_type {
             JSON => json!({"type": "object"}),
             "application/octet-stream" => json!({"type": "string", "format": "binary"}),
@@ -95,7 +112,7 @@ impl Operation {
         self.ok(&[])
     }
 
-    pub(super) fn errors(mut self, statuses: &[u16]) -> Self {
+    pub(crate) fn errors(mut self, statuses: &[u16]) -> Self {
         for status in statuses {
             self.fixed["responses"][status.to_string()] =
                 reference("responses", &format!("Status{status}"));
@@ -104,7 +121,7 @@ impl Operation {
     }
 
     /// Sets the request headers, and those of the responses that were added before.
-    pub(super) fn headers(mut self, request: &[&str], response: &[&str]) -> Self {
+    pub(crate) fn headers(mut self, request: &[&str], response: &[&str]) -> Self {
         self.fixed["parameters"] = request
             .iter()
             .map(|it| reference("parameters", it))
@@ -118,8 +135,8 @@ impl Operation {
         self
     }
 
-    pub(super) fn with_revision(self) -> Self {
-        match self.method {
+    pub(crate) fn with_revision(self) -> Self {
+        match self.rule.method {
             "GET" => self.headers(&[], &["ETag"]),
             _ => self
                 .headers(&["If-Match", "If-None-Match"], &["ETag"])
@@ -127,8 +144,14 @@ impl Operation {
         }
     }
 
-    pub(super) fn render(&self, access: Access, schemas: &mut Schemas) -> Value {
-        let mut operation = self.fixed.clone();
+    pub(super) fn render(self, schemas: &mut Schemas) -> Value {
+        let Rule {
+            method,
+            path,
+            access,
+            ..
+        } = self.rule;
+        let mut operation = self.fixed;
         operation["x-role"] = json!(access.name());
         operation["description"] = json!(format!("Role: {}.", access.name()));
         operation["security"] = match access {
@@ -137,14 +160,12 @@ impl Operation {
             _ => json!([{"apiKey": []}]),
         };
         if let Some(parameters) = operation["parameters"].as_array_mut() {
-            parameters.extend(
-                self.route
-                    .contains("{id}")
-                    .then(|| path_parameter(self.route)),
-            );
+            if path.contains("{id}") {
+                parameters.push(path_parameter(&self.path_id));
+            }
             let query = self.query.map(|query| query(schemas)).unwrap_or_default();
             let fields = query["properties"].as_object().into_iter().flatten();
-            let fields = fields.filter(|(name, _)| self.method == "GET" || *name != "consistency");
+            let fields = fields.filter(|(name, _)| method == "GET" || *name != "consistency");
             parameters.extend(fields.map(|(name, schema)| query_parameter(name, schema)));
         }
         if !self.body.is_empty() {
@@ -165,21 +186,14 @@ fn any_of(sources: &[Source], schemas: &mut Schemas) -> Value {
     }
 }
 
-fn path_parameter(route: &str) -> Value {
-    let text = |pattern: &str| json!({"type": "string", "pattern": pattern});
-    let (schema, example) = match route {
-        routes::MEMBER => (json!({"type": "integer", "minimum": 0}), json!(3)),
-        routes::RATE_TAKE => (text("^.+$"), json!("llm-tokens")),
-        routes::POOL
-        | routes::POOL_TENANTS
-        | routes::WINDOW
-        | routes::WINDOW_BACKOFF
-        | routes::OVERRIDE => (
-            text("^(cap|event|node|job|rate):.+$"),
-            json!("cap:salesforce"),
-        ),
-        _ => (text("^[A-Za-z0-9._:-]{1,64}$"), json!("sync")),
-    };
+fn text_id(pattern: &str, example: &str) -> (Value, Value) {
+    (
+        json!({"type": "string", "pattern": pattern}),
+        json!(example),
+    )
+}
+
+fn path_parameter((schema, example): &(Value, Value)) -> Value {
     json!({"name": "id", "in": "path", "required": true, "schema": schema, "example": example})
 }
 

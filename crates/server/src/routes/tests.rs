@@ -1,14 +1,23 @@
-//! The router, the access table and the documented table must list the same routes.
+//! Checks the router, the access policy and the OpenAPI document against the declarations, and the
+//! declared roles against the documentation.
 
 use std::collections::BTreeSet;
 
 use axum::body::Body;
+use fermata_api::headers::JSON;
+use fermata_api::routes;
+use fermata_pool::format::FORMAT_LATEST;
 use fermata_replica::{Replica, Start, Timing, Zone};
+use serde_json::Value;
 use tokio::sync::watch;
 
 use super::*;
 use crate::config::{Config, Options};
-use crate::middleware::auth::policy::RULES;
+use crate::middleware::auth::policy::{Access, Rule};
+
+fn rules() -> impl Iterator<Item = Rule> {
+    ROUTES.iter().map(|route| route.endpoint.rule)
+}
 
 #[tokio::test]
 async fn every_route_has_an_access_rule() {
@@ -51,16 +60,14 @@ async fn every_route_has_an_access_rule() {
                 .map(|method| format!("{method} {path}")),
         );
     }
-    let listed = RULES
-        .iter()
-        .map(|(method, path, _)| format!("{method} {path}"));
+    let listed = rules().map(|rule| format!("{} {}", rule.method, rule.path));
     assert_eq!(routed, listed.collect());
     replica.shutdown().await.unwrap();
 }
 
-/// `tests/edge/auth/roles.rs` sends requests for every cell of the documented table.
+/// `tests/integration/auth/roles.rs` sends requests for every cell of the documented table.
 #[test]
-fn the_documented_table_is_the_access_table() {
+fn declared_roles_match_the_documented_table() {
     let page = include_str!("../../../../docs/authentication.md");
     let mut documented = BTreeSet::new();
     for row in page.lines().filter(|line| line.starts_with("| `/")) {
@@ -76,8 +83,53 @@ fn the_documented_table_is_the_access_table() {
                 .map(|(method, role)| (method, path, role)),
         );
     }
-    let listed = RULES
-        .iter()
-        .map(|&(method, path, access)| (method, path, access.name()));
+    let listed = rules().map(|rule| (rule.method, rule.path, rule.access.name()));
     assert_eq!(documented, listed.collect());
+}
+
+/// The documented table does not tell these kinds of "anyone" and "admin" apart.
+#[test]
+fn special_access_levels_are_limited_to_known_routes() {
+    let with = |access| {
+        let matching = rules().filter(|rule| rule.access == access);
+        Vec::from_iter(matching.map(|rule| format!("{} {}", rule.method, rule.path)))
+    };
+    assert_eq!(
+        with(Access::Asset),
+        ["GET /openapi.json", "GET /", "GET /assets/{id}"]
+    );
+    assert_eq!(with(Access::Identified), ["GET /v1/session"]);
+    assert_eq!(
+        with(Access::AdminKey),
+        [
+            "POST /v1/keys",
+            "DELETE /v1/keys/{id}",
+            "PUT /v1/settings/auth"
+        ]
+    );
+}
+
+#[test]
+fn every_route_is_described_with_its_role() {
+    let document: Value = serde_json::from_str(&OPENAPI).unwrap();
+    let mut ids = BTreeSet::new();
+    for rule in rules() {
+        let (method, path) = (rule.method, rule.path);
+        let operation = &document["paths"][path][method.to_lowercase()];
+        assert_eq!(operation["x-role"], rule.access.name(), "{method} {path}");
+        if let Some(body) = operation.get("requestBody") {
+            let example = &body["content"][JSON]["example"];
+            assert!(example.is_object(), "{method} {path}");
+        }
+        ids.insert(operation["operationId"].as_str().unwrap());
+    }
+    assert_eq!(ids.len(), ROUTES.len());
+}
+
+#[test]
+fn every_reference_resolves() {
+    let document: Value = serde_json::from_str(&OPENAPI).unwrap();
+    for pointer in OPENAPI.split('"').filter(|it| it.starts_with("#/")) {
+        assert!(document.pointer(&pointer[1..]).is_some(), "{pointer}");
+    }
 }

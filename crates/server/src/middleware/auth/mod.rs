@@ -19,7 +19,7 @@ use http::header::{EXPECT, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
-use self::policy::Access;
+use self::policy::{Access, Policy};
 use crate::config::PublicUrl;
 use crate::convert::keys;
 use crate::middleware::Continuation;
@@ -33,9 +33,14 @@ use crate::state::AppState;
 pub(crate) use sync::maintain;
 
 /// Attaches the [`Principal`] to a request, or rejects it.
-pub(crate) async fn guard(app: &AppState, request: Request, next: impl Continuation) -> Response {
+pub(crate) async fn guard(
+    app: &AppState,
+    policy: &Policy,
+    request: Request,
+    next: impl Continuation,
+) -> Response {
     let (mut parts, mut body) = request.into_parts();
-    let principal = match authorize(app, &parts).await {
+    let principal = match authorize(app, policy, &parts).await {
         Ok(principal) => principal,
         Err(error) => {
             // Reading would tell a client that waits for `100 Continue` to send the body.
@@ -91,8 +96,12 @@ fn rejection(app: &AppState, error: ApiError) -> Response {
     response
 }
 
-async fn authorize(app: &AppState, parts: &Parts) -> Result<Option<Principal>, ApiError> {
-    let access = policy::access(&parts.method, parts.uri.path())?;
+async fn authorize(
+    app: &AppState,
+    policy: &Policy,
+    parts: &Parts,
+) -> Result<Option<Principal>, ApiError> {
+    let access = policy.access(&parts.method, parts.uri.path())?;
     if access != Access::Asset {
         check_origin(app, &parts.headers)?;
     }

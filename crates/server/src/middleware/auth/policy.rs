@@ -1,8 +1,7 @@
-//! Maps each method and route to the role that it needs. Anything not listed is rejected.
+//! Finds the role that a request needs. Anything that `routes` does not declare is rejected.
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::routes;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::access::Role;
 use http::Method;
 
@@ -30,80 +29,6 @@ pub(crate) enum Access {
     AdminKey,
 }
 
-/// Searched in order, so the busiest routes come first. `GET` includes `HEAD`.
-pub(crate) const RULES: &[(&str, &str, Access)] = &[
-    ("GET", routes::JOBS, Viewer),
-    ("POST", routes::JOBS, Submitter),
-    ("POST", routes::SERVER_POLL, Worker),
-    ("GET", routes::JOB, Viewer),
-    ("POST", routes::JOB_STARTED, Executor),
-    ("POST", routes::JOB_HEARTBEAT, Executor),
-    ("POST", routes::JOB_COMPLETED, Executor),
-    ("POST", routes::RATE_TAKE, Submitter),
-    ("POST", routes::JOB_CANCEL, Submitter),
-    ("GET", routes::JOB_WHY, Viewer),
-    ("GET", routes::SERVERS, Viewer),
-    ("GET", routes::SERVER, Viewer),
-    ("PUT", routes::SERVER, Worker),
-    ("DELETE", routes::SERVER, Worker),
-    ("POST", routes::SERVER_LEAVE, Worker),
-    ("POST", routes::SERVER_DRAIN, Admin),
-    ("GET", routes::EVENTS, Viewer),
-    ("GET", routes::EVENT, Viewer),
-    ("PUT", routes::EVENT, Admin),
-    ("DELETE", routes::EVENT, Admin),
-    ("GET", routes::CATEGORIES, Viewer),
-    ("GET", routes::CATEGORY, Viewer),
-    ("PUT", routes::CATEGORY, Admin),
-    ("DELETE", routes::CATEGORY, Admin),
-    ("GET", routes::SETTINGS, Viewer),
-    ("PUT", routes::SETTINGS, Admin),
-    ("GET", routes::MEMORY, Viewer),
-    ("PUT", routes::MEMORY, Admin),
-    ("GET", routes::AUTH, Viewer),
-    ("PUT", routes::AUTH, AdminKey),
-    ("GET", routes::POOLS, Viewer),
-    ("GET", routes::POOL, Viewer),
-    ("GET", routes::POOL_IMPACT, Viewer),
-    ("GET", routes::POOL_TENANTS, Viewer),
-    ("POST", routes::CANCEL, Admin),
-    ("GET", routes::WINDOWS, Viewer),
-    ("DELETE", routes::WINDOWS, Admin),
-    ("GET", routes::WINDOW, Viewer),
-    ("DELETE", routes::WINDOW, Admin),
-    ("GET", routes::BACKOFFS, Viewer),
-    ("POST", routes::WINDOW_BACKOFF, Submitter),
-    ("DELETE", routes::WINDOW_BACKOFF, Admin),
-    ("GET", routes::OVERRIDES, Viewer),
-    ("GET", routes::OVERRIDE, Viewer),
-    ("PUT", routes::OVERRIDE, Admin),
-    ("DELETE", routes::OVERRIDE, Admin),
-    ("GET", routes::STATS, Viewer),
-    ("DELETE", routes::STATS, Admin),
-    ("GET", routes::STREAM, Viewer),
-    ("GET", routes::AUDIT, Admin),
-    ("GET", routes::BACKUP, Admin),
-    ("GET", routes::KEYS, Admin),
-    ("POST", routes::KEYS, AdminKey),
-    ("DELETE", routes::KEY, AdminKey),
-    ("GET", routes::CLUSTER, Viewer),
-    ("GET", routes::LEADER, Viewer),
-    ("GET", routes::FORMAT, Viewer),
-    ("POST", routes::UPGRADE, Admin),
-    ("POST", routes::MEMBERS, Admin),
-    ("DELETE", routes::MEMBER, Admin),
-    ("POST", routes::TRANSFER, Admin),
-    ("GET", routes::SESSION, Identified),
-    ("POST", routes::SESSION, Public),
-    ("DELETE", routes::SESSION, Public),
-    ("GET", routes::LIVEZ, Public),
-    ("GET", routes::READYZ, Public),
-    ("GET", routes::METRICS, Public),
-    ("GET", routes::OPENAPI, Asset),
-    ("GET", "/", Asset),
-    ("GET", "/assets/{id}", Asset),
-];
-
 impl Access {
     pub(super) fn allows(self, role: Role) -> bool {
         matches!(
@@ -127,45 +52,74 @@ impl Access {
     }
 }
 
-/// Looks up a request. One that is not listed gets 404 or 405, even if the router has a handler.
-pub(super) fn access(method: &Method, path: &str) -> Result<Access, Problem> {
-    let wanted = if method == Method::HEAD {
-        "GET"
-    } else {
-        method.as_str()
-    };
-    let rule = RULES
-        .iter()
-        .find(|(method, route, _)| *method == wanted && matches(route, path));
-    if let Some((_, _, access)) = rule {
-        return Ok(*access);
+/// Who may use one method of one path. `GET` includes `HEAD`.
+#[derive(Clone, Copy)]
+pub(crate) struct Rule {
+    pub(crate) method: &'static str,
+    /// A template with at most one `{id}`.
+    pub(crate) path: &'static str,
+    pub(crate) access: Access,
+    /// Whether clients repeat the request even when idle.
+    pub(crate) is_background: bool,
+    around_id: Option<(&'static str, &'static str)>,
+}
+
+impl Rule {
+    pub(crate) fn new(method: &'static str, path: &'static str, access: Access) -> Self {
+        Self {
+            method,
+            path,
+            access,
+            is_background: false,
+            around_id: path.split_once("{id}"),
+        }
     }
-    let (shown, method) = (excerpt(path), excerpt(method.as_str()));
-    Err(match template(path) {
-        Some(_) => Problem::new(
-            ErrorCode::MethodNotAllowed,
-            format!("{shown} does not support {method}; see the Allow header"),
-        ),
-        None => Problem::new(ErrorCode::NotFound, format!("path \"{shown}\" not found")),
-    })
+
+    /// Like the router, compares undecoded segments, and allows an empty id except at the end.
+    fn matches(&self, path: &str) -> bool {
+        let Some((prefix, suffix)) = self.around_id else {
+            return self.path == path;
+        };
+        let id = path
+            .strip_prefix(prefix)
+            .and_then(|it| it.strip_suffix(suffix));
+        id.is_some_and(|id| !id.contains('/')) && !path.ends_with('/')
+    }
 }
 
-/// The route that a path belongs to.
-pub(crate) fn template(path: &str) -> Option<&'static str> {
-    RULES
-        .iter()
-        .map(|(_, route, _)| *route)
-        .find(|route| matches(route, path))
+/// The rules of all routes, which are searched in order.
+pub(crate) struct Policy {
+    rules: Vec<Rule>,
 }
 
-/// Like the router, compares undecoded segments, and allows an empty id except at the end.
-fn matches(route: &str, path: &str) -> bool {
-    let Some((prefix, rest)) = route.split_once('{') else {
-        return route == path;
-    };
-    let suffix = rest.trim_start_matches("id}");
-    let id = path
-        .strip_prefix(prefix)
-        .and_then(|it| it.strip_suffix(suffix));
-    id.is_some_and(|id| !id.contains('/')) && !path.ends_with('/')
+impl Policy {
+    pub(crate) fn new(rules: Vec<Rule>) -> Self {
+        Self { rules }
+    }
+
+    /// Looks up a request. One without a rule gets 404 or 405, even if the router has a handler.
+    pub(super) fn access(&self, method: &Method, path: &str) -> Result<Access, ProblemDetails> {
+        let wanted = if method == Method::HEAD {
+            "GET"
+        } else {
+            method.as_str()
+        };
+        let mut rules = self.rules.iter();
+        if let Some(rule) = rules.find(|rule| rule.method == wanted && rule.matches(path)) {
+            return Ok(rule.access);
+        }
+        let (shown, method) = (excerpt(path), excerpt(method.as_str()));
+        Err(match self.rule_for_path(path) {
+            Some(_) => ProblemDetails::new(
+                ErrorCode::MethodNotAllowed,
+                format!("{shown} does not support {method}; see the Allow header"),
+            ),
+            None => ProblemDetails::new(ErrorCode::NotFound, format!("path \"{shown}\" not found")),
+        })
+    }
+
+    /// The first rule of any method that matches a path.
+    pub(crate) fn rule_for_path(&self, path: &str) -> Option<&Rule> {
+        self.rules.iter().find(|rule| rule.matches(path))
+    }
 }

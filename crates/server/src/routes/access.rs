@@ -1,0 +1,62 @@
+//! Routes of API keys and sessions.
+
+use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, KeyView, LoginRequest, SessionView};
+use fermata_api::query::PageQuery;
+use fermata_api::routes;
+use fermata_pool::format::API_KEYS;
+
+use super::route::{Route, delete, get, post, put};
+use crate::handlers::keys;
+use crate::middleware::auth::policy::Access::{Admin, AdminKey, Identified, Public, Viewer};
+use crate::middleware::auth::session;
+use crate::openapi::schemas::{inline, of, page};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(routes::KEYS, Admin, keys::list)
+            .needs_format(API_KEYS)
+            .describe("list_keys", "List API keys", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<KeyView>])
+            }),
+        post(routes::KEYS, AdminKey, keys::create)
+            .needs_format(API_KEYS)
+            .describe("create_key", "Create an API key", |it| {
+                it.body(
+                    &[of::<KeyRequest>],
+                    r#"{"id": "ci", "role": "submitter", "events": ["sync"]}"#,
+                )
+                .response(201, "The key and its secret.", &[of::<CreatedKey>])
+            }),
+        delete(routes::KEY, AdminKey, keys::revoke)
+            .needs_format(API_KEYS)
+            .describe("revoke_key", "Revoke an API key", |it| it.no_content()),
+        get(routes::AUTH, Viewer, keys::get_settings)
+            .needs_format(API_KEYS)
+            .describe("get_auth", "Get whether keys are required", |it| {
+                it.ok(&[of::<AuthSettings>])
+            }),
+        put(routes::AUTH, AdminKey, keys::put_settings)
+            .needs_format(API_KEYS)
+            .describe("put_auth", "Set whether keys are required", |it| {
+                it.body(&[of::<AuthSettings>], r#"{"required": true}"#)
+                    .ok(&[of::<AuthSettings>])
+            }),
+        get(routes::SESSION, Identified, session::get)
+            .never_shed()
+            .describe("get_session", "Identify the sender", |it| {
+                it.no_query().ok(&[of::<SessionView>])
+            }),
+        post(routes::SESSION, Public, session::login)
+            .never_shed()
+            .describe("login", "Set the session cookie", |it| {
+                it.no_query()
+                    .body(&[of::<LoginRequest>], r#"{"key": "API_KEY"}"#)
+                    .ok(&[of::<SessionView>])
+            }),
+        delete(routes::SESSION, Public, session::logout)
+            .never_shed()
+            .describe("logout", "Remove the session cookie", |it| {
+                it.no_query().no_content()
+            }),
+    ]
+}

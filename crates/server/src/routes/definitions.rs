@@ -1,0 +1,91 @@
+//! Routes of events, categories and settings.
+
+use fermata_api::events::{Category, EventDefinition};
+use fermata_api::query::PageQuery;
+use fermata_api::routes;
+use fermata_api::settings::{MemoryBudget, MemoryView, Settings};
+use fermata_pool::format::MEMORY_BUDGET;
+
+use super::route::{Route, delete, get, put};
+use crate::handlers::{definitions, memory};
+use crate::middleware::auth::policy::Access::{Admin, Viewer};
+use crate::openapi::schemas::{inline, of, page};
+
+const EVENT: &str = r#"{"limits": [
+    {"type": "job", "amount": 5, "rate": 100, "window": 60, "cap_key": "salesforce"},
+    {"type": "queue", "amount": 1000}]}"#;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(routes::EVENTS, Viewer, definitions::list_events)
+            .preconditions()
+            .describe("list_events", "List events", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<EventDefinition>])
+            }),
+        put(routes::EVENT, Admin, definitions::put_event)
+            .preconditions()
+            .describe("put_event", "Create or replace an event", |it| {
+                it.body(&[of::<EventDefinition>], EVENT)
+                    .ok(&[of::<EventDefinition>])
+                    .with_revision()
+            }),
+        get(routes::EVENT, Viewer, definitions::get_event)
+            .preconditions()
+            .describe("get_event", "Get an event", |it| {
+                it.ok(&[of::<EventDefinition>]).with_revision()
+            }),
+        delete(routes::EVENT, Admin, definitions::delete_event)
+            .preconditions()
+            .describe("delete_event", "Delete an event", |it| {
+                it.no_content().with_revision()
+            }),
+        get(routes::CATEGORIES, Viewer, definitions::list_categories)
+            .preconditions()
+            .describe("list_categories", "List categories", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<Category>])
+            }),
+        put(routes::CATEGORY, Admin, definitions::put_category)
+            .preconditions()
+            .describe("put_category", "Create or replace a category", |it| {
+                it.body(
+                    &[of::<Category>],
+                    r#"{"limits": [{"type": "time", "duration": 600}]}"#,
+                )
+                .ok(&[of::<Category>])
+                .with_revision()
+            }),
+        get(routes::CATEGORY, Viewer, definitions::get_category)
+            .preconditions()
+            .describe("get_category", "Get a category", |it| {
+                it.ok(&[of::<Category>]).with_revision()
+            }),
+        delete(routes::CATEGORY, Admin, definitions::delete_category)
+            .preconditions()
+            .describe("delete_category", "Delete a category", |it| {
+                it.no_content().with_revision()
+            }),
+        get(routes::SETTINGS, Viewer, definitions::get_settings)
+            .preconditions()
+            .describe("get_settings", "Get the settings", |it| {
+                it.ok(&[of::<Settings>]).with_revision()
+            }),
+        put(routes::SETTINGS, Admin, definitions::put_settings)
+            .preconditions()
+            .describe("put_settings", "Replace the settings", |it| {
+                it.body(&[of::<Settings>], r#"{"retention_s": 7200}"#)
+                    .ok(&[of::<Settings>])
+                    .with_revision()
+            }),
+        get(routes::MEMORY, Viewer, memory::get)
+            .needs_format(MEMORY_BUDGET)
+            .describe("get_memory", "Get the memory budget", |it| {
+                it.ok(&[of::<MemoryView>])
+            }),
+        put(routes::MEMORY, Admin, memory::put)
+            .needs_format(MEMORY_BUDGET)
+            .describe("put_memory", "Set the memory budget", |it| {
+                it.body(&[of::<MemoryBudget>], r#"{"budget_bytes": 4294967296}"#)
+                    .ok(&[of::<MemoryView>])
+            }),
+    ]
+}

@@ -1,0 +1,125 @@
+//! Routes of jobs and their attempts.
+
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use fermata_api::incidents::{CancelProgress, CancelRequest};
+use fermata_api::jobs::{
+    AttemptAnswer, Batch, BatchResponse, CompletionReport, HeartbeatRequest, Job, JobQuery,
+    JobsQuery, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, StartedRequest,
+};
+use fermata_api::routes;
+use fermata_api::why::{DryRunResponse, Explanation};
+use futures_util::FutureExt;
+
+use super::route::{Route, get, post};
+use crate::handlers::{attempts, bulk_cancel, jobs, launch, why};
+use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
+use crate::middleware::launch_ids;
+use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
+use crate::middleware::long_poll::long_poll;
+use crate::openapi::schemas::{inline, of, page};
+use crate::state::AppState;
+
+const TIMED_OUT: &str = "`timeout_s` passed first. The body has the current state.";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(routes::JOBS, Submitter, launch_on_leader)
+            .local()
+            .describe("launch_job", "Launch a job or a batch", |it| {
+                it.query(inline::<LaunchQuery>)
+                    .body(
+                        &[of::<Launch>, of::<Batch>],
+                        r#"{"id": "sync-43", "event": "sync", "params": {"account": 43}}"#,
+                    )
+                    .response(
+                        200,
+                        "The results of a batch, or the prediction of a dry run.",
+                        &[
+                            of::<BatchResponse>,
+                            of::<Explanation>,
+                            of::<DryRunResponse>,
+                            of::<MinimalBatchResponse>,
+                        ],
+                    )
+                    .response(
+                        201,
+                        "The job was started, queued or delayed.",
+                        &[of::<Job>, of::<MinimalJob>],
+                    )
+                    .response(202, TIMED_OUT, &[of::<Job>])
+                    .headers(
+                        &["Idempotency-Key", "Prefer", "traceparent"],
+                        &["Preference-Applied", "RateLimit", "RateLimit-Policy"],
+                    )
+                    .errors(&[429])
+            }),
+        get(routes::JOBS, Viewer, jobs::list).describe("list_jobs", "List jobs", |it| {
+            it.query(inline::<JobsQuery>).ok(&[page::<Job>])
+        }),
+        get(routes::JOB, Viewer, jobs::get)
+            .waits_for_job()
+            .describe("get_job", "Get or wait for a job", |it| {
+                it.query(inline::<JobQuery>)
+                    .ok(&[of::<Job>])
+                    .response(202, TIMED_OUT, &[of::<Job>])
+            }),
+        post(routes::JOB_STARTED, Executor, attempts::started).describe(
+            "confirm_job",
+            "Confirm an attempt before running it",
+            |it| {
+                it.body(&[of::<StartedRequest>], r#"{"attempt": 1}"#)
+                    .ok(&[of::<AttemptAnswer>])
+            },
+        ),
+        post(routes::JOB_HEARTBEAT, Executor, attempts::heartbeat).describe(
+            "renew_job",
+            "Renew a caller's lease",
+            |it| {
+                it.optional_body(&[of::<HeartbeatRequest>], r#"{"attempt": 1}"#)
+                    .ok(&[of::<AttemptAnswer>])
+            },
+        ),
+        post(routes::JOB_COMPLETED, Executor, attempts::completed).describe(
+            "complete_job",
+            "Report the result of an attempt",
+            |it| {
+                it.body(&[of::<CompletionReport>], r#"{"attempt": 1, "code": 0}"#)
+                    .ok(&[of::<Job>])
+            },
+        ),
+        post(routes::JOB_CANCEL, Submitter, attempts::cancel).describe(
+            "cancel_job",
+            "Cancel a job",
+            |it| it.ok(&[of::<Job>]),
+        ),
+        get(routes::JOB_WHY, Viewer, why::get).describe(
+            "explain_job",
+            "Explain why a job waits",
+            |it| it.ok(&[of::<Explanation>]),
+        ),
+        post(routes::CANCEL, Admin, bulk_cancel::step).describe(
+            "cancel_jobs",
+            "Cancel matching jobs",
+            |it| {
+                it.body(
+                    &[of::<CancelRequest>],
+                    r#"{"pool": "cap:salesforce", "state": "queued"}"#,
+                )
+                .ok(&[of::<CancelProgress>])
+            },
+        ),
+    ]
+}
+
+/// The busiest route does its own waiting and forwarding, composed statically.
+async fn launch_on_leader(State(app): State<AppState>, request: Request) -> Response {
+    let app = &app;
+    let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
+    let handler = |request| launch::launch(app, request).map(IntoResponse::into_response);
+    let routed = |request| route_to_leader(app, mode, conditions, request, handler);
+    long_poll(app, request, |request| {
+        launch_ids::assign(app, request, routed)
+    })
+    .await
+}

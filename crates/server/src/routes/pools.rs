@@ -1,0 +1,108 @@
+//! Routes of pools, windows, overrides and statistics.
+
+use fermata_api::incidents::ImpactView;
+use fermata_api::pools::{Override, OverrideView, Pool, Window};
+use fermata_api::query::PageQuery;
+use fermata_api::routes;
+use fermata_api::stats::StatsView;
+use serde_json::{Value, json};
+
+use super::route::{Route, delete, get, put};
+use crate::handlers::{impact, pools};
+use crate::middleware::auth::policy::Access::{Admin, Viewer};
+use crate::openapi::schemas::{Schemas, inline, of, page};
+use crate::stream;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(routes::POOLS, Viewer, pools::list).describe("list_pools", "List pools", |it| {
+            it.query(inline::<PageQuery>).ok(&[page::<Pool>])
+        }),
+        get(routes::POOL, Viewer, pools::get).describe("get_pool", "Get a pool", |it| {
+            it.scope_id().ok(&[of::<Pool>])
+        }),
+        get(routes::POOL_IMPACT, Viewer, impact::get).describe(
+            "get_impact",
+            "Preview an override or reset",
+            |it| it.ok(&[of::<ImpactView>]),
+        ),
+        get(routes::WINDOWS, Viewer, pools::list_windows).describe(
+            "list_windows",
+            "List open windows",
+            |it| it.query(inline::<PageQuery>).ok(&[page::<Window>]),
+        ),
+        delete(routes::WINDOWS, Admin, pools::reset_windows).describe(
+            "reset_windows",
+            "Reset all windows",
+            |it| it.no_content(),
+        ),
+        get(routes::WINDOW, Viewer, pools::get_window).describe(
+            "get_window",
+            "Get a window",
+            |it| it.scope_id().ok(&[of::<Window>]),
+        ),
+        delete(routes::WINDOW, Admin, pools::reset_window).describe(
+            "reset_window",
+            "Reset a window",
+            |it| it.scope_id().no_content(),
+        ),
+        get(routes::OVERRIDES, Viewer, pools::list_overrides).describe(
+            "list_overrides",
+            "List overrides",
+            |it| it.query(inline::<PageQuery>).ok(&[page::<OverrideView>]),
+        ),
+        put(routes::OVERRIDE, Admin, pools::put_override).describe(
+            "put_override",
+            "Create or replace an override",
+            |it| {
+                it.scope_id()
+                    .body(
+                        &[of::<Override>],
+                        r#"{"amount": 0, "note": "vendor outage"}"#,
+                    )
+                    .ok(&[of::<OverrideView>])
+            },
+        ),
+        get(routes::OVERRIDE, Viewer, pools::get_override).describe(
+            "get_override",
+            "Get an override",
+            |it| it.scope_id().ok(&[of::<OverrideView>]),
+        ),
+        delete(routes::OVERRIDE, Admin, pools::delete_override).describe(
+            "delete_override",
+            "Delete an override",
+            |it| it.scope_id().no_content(),
+        ),
+        get(routes::STATS, Viewer, pools::stats).describe("get_stats", "Get the counters", |it| {
+            it.ok(&[of::<StatsView>])
+        }),
+        delete(routes::STATS, Admin, pools::reset_stats).describe(
+            "reset_stats",
+            "Reset the counters",
+            |it| it.no_content(),
+        ),
+        get(routes::STREAM, Viewer, stream::open)
+            .local()
+            .setup(stream::start)
+            .describe("stream", "Follow live updates", |it| {
+                it.query(stream_query).ok_as("text/event-stream")
+            }),
+    ]
+}
+
+fn stream_query(_: &mut Schemas) -> Value {
+    let text = |description: &str| json!({"type": "string", "description": description});
+    json!({"properties": {
+        "topics": text("Any of `pools`, `pool`, `jobs` and `stats`, separated by commas."),
+        "limit": {"type": "integer", "minimum": 1, "maximum": 500},
+        "offset": {"type": "integer", "minimum": 0, "description": "Pools to skip."},
+        "search": text("Part of a pool's id or event."),
+        "sort": text("`id`, `event`, `usage`, `window`, `expires`, `running` or `queued`."),
+        "order": text("`asc` or `desc`."),
+        "pool": text("The subject of the `pool` topic. Also filters jobs."),
+        "state": text("Filters jobs by state."),
+        "event": text("Filters jobs by event."),
+        "server": text("Filters jobs by server."),
+        "before": text("The cursor of the `jobs` topic."),
+    }})
+}

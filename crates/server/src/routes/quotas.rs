@@ -1,0 +1,52 @@
+//! Routes of rate takes, backoffs and tenants.
+
+use fermata_api::query::PageQuery;
+use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
+use fermata_api::routes;
+use fermata_pool::format::QUOTAS;
+
+use super::route::{Route, delete, get, post};
+use crate::handlers::{backoffs, pools, take};
+use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
+use crate::openapi::schemas::{inline, of, page};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(routes::RATE_TAKE, Submitter, take::take)
+            .needs_format(QUOTAS)
+            .describe("take_rate", "Take units from a rate bucket", |it| {
+                it.id_pattern("^.+$", "llm-tokens")
+                    .body(
+                        &[of::<TakeRequest>],
+                        r#"{"count": 100, "per_seconds": 60, "style": "sliding"}"#,
+                    )
+                    .ok(&[of::<TakeView>])
+                    .headers(&[], &["RateLimit", "RateLimit-Policy"])
+                    .errors(&[429])
+            }),
+        post(routes::WINDOW_BACKOFF, Submitter, backoffs::extend)
+            .needs_format(QUOTAS)
+            .describe("back_off", "Start or extend a backoff", |it| {
+                it.scope_id()
+                    .body(&[of::<BackoffRequest>], r#"{"for_s": 30}"#)
+                    .ok(&[of::<BackoffView>])
+            }),
+        delete(routes::WINDOW_BACKOFF, Admin, backoffs::clear)
+            .needs_format(QUOTAS)
+            .describe("clear_backoff", "Clear a backoff", |it| {
+                it.scope_id().no_content()
+            }),
+        get(routes::BACKOFFS, Viewer, backoffs::list)
+            .needs_format(QUOTAS)
+            .describe("list_backoffs", "List active backoffs", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<BackoffView>])
+            }),
+        get(routes::POOL_TENANTS, Viewer, pools::list_tenants)
+            .needs_format(QUOTAS)
+            .describe("list_tenants", "List a pool's waiting tenants", |it| {
+                it.scope_id()
+                    .query(inline::<PageQuery>)
+                    .ok(&[page::<TenantView>])
+            }),
+    ]
+}

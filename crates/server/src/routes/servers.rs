@@ -1,0 +1,68 @@
+//! Routes of servers and their workers.
+
+use fermata_api::query::PageQuery;
+use fermata_api::routes;
+use fermata_api::servers::{LeaveRequest, PollResponse, ServerBody, ServerView, WorkerPoll};
+use fermata_api::trace::PollTraces;
+
+use super::route::{Route, delete, get, post, put};
+use crate::handlers::{poll, servers};
+use crate::middleware::auth::policy::Access::{Admin, Viewer, Worker};
+use crate::openapi::schemas::{inline, merged, of, page};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(routes::SERVER_POLL, Worker, poll::poll)
+            .long_poll()
+            .background()
+            .describe(
+                "poll_server",
+                "Renew a worker's lease, report results and wait for jobs",
+                |it| {
+                    it.body(
+                        &[of::<WorkerPoll>],
+                        r#"{"incarnation": 1, "wait_ms": 10000}"#,
+                    )
+                    .ok(&[merged::<PollResponse, PollTraces>])
+                },
+            ),
+        get(routes::SERVERS, Viewer, servers::list).describe(
+            "list_servers",
+            "List servers",
+            |it| it.query(inline::<PageQuery>).ok(&[page::<ServerView>]),
+        ),
+        put(routes::SERVER, Worker, servers::put)
+            .preconditions()
+            .describe("put_server", "Create or replace a server", |it| {
+                it.body(
+                    &[of::<ServerBody>],
+                    r#"{"groups": ["main"], "max_jobs": 8}"#,
+                )
+                .ok(&[of::<ServerView>])
+                .with_revision()
+            }),
+        get(routes::SERVER, Viewer, servers::get)
+            .preconditions()
+            .describe("get_server", "Get a server", |it| {
+                it.ok(&[of::<ServerView>]).with_revision()
+            }),
+        delete(routes::SERVER, Worker, servers::delete)
+            .preconditions()
+            .describe("delete_server", "Delete a server", |it| {
+                it.no_content().with_revision()
+            }),
+        post(routes::SERVER_DRAIN, Admin, servers::drain).describe(
+            "drain_server",
+            "Drain a server",
+            |it| it.ok(&[of::<ServerView>]),
+        ),
+        post(routes::SERVER_LEAVE, Worker, servers::leave).describe(
+            "leave_server",
+            "Report that a worker has stopped",
+            |it| {
+                it.body(&[of::<LeaveRequest>], r#"{"incarnation": 1}"#)
+                    .ok(&[of::<ServerView>])
+            },
+        ),
+    ]
+}
