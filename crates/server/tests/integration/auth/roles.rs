@@ -1,0 +1,134 @@
+//! Walks the documented access table, which a unit test keeps equal to the router.
+
+use futures_util::future::join_all;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::*;
+use crate::harness::TIMEOUT;
+
+/// Each request, and who may send it. Writes and downloads get an unknown parameter, so that a
+/// permitted one fails with 400 and has no effect.
+fn requests() -> Vec<(String, &'static str)> {
+    let page = include_str!("../../../../../docs/authentication.md");
+    let mut requests = Vec::new();
+    for row in page.lines().filter(|line| line.starts_with("| `/")) {
+        let mut cells = row
+            .split('|')
+            .skip(1)
+            .map(|cell| cell.trim_matches([' ', '`']));
+        let path = cells.next().expect("a path").replace("{id}", "x");
+        for (method, needed) in ["GET", "POST", "PUT", "DELETE"].into_iter().zip(cells) {
+            let forms = match method {
+                _ if needed.is_empty() => vec![],
+                "GET" if !matches!(&*path, "/v1/stream" | "/v1/backup") => {
+                    vec![("GET", ""), ("HEAD", ""), ("GET", "?consistency=stale")]
+                }
+                _ => vec![(method, "?unknown=1")],
+            };
+            requests.extend(
+                forms
+                    .iter()
+                    .map(|(method, query)| (format!("{method} {path}{query}"), needed)),
+            );
+        }
+    }
+    requests
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_route_admits_exactly_its_roles_on_leader_and_follower() {
+    let nodes = pair(required(), required()).await;
+    let mut senders = vec![
+        ("none", String::new()),
+        ("wrong", secret("wrong")),
+        ("wrong", format!("{ROOT}x")),
+        ("admin", ROOT.to_owned()),
+    ];
+    for role in ["viewer", "submitter", "worker", "admin"] {
+        senders.push((role, nodes[0].create_key(role, json!({"role": role})).await));
+    }
+    let requests = requests();
+    assert!(requests.len() > 100);
+    for (request, needed) in &requests {
+        let mut checks = Vec::new();
+        let checks_key = request.contains("GET /v1/session") || request == "HEAD /v1/session";
+        for (role, key) in &senders {
+            let expected = match (*role, *needed) {
+                ("wrong", _) if checks_key => Some(401),
+                (_, "anyone") => None,
+                ("none" | "wrong", _) => Some(401),
+                ("admin", _) | (_, "viewer") => None,
+                _ => (!needed.contains(role)).then_some(403),
+            };
+            checks.extend(nodes.iter().map(|node| async move {
+                let response = node.send_as(key, request, json!({})).await;
+                let denied = Some(response.status).filter(|it| matches!(it, 401 | 403 | 405 | 500));
+                assert_eq!(denied, expected, "{role}: {request}: {response:?}");
+            }));
+        }
+        join_all(checks).await;
+    }
+}
+
+#[tokio::test]
+async fn a_denial_precedes_the_body_and_parses_in_released_clients() {
+    let node = secured().await;
+    let mut stream = TcpStream::connect(node.url.trim_start_matches("http://"))
+        .await
+        .unwrap();
+    let head = b"POST /v1/jobs HTTP/1.1\r\nhost: a\r\ncontent-length: 1000\r\n\r\n";
+    stream.write_all(head).await.unwrap();
+    let mut status = [0; 12];
+    timeout(TIMEOUT, stream.read_exact(&mut status))
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(&status, b"HTTP/1.1 401");
+
+    let response = node
+        .post("/v1/jobs", json!({"params": "x".repeat(1 << 20)}))
+        .await;
+    assert_eq!(
+        response.header("www-authenticate"),
+        Some("Bearer realm=\"fermata\"")
+    );
+    assert_eq!(response.json()["status"], 401);
+    assert_eq!(response.json()["reason"], "unauthenticated");
+    serde_json::from_slice::<fermata_api::problem::Problem>(&response.bytes).unwrap();
+}
+
+#[tokio::test]
+async fn only_admins_read_start_action_headers() {
+    let node = secured().await;
+    let viewer = node.create_key("v", json!({"role": "viewer"})).await;
+    let url = format!("{}/hook?token=hunter2", node.url);
+    let event = json!({"on_start": {"url": url, "headers": {"x-token": "hunter2"}}});
+    node.expect(200, ROOT, "PUT /v1/events/e", event).await;
+    node.expect(
+        201,
+        ROOT,
+        "POST /v1/jobs",
+        json!({"id": "j", "event": "e", "delay_s": 999}),
+    )
+    .await;
+    for path in [
+        "events",
+        "events/e",
+        "events/e?consistency=stale",
+        "jobs/j",
+        "jobs/j/why",
+    ] {
+        for (key, is_shown) in [(&*viewer, false), (ROOT, path.starts_with("events"))] {
+            let body = node
+                .expect(200, key, &format!("GET /v1/{path}"), json!({}))
+                .await;
+            assert_eq!(body.to_string().contains("hunter2"), is_shown, "{path}");
+        }
+    }
+    let redacted = node
+        .expect(200, &viewer, "GET /v1/events/e", json!({}))
+        .await;
+    node.expect(400, ROOT, "PUT /v1/events/e", redacted).await;
+}

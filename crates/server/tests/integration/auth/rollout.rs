@@ -1,0 +1,110 @@
+//! Clusters whose nodes have different settings.
+
+use fermata_pool::Pool;
+use fermata_server::member::UpgradePolicy;
+use http::Method;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn optional_and_open_nodes_work_together_in_either_role() {
+    let (open, optional) = (Options::default(), options(AuthMode::Optional));
+    for (first, second) in [(open.clone(), optional.clone()), (optional, open)] {
+        for node in &pair(first, second).await {
+            for key in ["", ROOT] {
+                node.expect(201, key, "POST /v1/jobs", json!({"executor": "caller"}))
+                    .await;
+            }
+            let body = json!({"id": "k", "role": "admin"});
+            assert!(matches!(
+                node.send_as("", "POST /v1/keys", body).await.status,
+                401 | 403
+            ));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_the_bootstrap_key_requires_keys_in_either_role() {
+    for forgetful in 0..2 {
+        let options = |node| {
+            if node == forgetful {
+                Options::default()
+            } else {
+                required()
+            }
+        };
+        let nodes = pair(options(0), options(1)).await;
+        let key = nodes[1 - forgetful]
+            .create_key("k", json!({"role": "viewer"}))
+            .await;
+        let node = &nodes[forgetful];
+        until("the requirement", || async {
+            node.replica.read(Pool::requires_keys).then_some(())
+        })
+        .await;
+        for read in ["GET /v1/stats", "GET /v1/stats?consistency=stale"] {
+            node.expect(401, "", read, json!({})).await;
+            node.expect(200, &key, read, json!({})).await;
+        }
+        node.expect(403, &key, "DELETE /v1/stats", json!({})).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peer_headers_from_a_client_are_ignored() {
+    let nodes = pair(required(), options(AuthMode::Optional)).await;
+    let headers = [
+        ("fermata-key", "bootstrap 0"),
+        ("fermata-actor", "bootstrap@x"),
+    ];
+    for node in &nodes {
+        let body = json!({"id": "k", "role": "admin"});
+        assert_eq!(
+            node.json(Method::POST, "/v1/keys", &headers, body)
+                .await
+                .status,
+            401
+        );
+    }
+    // Only an election would let the optional node handle this itself.
+    let response = nodes[1]
+        .json(Method::DELETE, "/v1/stats", &headers, json!({}))
+        .await;
+    assert!(response.status >= 401 || response.header("fermata-leader").is_none());
+
+    let key = nodes[1].create_key("ops", json!({"role": "admin"})).await;
+    nodes[1]
+        .expect(200, &key, "PUT /v1/events/e", json!({}))
+        .await;
+    let audit = nodes[1].expect(200, &key, "GET /v1/audit", json!({})).await;
+    let record = audit["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["target"] == "e");
+    assert_eq!(record.unwrap()["actor"], "ops@127.0.0.1");
+}
+
+#[tokio::test]
+async fn the_bootstrap_key_works_on_format_1() {
+    let node =
+        Node::configured_binary(1, Start::Bootstrap, required(), (2, UpgradePolicy::Hold)).await;
+    node.expect(401, "", "GET /v1/stats", json!({})).await;
+    node.expect(200, ROOT, "PUT /v1/servers/s", json!({})).await;
+    node.expect(
+        200,
+        ROOT,
+        "POST /v1/servers/s/poll",
+        json!({"incarnation": 1, "wait_ms": 0}),
+    )
+    .await;
+    node.expect(201, ROOT, "POST /v1/jobs", json!({})).await;
+    node.expect(
+        409,
+        ROOT,
+        "POST /v1/keys",
+        json!({"id": "k", "role": "admin"}),
+    )
+    .await;
+}

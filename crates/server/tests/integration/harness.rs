@@ -1,0 +1,405 @@
+//! Starts real nodes in temporary directories, each on its own port, and sends them HTTP requests.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a panic in the harness fails the test"
+)]
+
+use std::future::Future;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use fermata_server::member::{self, NodeId, Replica, Start, Timing, Zone};
+use fermata_server::{Config, Options};
+use http::{HeaderMap, Method, Request};
+use http_body_util::BodyExt;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) type HttpClient = Client<HttpConnector, Body>;
+
+/// The longest that a test waits for a response or condition.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay between two checks of a condition.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+/// The content type header for a JSON body.
+pub(crate) const JSON: (&str, &str) = ("content-type", "application/json");
+
+/// A client with its own connection pool.
+pub(crate) fn client() -> HttpClient {
+    Client::builder(TokioExecutor::new()).build_http()
+}
+
+/// Sends a request and reads the whole response.
+pub(crate) async fn request(
+    client: &HttpClient,
+    method: Method,
+    url: &str,
+    headers: &[(&str, &str)],
+    body: impl Into<Body>,
+) -> Response {
+    let mut request = Request::builder().method(method).uri(url);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let request = request.body(body.into()).unwrap();
+    let exchange = async {
+        let (parts, body) = client.request(request).await.unwrap().into_parts();
+        Response {
+            status: parts.status.as_u16(),
+            headers: parts.headers,
+            bytes: body.collect().await.unwrap().to_bytes(),
+        }
+    };
+    let response = timeout(TIMEOUT, exchange).await;
+    response.unwrap_or_else(|_| panic!("no response from {url}"))
+}
+
+/// A replica and its HTTP server.
+pub(crate) struct Node {
+    pub(crate) replica: Replica,
+    pub(crate) url: String,
+    client: HttpClient,
+    stop: Option<oneshot::Sender<()>>,
+    served: JoinHandle<()>,
+    _directory: TempDir,
+}
+
+/// A response with its body.
+#[derive(Debug)]
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    pub(crate) bytes: Bytes,
+}
+
+impl Response {
+    /// The body as JSON, or null if it is empty.
+    pub(crate) fn json(&self) -> Value {
+        if self.bytes.is_empty() {
+            return Value::Null;
+        }
+        serde_json::from_slice(&self.bytes)
+            .unwrap_or_else(|error| panic!("{error} in {:?}", String::from_utf8_lossy(&self.bytes)))
+    }
+
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// The status, and the error code unless it is a success.
+    pub(crate) fn outcome(&self) -> (u16, String) {
+        let code = match self.status {
+            200..300 => String::new(),
+            _ => self.json()["code"].as_str().unwrap_or("?").to_owned(),
+        };
+        (self.status, code)
+    }
+}
+
+/// A single-node cluster that has elected itself.
+pub(crate) async fn single_node() -> Node {
+    single_node_with(Config::default()).await
+}
+
+pub(crate) async fn single_node_with(config: Config) -> Node {
+    let node = Node::start(1, Start::Bootstrap, config).await;
+    node.until_ready().await;
+    node
+}
+
+/// Allows one three-node cluster at a time. More would starve each other's heartbeats on a small
+/// machine.
+static CLUSTER_PERMIT: Semaphore = Semaphore::const_new(1);
+
+/// Three nodes of one cluster.
+pub(crate) struct Cluster {
+    nodes: [Node; 3],
+    _permit: SemaphorePermit<'static>,
+}
+
+impl Deref for Cluster {
+    type Target = [Node; 3];
+
+    fn deref(&self) -> &[Node; 3] {
+        &self.nodes
+    }
+}
+
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut [Node; 3] {
+        &mut self.nodes
+    }
+}
+
+/// A three-node cluster. The first node leads, unless there is an election.
+pub(crate) async fn three_nodes() -> Cluster {
+    let permit = CLUSTER_PERMIT.acquire().await.unwrap();
+    let first = single_node().await;
+    let peers = vec![first.replica.peer_address().to_string()];
+    let join = || Start::Join {
+        peers: peers.clone(),
+    };
+    let second = Node::start(2, join(), Config::default()).await;
+    let third = Node::start(3, join(), Config::default()).await;
+    let nodes = [first, second, third];
+    until("three voters", || async {
+        let status = nodes[0].replica.status();
+        let voters = status.members.iter().filter(|member| member.voter).count();
+        (voters == 3).then_some(())
+    })
+    .await;
+    for node in &nodes {
+        node.until_ready().await;
+    }
+    Cluster {
+        nodes,
+        _permit: permit,
+    }
+}
+
+/// Repeats `check` until it returns a value, or panics after [`TIMEOUT`].
+pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
+    what: &str,
+    mut check: impl FnMut() -> F,
+) -> T {
+    let end = Instant::now() + TIMEOUT;
+    loop {
+        if let Some(found) = check().await {
+            return found;
+        }
+        assert!(Instant::now() < end, "timed out waiting for {what}");
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+const DEFAULT_BINARY: (u32, member::UpgradePolicy) =
+    (member::FORMAT_LATEST, member::UpgradePolicy::Automatic);
+
+impl Node {
+    pub(crate) async fn start(node: NodeId, start: Start, config: Config) -> Self {
+        Self::start_with(
+            Handle::current(),
+            node,
+            start,
+            config,
+            Options::default(),
+            DEFAULT_BINARY,
+        )
+        .await
+    }
+
+    /// A node that supports formats up to `format_max` and runs with `--hold-format`.
+    pub(crate) async fn start_held(node: NodeId, start: Start, format_max: u32) -> Self {
+        let binary = (format_max, member::UpgradePolicy::Hold);
+        let node = Self::start_with(
+            Handle::current(),
+            node,
+            start,
+            Config::default(),
+            Options::default(),
+            binary,
+        )
+        .await;
+        node.until_ready().await;
+        node
+    }
+
+    /// A single-node cluster whose replica runs on the given runtime.
+    pub(crate) async fn start_on(replica_runtime: Handle) -> Self {
+        Self::start_with(
+            replica_runtime,
+            1,
+            Start::Bootstrap,
+            Config::default(),
+            Options::default(),
+            DEFAULT_BINARY,
+        )
+        .await
+    }
+
+    /// A node with optional features, once it knows a leader.
+    pub(crate) async fn configured(node: NodeId, start: Start, options: Options) -> Self {
+        Self::configured_binary(node, start, options, DEFAULT_BINARY).await
+    }
+
+    pub(crate) async fn configured_binary(
+        node: NodeId,
+        start: Start,
+        options: Options,
+        binary: (u32, member::UpgradePolicy),
+    ) -> Self {
+        let node = Self::start_with(
+            Handle::current(),
+            node,
+            start,
+            Config::default(),
+            options,
+            binary,
+        )
+        .await;
+        node.until_ready().await;
+        node
+    }
+
+    async fn start_with(
+        replica_runtime: Handle,
+        node: NodeId,
+        start: Start,
+        config: Config,
+        options: Options,
+        (format_max, policy): (u32, member::UpgradePolicy),
+    ) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let listener = TcpListener::bind(any).await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let member = member::Config {
+            node,
+            data: directory.path().to_owned(),
+            peer_listen: any,
+            peer_advertise: any.to_string(),
+            client_url: url.clone(),
+            time_zone: Zone::named("UTC").unwrap(),
+            timing: Timing::Normal,
+            start,
+            format_max,
+        };
+        let opening = Replica::open_with(
+            member,
+            member::Options::default().with_upgrade_policy(policy),
+        );
+        let replica = replica_runtime.spawn(opening).await.unwrap().unwrap();
+        let (stop, stopped) = oneshot::channel::<()>();
+        let shutdown = async move {
+            let _ = stopped.await;
+        };
+        let serving =
+            fermata_server::serve_with(listener, replica.clone(), config, options, shutdown);
+        Self {
+            replica,
+            url,
+            client: client(),
+            stop: Some(stop),
+            served: tokio::spawn(async move { serving.await.unwrap() }),
+            _directory: directory,
+        }
+    }
+
+    /// Waits until this node knows the leader.
+    pub(crate) async fn until_ready(&self) {
+        until("a leader", || async {
+            let response = self.get("/readyz").await;
+            (response.status == 200).then_some(())
+        })
+        .await;
+    }
+
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Body>,
+    ) -> Response {
+        let url = format!("{}{target}", self.url);
+        request(&self.client, method, &url, headers, body).await
+    }
+
+    pub(crate) async fn get(&self, target: &str) -> Response {
+        self.send(Method::GET, target, &[], Body::empty()).await
+    }
+
+    pub(crate) async fn delete(&self, target: &str) -> Response {
+        self.send(Method::DELETE, target, &[], Body::empty()).await
+    }
+
+    pub(crate) async fn put(&self, target: &str, body: Value) -> Response {
+        self.json(Method::PUT, target, &[], body).await
+    }
+
+    pub(crate) async fn post(&self, target: &str, body: Value) -> Response {
+        self.json(Method::POST, target, &[], body).await
+    }
+
+    pub(crate) async fn json(
+        &self,
+        method: Method,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: Value,
+    ) -> Response {
+        let mut all = vec![JSON];
+        all.extend_from_slice(headers);
+        self.send(method, target, &all, body.to_string()).await
+    }
+
+    /// Polls as the worker of `s1`. By default it is incarnation 1 and does not wait.
+    pub(crate) async fn poll(&self, mut body: Value) -> Value {
+        for (field, value) in [("incarnation", 1), ("wait_ms", 0)] {
+            if body.get(field).is_none() {
+                body[field] = value.into();
+            }
+        }
+        let response = self.post("/v1/servers/s1/poll", body).await;
+        assert_eq!(response.status, 200, "{:?}", response.json());
+        response.json()
+    }
+
+    /// Repeats an idempotent request (S40) until its outcome is known. A busy machine can cause an
+    /// election at any time.
+    pub(crate) async fn post_until_known(&self, target: &str, body: Value) -> Response {
+        self.until_known(Method::POST, target, body).await
+    }
+
+    /// As [`Node::post_until_known`], for any method.
+    pub(crate) async fn until_known(&self, method: Method, target: &str, body: Value) -> Response {
+        until(target, || async {
+            let response = self.json(method.clone(), target, &[], body.clone()).await;
+            let code = response.outcome().1;
+            let is_known = code != "unknown_outcome" && code != "no_leader";
+            is_known.then_some(response)
+        })
+        .await
+    }
+
+    /// Reads `path` until its body meets the condition.
+    pub(crate) async fn until(&self, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+        until(path, || async {
+            let response = self.get(path).await;
+            let json = response.json();
+            (response.status == 200 && is_met(&json)).then_some(json)
+        })
+        .await
+    }
+
+    /// Waits until the node has `count` pending long polls.
+    pub(crate) async fn until_long_polls(&self, count: usize) {
+        let line = format!("\nfermata_edge_held {count}\n");
+        until(&line, || async {
+            let metrics = self.get("/metrics").await;
+            let text = String::from_utf8_lossy(&metrics.bytes);
+            text.contains(&line).then_some(())
+        })
+        .await;
+    }
+
+    /// Stops the HTTP server and leaves the replica running.
+    pub(crate) async fn stop_serving(&mut self) {
+        if let Some(stop) = self.stop.take() {
+            let _ = stop.send(());
+        }
+        timeout(TIMEOUT, &mut self.served).await.unwrap().unwrap();
+    }
+}

@@ -1,0 +1,35 @@
+//! Tests of the HTTP API against real nodes in this process.
+
+#![expect(
+    clippy::expect_used,
+    reason = "a panic fails the test with its location"
+)]
+
+mod audit;
+mod auth;
+mod bad_requests;
+mod bad_workers;
+mod callers;
+mod dashboard;
+mod definitions;
+mod drains;
+mod excerpts;
+mod forwarding;
+mod harness;
+mod http_details;
+mod jobs;
+mod memory;
+mod metrics;
+mod minimal;
+mod network;
+mod openapi;
+mod peer_tls;
+mod poll;
+mod quotas;
+mod retries;
+mod start_actions;
+mod stream;
+mod threads;
+mod trace_context;
+mod upgrade;
+mod why;

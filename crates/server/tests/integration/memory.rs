@@ -1,0 +1,98 @@
+//! The memory budget over HTTP (S56, S57).
+
+use crate::harness::{self, Node};
+use fermata_api::routes::{JOBS, MEMORY, SETTINGS};
+use fermata_pool::command::Command;
+use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_server::member::{FORMAT_LATEST, Start};
+use serde_json::json;
+
+const MIB: u64 = 1 << 20;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_budget_is_validated_audited_and_kept_when_settings_are_replaced() {
+    let node = harness::single_node().await;
+    let settings = node.get(SETTINGS).await.json();
+    for wrong in [json!(MIB - 1), json!(MIB * MIB + 1), json!(-1), json!("1G")] {
+        let problem = node
+            .put(MEMORY, json!({"budget_bytes": wrong}))
+            .await
+            .json();
+        assert_eq!(problem["field"], "budget_bytes");
+        assert!(
+            problem["detail"]
+                .to_string()
+                .contains("1048576 to 1099511627776"),
+            "{problem}"
+        );
+    }
+    let view = node.put(MEMORY, json!({"budget_bytes": MIB})).await.json();
+    assert_eq!(
+        view,
+        json!({"budget_bytes": MIB, "used_bytes": 0, "unfinished_bytes": 0})
+    );
+    let record = &node.get("/v1/audit").await.json()["items"][0];
+    assert_eq!(
+        record["change"],
+        "changed: budget_bytes from 2147483648 to 1048576"
+    );
+
+    assert_eq!(node.get(SETTINGS).await.json(), settings);
+    assert_eq!(node.put(SETTINGS, settings).await.status, 200);
+    assert_eq!(node.get(MEMORY).await.json(), view);
+    let metrics = node.get("/metrics").await;
+    assert!(
+        String::from_utf8_lossy(&metrics.bytes).contains("\nfermata_memory_budget_bytes 1048576\n")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_cluster_rejects_launches_until_a_job_ends() {
+    let node = harness::single_node().await;
+    node.put(MEMORY, json!({"budget_bytes": MIB})).await;
+    let job = json!({"delay_s": 600, "params": "x".repeat(16_000)});
+    let batch = node
+        .post(JOBS, json!({"jobs": vec![&job; 61]}))
+        .await
+        .json();
+    assert_eq!(batch["results"][59]["status"], 201);
+    assert_eq!(batch["results"][60]["problem"]["code"], "cluster_full");
+    for path in [JOBS, "/v1/jobs?dry_run=true"] {
+        assert_eq!(
+            node.post(path, job.clone()).await.outcome(),
+            (503, "cluster_full".into())
+        );
+    }
+    let id = batch["results"][0]["job"]["id"].as_str().expect("an id");
+    let cancelled = node.post(&format!("{JOBS}/{id}/cancel"), json!({})).await;
+    assert_eq!(cancelled.json()["state"], "aborted");
+    assert_eq!(node.post(JOBS, job).await.status, 201);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_1_keeps_the_budget_out_of_the_log() {
+    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
+    assert_eq!(node.get(MEMORY).await.json().get("budget_bytes"), None);
+    let last_log = node.replica.status().last_log;
+    let budget = json!({"budget_bytes": MIB});
+    assert_eq!(
+        node.put(MEMORY, budget.clone()).await.outcome(),
+        (409, "membership_conflict".into())
+    );
+    let command = Command::SetMemoryBudget { bytes: MIB };
+    let wrapped = Command::By {
+        actor: "admin".into(),
+        command: Box::new(command.clone()),
+    };
+    for command in [command, wrapped] {
+        let outcome = node.replica.propose(command).await;
+        assert!(
+            matches!(outcome, Ok(Outcome::Refused(Refusal::Invalid(_)))),
+            "{outcome:?}"
+        );
+    }
+    assert_eq!(node.replica.status().last_log, last_log);
+
+    node.post("/v1/cluster/upgrade", json!({})).await;
+    assert_eq!(node.put(MEMORY, budget).await.status, 200);
+}

@@ -1,0 +1,75 @@
+//! Costs, settlement, backoff, takes, tenants and inherited rates (S62-S73).
+
+mod backoff;
+mod costs;
+mod format;
+mod inheritance;
+mod job_fields;
+mod large_counts;
+mod reports;
+mod takes;
+mod tenants;
+
+use serde_json::{Value, json};
+
+use crate::harness::{self, Node, Response};
+
+/// A node on which unconfirmed starts outlast the test.
+async fn node() -> Node {
+    let node = harness::single_node().await;
+    ok(node
+        .put("/v1/settings", json!({"start_timeout_s": 3600}))
+        .await);
+    node
+}
+
+/// A sliding window, which has no boundary that a test could cross.
+fn rate(key: &str, count: u64, mode: &str) -> Value {
+    json!({"type": "rate", "key": key, "count": count, "per_seconds": 3600, "style": "sliding",
+           "mode": mode})
+}
+
+#[track_caller]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "takes a response as it arrives"
+)]
+fn ok(response: Response) -> Value {
+    assert!((200..300).contains(&response.status), "{}", response.json());
+    response.json()
+}
+
+#[track_caller]
+fn assert_invalid(response: &Response, field: &str) {
+    let problem = response.json();
+    assert_eq!(
+        (response.status, &problem["field"]),
+        (400, &json!(field)),
+        "{problem}"
+    );
+}
+
+#[track_caller]
+fn assert_says(value: &Value, text: &str) {
+    assert!(value.to_string().contains(text), "{text} is not in {value}");
+}
+
+/// Launches a job that its caller executes.
+async fn launch(node: &Node, id: &str, mut body: Value) -> Response {
+    (body["id"], body["executor"]) = (json!(id), json!("caller"));
+    node.post("/v1/jobs", body).await
+}
+
+async fn activate(node: &Node, id: &str, attempt: u32) {
+    let path = format!("/v1/jobs/{id}/started");
+    ok(node.post(&path, json!({"attempt": attempt})).await);
+}
+
+async fn complete(node: &Node, id: &str, attempt: u32, mut body: Value) -> Response {
+    (body["attempt"], body["code"]) = (json!(attempt), json!(0));
+    node.post(&format!("/v1/jobs/{id}/completed"), body).await
+}
+
+async fn get(node: &Node, path: &str) -> Value {
+    ok(node.get(&format!("/v1/{path}")).await)
+}
