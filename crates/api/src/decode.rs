@@ -8,7 +8,9 @@ use serde_json::error::Category;
 
 use crate::excerpt::excerpt;
 use crate::object::Object;
-use crate::problem::{ErrorCode, Problem};
+use crate::problem::{ErrorCode, ProblemDetails};
+
+pub use crate::compat::decode::*;
 
 /// Replaces Rust type names in serde's messages with the allowed range.
 const NUMBERS: [(&str, &str); 4] = [
@@ -47,10 +49,10 @@ const QUOTES: [(&str, &str); 5] = [
 /// # Errors
 /// `invalid_json` for a syntax error. `unknown_field` or `invalid_request` with the path of the
 /// offending field.
-pub fn decode<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, Problem> {
+pub fn parse<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, ProblemDetails> {
     if body.is_empty() {
         let detail = "the body is empty, expected a JSON object";
-        return Err(Problem::new(ErrorCode::InvalidJson, detail));
+        return Err(ProblemDetails::new(ErrorCode::InvalidJson, detail));
     }
     // Tracking the path allocates for every key, so only an invalid body is parsed that way.
     if let Ok(Object(value)) = serde_json::from_slice(body) {
@@ -63,17 +65,17 @@ pub fn decode<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, Problem> {
     })?;
     deserializer
         .end()
-        .map_err(|error| Problem::new(ErrorCode::InvalidJson, error.to_string()))?;
+        .map_err(|error| ProblemDetails::new(ErrorCode::InvalidJson, error.to_string()))?;
     Ok(value)
 }
 
-/// Like [`decode`], for the list item at path `place`. Drops serde's line and column, which would
+/// Like [`parse`], for the list item at path `place`. Drops serde's line and column, which would
 /// be relative to the item.
-pub(crate) fn decode_item<'de, T: Deserialize<'de>>(
+pub(crate) fn parse_item<'de, T: Deserialize<'de>>(
     json: &'de str,
     place: impl Display,
-) -> Result<T, Problem> {
-    decode(json.as_bytes()).map_err(|mut problem| {
+) -> Result<T, ProblemDetails> {
+    parse(json.as_bytes()).map_err(|mut problem| {
         if let Some(at) = problem.detail.rfind(" at line ") {
             problem.detail.truncate(at);
         }
@@ -85,10 +87,10 @@ pub(crate) fn decode_item<'de, T: Deserialize<'de>>(
     })
 }
 
-fn problem(path: &str, error: &serde_json::Error) -> Problem {
+fn problem(path: &str, error: &serde_json::Error) -> ProblemDetails {
     let mut detail = error.to_string();
     if error.classify() != Category::Data {
-        return Problem::new(ErrorCode::InvalidJson, detail);
+        return ProblemDetails::new(ErrorCode::InvalidJson, detail);
     }
     for (name, meaning) in NUMBERS {
         // Replace only serde's own text before the position, never quoted input.
@@ -97,13 +99,13 @@ fn problem(path: &str, error: &serde_json::Error) -> Problem {
             detail.replace_range(at..at + name.len(), meaning);
         }
     }
-    fault(path, detail)
+    field_error(path, detail)
 }
 
 /// Converts a serde error message at `path` to a problem. For an unknown, missing or duplicate
 /// field, the field's name is taken from the message. Quoted input is reduced to an excerpt.
 #[must_use]
-pub fn fault(path: &str, mut message: String) -> Problem {
+pub fn field_error(path: &str, mut message: String) -> ProblemDetails {
     let code = if message.starts_with(UNKNOWN) {
         ErrorCode::UnknownField
     } else {
@@ -120,7 +122,7 @@ pub fn fault(path: &str, mut message: String) -> Problem {
     if let Some(input) = input {
         message.replace_range(input.clone(), &excerpt(&message[input]));
     }
-    let problem = Problem::new(code, message);
+    let problem = ProblemDetails::new(code, message);
     match field {
         Some(field) => problem.with_field(field),
         None => problem,

@@ -14,10 +14,15 @@ use crate::jobs::Priority;
 use crate::limits::Limit;
 use crate::params::Params;
 
+pub use crate::compat::events::*;
+
 /// A named job definition. A `PUT` replaces all of it; absent fields take their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an event: an object")]
-pub struct Event {
+#[serde(rename = "Event")]
+#[schema(as = Event)]
+#[non_exhaustive]
+pub struct EventDefinition {
     /// The id. Optional in a `PUT`, where it must match the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
@@ -64,6 +69,22 @@ pub struct Event {
     /// The current revision. In a `PUT`, the expected revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
+    /// False drops the `rate` limits of all later sources, such as the category (S73). Defaults
+    /// to true, which responses omit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherit_rates: Option<bool>,
+}
+
+impl EventDefinition {
+    /// Creates an enabled event without limits. In contrast, [`Default`] creates a disabled one.
+    #[must_use]
+    pub fn new(id: impl Into<String>) -> Self {
+        Self {
+            id: Some(id.into()),
+            enabled: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// A node of a workflow: jobs launched from it share a pool within one execution (S9).
@@ -104,11 +125,11 @@ pub struct Category {
 /// An HTTP request that the leader sends when an attempt starts. The attempt cannot be offered or
 /// confirmed until the request finishes.
 ///
-/// The start has already been counted against the rate limits (S13). The request is a `POST` of a
-/// [`crate::servers::StartNotice`], with the job and attempt as its `Idempotency-Key`. Any 2xx
-/// status is a success, and redirects are not followed. It is sent at least once for every offered
-/// attempt, and again for the next attempt after a leader change or a start timeout (S15, S39). Its
-/// duration counts toward `start_timeout`.
+/// The start has already been counted against the rate limits (S13). The request is a `POST` of the
+/// offer and its `server`, with the job and attempt as its `Idempotency-Key`. Any 2xx status is a
+/// success, and redirects are not followed. It is sent at least once for every offered attempt, and
+/// again for the next attempt after a leader change or a start timeout (S15, S39). Its duration
+/// counts toward `start_timeout`.
 ///
 /// Anyone who can read the event can read the headers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -42,10 +42,10 @@ pub fn sanitize(text: &str, bytes_max: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::problem::{DETAIL_BYTES_MAX, ErrorCode, FIELD_BYTES_MAX, Problem};
+    use crate::problem::{DETAIL_BYTES_MAX, ErrorCode, FIELD_BYTES_MAX, ProblemDetails};
 
     #[test]
-    fn text_is_escaped_and_cut_between_characters() {
+    fn text_is_escaped_and_truncated_at_a_character_boundary() {
         for (text, expected) in [
             ("0123456789", "0123456789"),
             ("0123456789a", "0123456…"),
@@ -60,8 +60,8 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_limited_even_if_its_fields_were_assigned() {
-        let mut problem = Problem::new(ErrorCode::InvalidRequest, "");
+    fn assigned_problem_fields_are_truncated() {
+        let mut problem = ProblemDetails::new(ErrorCode::InvalidRequest, "");
         problem.detail = "\n".repeat(10_000);
         problem.field = Some(problem.detail.clone());
         let json = serde_json::to_value(problem).unwrap();

@@ -36,5 +36,5 @@ pub const RETRY_AFTER: &str = "retry-after";
 pub const CSRF: &str = "fermata-csrf";
 /// The media type of requests and successful responses.
 pub const JSON: &str = "application/json";
-/// The media type of [`crate::problem::Problem`] (RFC 9457).
+/// The media type of [`crate::problem::ProblemDetails`] (RFC 9457).
 pub const PROBLEM_JSON: &str = "application/problem+json";

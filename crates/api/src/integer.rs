@@ -51,6 +51,11 @@ where
     }
 }
 
+/// Omits a count of zero: `#[serde(skip_serializing_if = "integer::is_zero")]`.
+pub(crate) fn is_zero<T: Copy + Into<u64>>(count: &T) -> bool {
+    (*count).into() == 0
+}
+
 struct Range<T, const MIN: u64, const MAX: u64>(PhantomData<T>);
 
 fn number_in<E: Error, T: TryFrom<u64>, const MIN: u64, const MAX: u64>(

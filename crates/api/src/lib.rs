@@ -8,12 +8,20 @@
 //!
 //! - Routes are under `/v1` and use JSON with snake_case names. Times are RFC 3339 in UTC with
 //!   milliseconds ([`time::Timestamp`]). Durations are integers whose names end in `_ms` or `_s`.
-//! - Unknown request fields are rejected. Every error is a [`problem::Problem`] that names the
-//!   offending field; see [`decode::decode`].
+//! - Unknown request fields are rejected. Every error is a [`problem::ProblemDetails`] that names
+//!   the offending field; see [`decode::parse`].
 //! - Responses may gain fields, and clients must ignore unknown ones. The types shared with
 //!   requests are strict, so `fermata-client` does that for them. Read
 //!   `docs/client-compatibility.md` before adding to the API.
 //! - Sizes are limited during parsing ([`bounds`]), so a small body cannot become a large value.
+//! - Types that may gain fields are `#[non_exhaustive]`. Create one with `new` or [`Default`], then
+//!   set its public fields:
+//!
+//! ```
+//! let mut launch = fermata_api::jobs::Launch::default();
+//! launch.event = Some("summarize".into());
+//! launch.cost.insert("rate:llm-tokens".into(), 1200);
+//! ```
 //!
 //! # Caveats
 //!
@@ -27,6 +35,7 @@ pub mod audit;
 pub mod auth;
 pub mod bounds;
 pub mod cluster;
+mod compat;
 pub mod decode;
 pub mod events;
 pub mod excerpt;

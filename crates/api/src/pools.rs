@@ -9,9 +9,14 @@ use crate::limits::{Align, Style};
 use crate::time::Timestamp;
 use crate::{bounds, integer};
 
+pub use crate::compat::pools::*;
+
 /// A pool in a response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PoolView {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "PoolView")]
+#[schema(as = PoolView)]
+#[non_exhaustive]
+pub struct Pool {
     /// The id (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`.
     pub id: String,
     /// Its jobs in `starting` and `active`.
@@ -33,7 +38,13 @@ pub struct PoolView {
     pub r#override: Option<Override>,
     /// The open window, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub window: Option<WindowView>,
+    pub window: Option<Window>,
+    /// When the pool's backoff ends (S66).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_until: Option<Timestamp>,
+    /// The number of tenants with queued jobs; absent if there are none (S69).
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub tenants: u64,
 }
 
 /// A pool's effective limits, including overrides.
@@ -85,8 +96,11 @@ pub enum Gate {
 }
 
 /// An active window or bucket (S30).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WindowView {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "WindowView")]
+#[schema(as = WindowView)]
+#[non_exhaustive]
+pub struct Window {
     /// The pool's id, or `rate:KEY`.
     pub id: String,
     /// The event; null if the pool or bucket is shared.
@@ -111,6 +125,9 @@ pub struct WindowView {
     pub r#override: Option<Override>,
     /// Whether some jobs in the pool have different settings than the open window (S26).
     pub settings_differ: bool,
+    /// When its backoff ends (S66).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_until: Option<Timestamp>,
 }
 
 /// An override of a pool or `rate:KEY` (S33): the body of `PUT /v1/overrides/{id}`.

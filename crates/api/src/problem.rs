@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use crate::excerpt::sanitize;
-use crate::jobs::JobView;
+use crate::jobs::Job;
+
+pub use crate::compat::problem::*;
 
 /// Maximum size of `detail`, which limits how much input an error can echo.
 pub const DETAIL_BYTES_MAX: usize = 1_024;
@@ -242,7 +244,10 @@ pub enum RetryWith {
 /// The JSON form also has `type` (`urn:fermata:problem:CODE`), `title` and `status`, which are
 /// derived from the code.
 #[derive(Clone, Debug, PartialEq, Deserialize, ToSchema)]
-pub struct Problem {
+#[serde(rename = "Problem")]
+#[schema(as = Problem)]
+#[non_exhaustive]
+pub struct ProblemDetails {
     /// The stable code.
     pub code: ErrorCode,
     /// A human-readable explanation of this occurrence.
@@ -252,7 +257,7 @@ pub struct Problem {
     pub field: Option<String>,
     /// The job, if its launch was aborted or a report about it was rejected.
     #[serde(default)]
-    pub job: Option<Box<JobView>>,
+    pub job: Option<Box<Job>>,
     /// What must change before the launch is retried.
     #[serde(default)]
     pub retry_with: Option<RetryWith>,
@@ -263,7 +268,7 @@ pub struct Problem {
     pub retry_after_ms: Option<u64>,
 }
 
-impl Problem {
+impl ProblemDetails {
     /// Creates a problem, escaping `detail` and truncating it to [`DETAIL_BYTES_MAX`].
     #[must_use]
     pub fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
@@ -286,7 +291,7 @@ impl Problem {
     }
 }
 
-impl Serialize for Problem {
+impl Serialize for ProblemDetails {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct Written<'a> {
@@ -298,7 +303,7 @@ impl Serialize for Problem {
             #[serde(skip_serializing_if = "Option::is_none")]
             field: Option<&'a str>,
             #[serde(skip_serializing_if = "Option::is_none")]
-            job: Option<&'a JobView>,
+            job: Option<&'a Job>,
             #[serde(skip_serializing_if = "Option::is_none")]
             retry_with: Option<RetryWith>,
             #[serde(skip_serializing_if = "Option::is_none")]
@@ -322,7 +327,7 @@ impl Serialize for Problem {
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for ProblemDetails {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}: ", self.code)?;
         if let Some(field) = &self.field {
@@ -332,4 +337,15 @@ impl fmt::Display for Problem {
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for ProblemDetails {}
+
+/// Splits the result of a batch item into its HTTP status, value and error.
+pub(crate) fn split_result<T>(
+    success: u16,
+    result: Result<T, ProblemDetails>,
+) -> (u16, Option<T>, Option<Box<ProblemDetails>>) {
+    match result {
+        Ok(value) => (success, Some(value), None),
+        Err(problem) => (problem.code.status(), None, Some(Box::new(problem))),
+    }
+}

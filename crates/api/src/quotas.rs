@@ -1,6 +1,4 @@
 //! Costs, backoff, takes and tenants (S62-S72). See `docs/quotas.md`.
-//!
-//! The fields that launches, jobs and completions gain for them are in [`crate::extended`].
 
 use std::collections::BTreeMap;
 use std::fmt;

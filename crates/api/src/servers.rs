@@ -17,15 +17,20 @@
 //!   in a response asks it to do so. Once it holds nothing, it sends `POST /v1/servers/{id}/leave`,
 //!   so that the cluster need not wait for its lease to expire.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX};
-use crate::integer;
 use crate::jobs::{JobState, LogPlace, Priority};
 use crate::params::Params;
 use crate::problem::ErrorCode;
+use crate::quotas::{Throttled, costs};
 use crate::time::Timestamp;
+use crate::{integer, object};
+
+pub use crate::compat::servers::*;
 
 /// The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
 /// defaults.
@@ -101,7 +106,10 @@ pub struct ServerView {
 /// A worker's heartbeat and long poll: the body of `POST /v1/servers/{id}/poll`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a poll: an object")]
-pub struct PollRequest {
+#[serde(rename = "PollRequest")]
+#[schema(as = PollRequest)]
+#[non_exhaustive]
+pub struct WorkerPoll {
     /// Identifies the worker process. It must differ from all earlier incarnations.
     pub incarnation: u64,
     /// A sequence number that increases in the order in which `holds` was collected. An
@@ -119,7 +127,7 @@ pub struct PollRequest {
     pub started: Vec<AttemptRef>,
     /// Attempts that have ended.
     #[serde(default, deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>")]
-    pub completed: Vec<Completion>,
+    pub completed: Vec<CompletedAttempt>,
     /// The maximum wait for an update, in milliseconds. Defaults to the node's maximum. A poll with
     /// `started` or `completed` does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,6 +141,17 @@ pub struct PollRequest {
     /// this incarnation gets no more offers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+}
+
+impl WorkerPoll {
+    /// Creates a poll that holds and reports nothing.
+    #[must_use]
+    pub fn new(incarnation: u64) -> Self {
+        Self {
+            incarnation,
+            ..Self::default()
+        }
+    }
 }
 
 /// The body of `POST /v1/servers/{id}/leave`. The server goes offline immediately. Its `starting`
@@ -155,12 +174,15 @@ pub struct AttemptRef {
 }
 
 /// The result of an attempt.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(
     deny_unknown_fields,
     expecting = "an object with `job`, `attempt` and `code`"
 )]
-pub struct Completion {
+#[serde(rename = "Completion")]
+#[schema(as = Completion)]
+#[non_exhaustive]
+pub struct CompletedAttempt {
     /// The job.
     pub job: String,
     /// The attempt.
@@ -170,14 +192,41 @@ pub struct Completion {
     /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// The actual cost of the attempt, by window id (S65).
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "costs::<_, 0>"
+    )]
+    pub cost: BTreeMap<String, u64>,
+    /// Reports that the attempt was throttled, which requeues the job (S67).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "object::optional_by_name"
+    )]
+    pub throttled: Option<Throttled>,
+}
+
+impl CompletedAttempt {
+    /// Reports that `attempt` of `job` exited with `code`.
+    #[must_use]
+    pub fn new(job: impl Into<String>, attempt: u32, code: i32) -> Self {
+        Self {
+            job: job.into(),
+            attempt,
+            code,
+            ..Self::default()
+        }
+    }
 }
 
 /// The response to a poll. It renews the lease, counted from when the poll was sent (S41).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct PollAnswer {
-    /// Attempts in `starting` that the worker does not hold.
-    #[serde(default)]
-    pub launches: Vec<Offer>,
+#[serde(rename = "PollAnswer")]
+#[schema(as = PollAnswer)]
+#[non_exhaustive]
+pub struct PollResponse {
     /// Attempts that the worker must stop.
     #[serde(default)]
     pub stop: Vec<StopOrder>,
@@ -195,11 +244,17 @@ pub struct PollAnswer {
     /// Asks the worker to stop accepting jobs, finish the running ones and leave.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drain: bool,
+    /// Attempts in `starting` that the worker does not hold.
+    #[serde(default)]
+    pub launches: Vec<JobOffer>,
 }
 
 /// An attempt that is offered to a worker.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Offer {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "Offer")]
+#[schema(as = Offer)]
+#[non_exhaustive]
+pub struct JobOffer {
     /// The job.
     pub job: String,
     /// The attempt.
@@ -220,17 +275,32 @@ pub struct Offer {
     /// The parameters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Params>,
+    /// The costs given at launch, by window id (S62).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cost: BTreeMap<String, u64>,
+    /// The tenant (S69).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 /// The request body of a [`crate::events::StartAction`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StartNotice {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StartNotification {
     /// The attempt.
     #[serde(flatten)]
-    pub offer: Offer,
+    pub offer: JobOffer,
     /// The server; absent if the caller executes the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
+}
+
+impl StartNotification {
+    /// Describes a started attempt.
+    #[must_use]
+    pub fn new(offer: JobOffer, server: Option<String>) -> Self {
+        Self { offer, server }
+    }
 }
 
 /// An attempt that must be stopped.

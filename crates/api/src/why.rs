@@ -1,7 +1,7 @@
 //! Explanations and dry runs: `GET /v1/jobs/{id}/why` and `POST /v1/jobs?dry_run=true`.
 //!
-//! Both return a [`WhyView`] with the job's state and each gate in evaluation order (S12). A dry
-//! run consumes no capacity and no id.
+//! Both return an [`Explanation`] with the job's state and each gate in evaluation order (S12). A
+//! dry run consumes no capacity and no id.
 //!
 //! # Caveats
 //!
@@ -16,13 +16,18 @@ use utoipa::ToSchema;
 
 use crate::jobs::{AbortReason, JobState};
 use crate::limits::Mode;
-use crate::pools::{Override, WindowView};
-use crate::problem::Problem;
+use crate::pools::{Override, Window};
+use crate::problem::{ProblemDetails, split_result};
 use crate::time::Timestamp;
 
+pub use crate::compat::why::*;
+
 /// Explains a job's state, or predicts it in a dry run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct WhyView {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "WhyView")]
+#[schema(as = WhyView)]
+#[non_exhaustive]
+pub struct Explanation {
     /// The job's id. A dry run without an id gets a generated one.
     pub id: String,
     /// The current state, or the state right after the launch.
@@ -49,9 +54,6 @@ pub struct WhyView {
     /// The head of the queue, if that is another job (S17, S20).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<String>,
-    /// The gates in evaluation order (S12). Empty once the job has started or ended.
-    #[serde(default)]
-    pub gates: Vec<GateView>,
     /// The earliest possible start, taking override expiry into account. Absent if time alone
     /// cannot unblock the job, or if it is or will be aborted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,14 +75,23 @@ pub struct WhyView {
     /// limit in `skip` mode or cannot queue (S16, S20).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aborts_at: Option<Timestamp>,
+    /// The tenant. `position` and `behind` then refer to the tenant's own queue (S69).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The gates in evaluation order (S12). Empty once the job has started or ended.
+    #[serde(default)]
+    pub gates: Vec<GateStatus>,
 }
 
 /// One admission check of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct GateView {
+#[serde(rename = "GateView")]
+#[schema(as = GateView)]
+#[non_exhaustive]
+pub struct GateStatus {
     /// The kind of gate and its current usage.
     #[serde(flatten)]
-    pub what: GateKind,
+    pub what: GateDetail,
     /// Whether it would let the job through now.
     pub open: bool,
     /// Whether the job is the queue's head and is reconsidered when this gate opens (S20). The job
@@ -90,12 +101,40 @@ pub struct GateView {
     /// open or time alone cannot open it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opens_at: Option<Timestamp>,
+    /// The units that the job needs; absent if 1 (S62).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cost: Option<u64>,
+    /// When the backoff of the pool or bucket ends (S66).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_until: Option<Timestamp>,
+    /// An earlier job that holds the gate until it can start (S64).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserved_by: Option<String>,
+}
+
+impl GateStatus {
+    /// Describes a closed gate that the job does not wait for.
+    #[must_use]
+    pub fn new(what: GateDetail) -> Self {
+        Self {
+            what,
+            open: false,
+            waited_for: false,
+            opens_at: None,
+            cost: None,
+            backoff_until: None,
+            reserved_by: None,
+        }
+    }
 }
 
 /// The kinds of gates: `gate` in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "gate", rename_all = "snake_case")]
-pub enum GateKind {
+#[serde(rename = "GateKind")]
+#[schema(as = GateKind)]
+#[non_exhaustive]
+pub enum GateDetail {
     /// The pool's concurrency.
     Slot {
         /// Jobs in `starting` and `active`.
@@ -121,7 +160,7 @@ pub enum GateKind {
         max: u64,
         /// The open window, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        window: Option<Box<WindowView>>,
+        window: Option<Box<Window>>,
         /// The override, if it sets the rate.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         r#override: Option<Override>,
@@ -160,21 +199,43 @@ pub struct ServerRoom {
 ///
 /// Each job sees the capacity that earlier items would use. No time is marked exact if jobs compete
 /// or are delayed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct DryRunAnswer {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "DryRunAnswer")]
+#[schema(as = DryRunAnswer)]
+#[non_exhaustive]
+pub struct DryRunResponse {
     /// One result per job, in request order.
-    pub results: Vec<DryRunResult>,
+    pub results: Vec<Prediction>,
 }
 
 /// The prediction for one batch item. Exactly one of `why` and `problem` is set.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct DryRunResult {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "DryRunResult")]
+#[schema(as = DryRunResult)]
+#[non_exhaustive]
+pub struct Prediction {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,
     /// The predicted outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<Box<WhyView>>,
+    pub why: Option<Box<Explanation>>,
     /// The error that the launch would return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problem: Option<Box<Problem>>,
+    pub problem: Option<Box<ProblemDetails>>,
+}
+
+impl FromIterator<Result<Explanation, ProblemDetails>> for DryRunResponse {
+    fn from_iter<I: IntoIterator<Item = Result<Explanation, ProblemDetails>>>(items: I) -> Self {
+        let results = items.into_iter().map(|item| {
+            let (status, why, problem) = split_result(200, item.map(Box::new));
+            Prediction {
+                status,
+                why,
+                problem,
+            }
+        });
+        Self {
+            results: results.collect(),
+        }
+    }
 }

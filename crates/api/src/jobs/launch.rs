@@ -1,5 +1,6 @@
 //! The request and response of `POST /v1/jobs`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{IgnoredAny, MapAccess, Visitor};
@@ -7,12 +8,13 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::{Executor, JobState, JobView, Priority, Wait, WorkflowNode};
+use super::{Executor, Job, JobState, Priority, Wait, WorkflowNode};
 use crate::bounds::{self, BATCH_JOBS_MAX, LIMITS_MAX, TARGETS_MAX};
-use crate::decode::{decode, decode_item};
+use crate::decode::{parse, parse_item};
 use crate::limits::Limit;
 use crate::params::Params;
-use crate::problem::Problem;
+use crate::problem::{ProblemDetails, split_result};
+use crate::quotas::costs;
 use crate::{integer, object};
 
 /// One job to launch.
@@ -21,7 +23,10 @@ use crate::{integer, object};
 /// are applied (S40).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a job: an object")]
-pub struct LaunchRequest {
+#[serde(rename = "LaunchRequest")]
+#[schema(as = LaunchRequest)]
+#[non_exhaustive]
+pub struct Launch {
     /// The job's id, which makes retries safe (S40). Generated if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
@@ -74,33 +79,57 @@ pub struct LaunchRequest {
         deserialize_with = "integer::optional::<_, _, 1, { bounds::DURATION_S_MAX }>"
     )]
     pub lease_s: Option<u64>,
+    /// The units that a start takes from each window, by window id; 1 by default (S62).
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "costs::<_, 1>"
+    )]
+    pub cost: BTreeMap<String, u64>,
+    /// The tenant. Tenants take turns within a priority (S69).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// False drops the `rate` limits of the event and all later sources (S73).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherit_rates: Option<bool>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Launches<'a> {
-    /// One job. The response is a [`JobView`] or a problem.
-    One(Box<LaunchRequest>),
-    /// Several jobs, launched in list order. The response is a [`BatchAnswer`].
-    Batch(Vec<BatchItem<'a>>),
+pub enum LaunchBody<'a> {
+    /// One job. The response is a [`Job`] or a problem.
+    One(Box<Launch>),
+    /// Several jobs, launched in list order. The response is a [`BatchResponse`].
+    Batch(Vec<ParsedLaunch<'a>>),
 }
 
 /// One parsed item of a batch.
 #[derive(Clone, Debug, PartialEq)]
-pub struct BatchItem<'a> {
+#[non_exhaustive]
+pub struct ParsedLaunch<'a> {
     /// The item's JSON text.
     pub json: &'a str,
     /// The request, or a parse error with a path such as `jobs[3].limits[0].rate`.
-    pub request: Result<LaunchRequest, Problem>,
+    pub request: Result<Launch, ProblemDetails>,
 }
 
 /// The request body of a batch launch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `jobs`")]
-pub struct LaunchBatch {
+#[serde(rename = "LaunchBatch")]
+#[schema(as = LaunchBatch)]
+#[non_exhaustive]
+pub struct Batch {
     /// The jobs, at most [`BATCH_JOBS_MAX`].
     #[serde(deserialize_with = "bounds::list::<_, _, BATCH_JOBS_MAX>")]
-    pub jobs: Vec<LaunchRequest>,
+    pub jobs: Vec<Launch>,
+}
+
+impl FromIterator<Launch> for Batch {
+    fn from_iter<I: IntoIterator<Item = Launch>>(jobs: I) -> Self {
+        let jobs = jobs.into_iter().collect();
+        Self { jobs }
+    }
 }
 
 /// A batch with unparsed items, so that an invalid item does not fail the others.
@@ -111,17 +140,17 @@ struct RawBatch<'a> {
     jobs: Vec<&'a RawValue>,
 }
 
-impl<'a> Launches<'a> {
+impl<'a> LaunchBody<'a> {
     /// Parses the body. An object with a `jobs` key is a batch, and each invalid item gets its own
     /// error.
     ///
     /// # Errors
-    /// See [`decode`]. A batch fails as a whole if it is not valid JSON, or if `jobs` is not a list
+    /// See [`parse`]. A batch fails as a whole if it is not valid JSON, or if `jobs` is not a list
     /// or is too long.
-    pub fn decode(body: &'a [u8]) -> Result<Self, Problem> {
-        match decode_batch(body, |json, request| BatchItem { json, request })? {
+    pub fn decode(body: &'a [u8]) -> Result<Self, ProblemDetails> {
+        match decode_batch(body, |json, request| ParsedLaunch { json, request })? {
             Some(items) => Ok(Self::Batch(items)),
-            None => decode(body).map(|launch| Self::One(Box::new(launch))),
+            None => parse(body).map(|launch| Self::One(Box::new(launch))),
         }
     }
 }
@@ -130,15 +159,15 @@ impl<'a> Launches<'a> {
 /// a batch.
 pub(crate) fn decode_batch<'a, T: Deserialize<'a>, I>(
     body: &'a [u8],
-    item: impl Fn(&'a str, Result<T, Problem>) -> I,
-) -> Result<Option<Vec<I>>, Problem> {
+    item: impl Fn(&'a str, Result<T, ProblemDetails>) -> I,
+) -> Result<Option<Vec<I>>, ProblemDetails> {
     if !is_batch(body) {
         return Ok(None);
     }
-    let RawBatch { jobs } = decode(body)?;
+    let RawBatch { jobs } = parse(body)?;
     let items = jobs.into_iter().enumerate().map(|(place, raw)| {
         let json = raw.get();
-        item(json, decode_item(json, format_args!("jobs[{place}]")))
+        item(json, parse_item(json, format_args!("jobs[{place}]")))
     });
     Ok(Some(items.collect()))
 }
@@ -186,8 +215,8 @@ pub struct LaunchQuery {
         deserialize_with = "integer::optional_text::<_, _, 0, { bounds::WAIT_S_MAX }>"
     )]
     pub timeout_s: Option<u64>,
-    /// Predicts the outcome without launching. Returns a [`crate::why::WhyView`], or a
-    /// [`crate::why::DryRunAnswer`] for a batch. Cannot be combined with `wait`.
+    /// Predicts the outcome without launching. Returns an explanation, or one for each item of a
+    /// batch. Cannot be combined with `wait`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dry_run: Option<bool>,
     /// Makes a follower redirect to the leader with 307 instead of forwarding.
@@ -196,23 +225,47 @@ pub struct LaunchQuery {
 }
 
 /// The response to a batch launch. Its status is 200 even if items failed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct BatchAnswer {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "BatchAnswer")]
+#[schema(as = BatchAnswer)]
+#[non_exhaustive]
+pub struct BatchResponse {
     /// One result per job, in request order.
-    pub results: Vec<LaunchResult>,
+    pub results: Vec<BatchResult>,
 }
 
 /// The result of one batch item. Exactly one of `job` and `problem` is set.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct LaunchResult {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "LaunchResult")]
+#[schema(as = LaunchResult)]
+#[non_exhaustive]
+pub struct BatchResult {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,
     /// The job, if it was launched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub job: Option<Box<JobView>>,
+    pub job: Option<Box<Job>>,
     /// The error, if the launch was rejected or the job was aborted immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problem: Option<Box<Problem>>,
+    pub problem: Option<Box<ProblemDetails>>,
+}
+
+impl From<Result<Job, ProblemDetails>> for BatchResult {
+    fn from(result: Result<Job, ProblemDetails>) -> Self {
+        let (status, job, problem) = split_result(201, result.map(Box::new));
+        Self {
+            status,
+            job,
+            problem,
+        }
+    }
+}
+
+impl FromIterator<Result<Job, ProblemDetails>> for BatchResponse {
+    fn from_iter<I: IntoIterator<Item = Result<Job, ProblemDetails>>>(items: I) -> Self {
+        let results = items.into_iter().map(Into::into).collect();
+        Self { results }
+    }
 }
 
 /// A launched job in a response to `Prefer: return=minimal`.
@@ -233,18 +286,22 @@ impl MinimalJob {
     }
 }
 
-/// Like [`BatchAnswer`], in a response to `Prefer: return=minimal`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+/// The response to a batch launch with `Prefer: return=minimal`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "MinimalBatch")]
+#[schema(as = MinimalBatch)]
 #[non_exhaustive]
-pub struct MinimalBatch {
+pub struct MinimalBatchResponse {
     /// One result per job, in request order.
-    pub results: Vec<MinimalResult>,
+    pub results: Vec<MinimalBatchResult>,
 }
 
-/// Like [`LaunchResult`], with a [`MinimalJob`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+/// The result of one batch item, with a [`MinimalJob`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "MinimalResult")]
+#[schema(as = MinimalResult)]
 #[non_exhaustive]
-pub struct MinimalResult {
+pub struct MinimalBatchResult {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,
     /// The job, if it was launched.
@@ -252,22 +309,18 @@ pub struct MinimalResult {
     pub job: Option<MinimalJob>,
     /// The error, if the launch was rejected or the job was aborted immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub problem: Option<Box<Problem>>,
+    pub problem: Option<Box<ProblemDetails>>,
 }
 
-impl FromIterator<Result<MinimalJob, Problem>> for MinimalBatch {
-    fn from_iter<I: IntoIterator<Item = Result<MinimalJob, Problem>>>(items: I) -> Self {
-        let results = items.into_iter().map(|item| match item {
-            Ok(job) => MinimalResult {
-                status: 201,
-                job: Some(job),
-                problem: None,
-            },
-            Err(problem) => MinimalResult {
-                status: problem.code.status(),
-                job: None,
-                problem: Some(Box::new(problem)),
-            },
+impl FromIterator<Result<MinimalJob, ProblemDetails>> for MinimalBatchResponse {
+    fn from_iter<I: IntoIterator<Item = Result<MinimalJob, ProblemDetails>>>(items: I) -> Self {
+        let results = items.into_iter().map(|item| {
+            let (status, job, problem) = split_result(201, item);
+            MinimalBatchResult {
+                status,
+                job,
+                problem,
+            }
         });
         Self {
             results: results.collect(),

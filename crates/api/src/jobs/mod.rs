@@ -3,23 +3,28 @@
 mod launch;
 mod priority;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds;
-use crate::integer;
 use crate::limits::SourcedLimit;
 use crate::params::Params;
-use crate::problem::{ErrorCode, Problem, RetryWith};
+use crate::problem::{ErrorCode, ProblemDetails, RetryWith};
 use crate::query::Consistency;
+use crate::quotas::{Throttled, costs};
 use crate::time::Timestamp;
+use crate::{bounds, integer, object};
 
 pub(crate) use launch::decode_batch;
 pub use launch::{
-    BatchAnswer, BatchItem, LaunchBatch, LaunchQuery, LaunchRequest, LaunchResult, Launches,
-    MinimalBatch, MinimalJob, MinimalResult,
+    Batch, BatchResponse, BatchResult, Launch, LaunchBody, LaunchQuery, MinimalBatchResponse,
+    MinimalBatchResult, MinimalJob, ParsedLaunch,
 };
 pub use priority::Priority;
+
+pub use crate::compat::jobs::*;
+pub use crate::compat::launch::*;
 
 /// A node of a running workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -32,10 +37,11 @@ pub struct WorkflowNode {
 }
 
 /// Who executes a job (S13).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Executor {
     /// A worker on a server that the cluster picks.
+    #[default]
     Server,
     /// The client that launched the job. It must renew the job's lease.
     Caller,
@@ -109,13 +115,25 @@ pub struct JobsQuery {
 
 /// A job's state. `complete` and `aborted` are final.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    ToSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
     /// Not due yet: launched with a delay, or before a retry.
     Delayed,
     /// Waiting for a slot, a rate limit or a server.
+    #[default]
     Queued,
     /// Started, and not yet confirmed by its executor.
     Starting,
@@ -192,26 +210,21 @@ impl AbortReason {
     }
 }
 
-impl JobView {
-    /// Converts the job to the result of its launch.
-    ///
-    /// # Errors
-    /// The job was denied admission. Its id stays in use, so a retry needs a new one (S40).
-    pub fn launched(self) -> Result<Self, Box<Problem>> {
-        let Some(code) = self.reason.and_then(AbortReason::refuses_launch) else {
-            return Ok(self);
-        };
-        let mut problem = Problem::new(code, format!("job \"{}\" was aborted: {code}", self.id));
-        problem.retry_with = Some(RetryWith::NewId);
-        problem.job = Some(Box::new(self));
-        Err(Box::new(problem))
-    }
-}
-
 /// A position in the replicated log. Launches and starts are numbered separately, so a launch and a
 /// start in the same entry are not ordered.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    ToSchema,
 )]
 pub struct LogPlace {
     /// Index of the log entry.
@@ -221,8 +234,11 @@ pub struct LogPlace {
 }
 
 /// A job in a response.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct JobView {
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "JobView")]
+#[schema(as = JobView)]
+#[non_exhaustive]
+pub struct Job {
     /// The id.
     pub id: String,
     /// The event from which it was launched.
@@ -231,7 +247,7 @@ pub struct JobView {
     /// The state.
     pub state: JobState,
     /// The exit code. An `aborted` job has one if it exited after it was told to stop (S54), so use
-    /// [`JobView::has_succeeded`] to test for success.
+    /// [`Job::has_succeeded`] to test for success.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
     /// Why an `aborted` job ended.
@@ -293,13 +309,40 @@ pub struct JobView {
     /// Its meta log, oldest first; absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub meta: Vec<MetaLine>,
+    /// The costs given at launch, by window id (S62).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cost: BTreeMap<String, u64>,
+    /// The tenant (S69).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// False if the launch dropped inherited `rate` limits; otherwise absent (S73).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherit_rates: Option<bool>,
+    /// How often the job was requeued because it was throttled; absent if never (S67).
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub throttles: u32,
 }
 
-impl JobView {
+impl Job {
     /// Whether the job completed with code 0.
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.state == JobState::Complete && self.code == Some(0)
+    }
+
+    /// Converts the job to the result of its launch.
+    ///
+    /// # Errors
+    /// The job was denied admission. Its id stays in use, so a retry needs a new one (S40).
+    pub fn launched(self) -> Result<Self, Box<ProblemDetails>> {
+        let Some(code) = self.reason.and_then(AbortReason::refuses_launch) else {
+            return Ok(self);
+        };
+        let mut problem =
+            ProblemDetails::new(code, format!("job \"{}\" was aborted: {code}", self.id));
+        problem.retry_with = Some(RetryWith::NewId);
+        problem.job = Some(Box::new(self));
+        Err(Box::new(problem))
     }
 }
 
@@ -336,10 +379,13 @@ pub struct HeartbeatRequest {
     pub attempt: Option<u32>,
 }
 
-/// Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the [`JobView`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `attempt` and `code`")]
-pub struct CompletedRequest {
+#[serde(rename = "CompletedRequest")]
+#[schema(as = CompletedRequest)]
+#[non_exhaustive]
+pub struct CompletionReport {
     /// The attempt.
     pub attempt: u32,
     /// The exit code; 0 is success.
@@ -347,6 +393,32 @@ pub struct CompletedRequest {
     /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// The actual cost of the attempt, by window id (S65).
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "costs::<_, 0>"
+    )]
+    pub cost: BTreeMap<String, u64>,
+    /// Reports that the attempt was throttled, which requeues the job (S67).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "object::optional_by_name"
+    )]
+    pub throttled: Option<Throttled>,
+}
+
+impl CompletionReport {
+    /// Reports that `attempt` exited with `code`.
+    #[must_use]
+    pub fn new(attempt: u32, code: i32) -> Self {
+        Self {
+            attempt,
+            code,
+            ..Self::default()
+        }
+    }
 }
 
 /// The response to `started` and `heartbeat`.

@@ -252,10 +252,11 @@ impl From<RetryLimit> for Limit {
 }
 
 /// A rate limit algorithm (S2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Style {
     /// Windows with fixed boundaries (S24, S25).
+    #[default]
     Fixed,
     /// A sliding window (S27).
     Sliding,

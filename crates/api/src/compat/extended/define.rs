@@ -68,7 +68,7 @@ macro_rules! extended {
 
                 let mut map = serializer.serialize_map(None)?;
                 let replaced = &[$(stringify!($list))?];
-                let join = $crate::extended::fields::Join { map: &mut map, replaced };
+                let join = $crate::compat::extended::fields::Join { map: &mut map, replaced };
                 serde::Serialize::serialize(&self.base, join)?;
                 $(if self.$field != <$type>::default() {
                     map.serialize_entry(stringify!($field), &self.$field)?;
@@ -85,7 +85,7 @@ macro_rules! extended {
     (@deserialize $name:ident: $base:ty { $($field:ident: $type:ty $(= $reader:path)?,)* }) => {
         const _: () = {
             use serde::de::{Deserialize, Deserializer, Error, MapAccess};
-            use $crate::extended::fields::{Added, Split};
+            use $crate::compat::extended::fields::{Added, Split};
 
             #[derive(Default)]
             struct Fields { $($field: $type,)* }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{ExtendedJob, ExtendedLaunch, ExtendedWhy};
 use crate::decode::decode;
 use crate::jobs::decode_batch;
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemDetails};
 
 /// Like [`crate::jobs::Launches`]: the parsed body of `POST /v1/jobs`.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,7 +32,11 @@ impl<'a> ExtendedLaunches<'a> {
     /// # Errors
     /// See [`crate::jobs::Launches::decode`].
     pub fn decode(body: &'a [u8]) -> Result<Self, Problem> {
-        match decode_batch(body, |json, request| ExtendedBatchItem { json, request })? {
+        let item = |json, request: Result<ExtendedLaunch, ProblemDetails>| ExtendedBatchItem {
+            json,
+            request: request.map_err(Into::into),
+        };
+        match decode_batch(body, item)? {
             Some(items) => Ok(Self::Batch(items)),
             None => decode(body).map(|launch| Self::One(Box::new(launch))),
         }

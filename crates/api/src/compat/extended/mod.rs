@@ -1,20 +1,7 @@
-//! Released types with the fields that their JSON objects have gained since.
-//!
-//! Released structs are exhaustive, so they cannot gain fields. Each type here holds one as `base`
-//! and dereferences to it. Create it with `From`, then set the added fields:
-//!
-//! ```
-//! use fermata_api::extended::ExtendedLaunch;
-//! use fermata_api::jobs::LaunchRequest;
-//!
-//! let mut launch = ExtendedLaunch::from(LaunchRequest::default());
-//! launch.event = Some("summarize".into());
-//! launch.cost.insert("rate:llm-tokens".into(), 1200);
-//! ```
-//!
-//! Unused fields are omitted from JSON, so older servers and clients accept the result.
+//! The types of [`crate::extended`].
 
 mod batches;
+mod conversions;
 mod define;
 mod fields;
 
