@@ -1,26 +1,19 @@
-//! Requests: what is accepted and what it means, and how the rest is refused.
-
-#![expect(
-    clippy::expect_used,
-    reason = "the documents that the tests read are their own"
-)]
+//! Parsing of valid and invalid requests.
 
 use fermata_api::bounds::{BATCH_JOBS_MAX, LIMITS_MAX, PARAMS_DEPTH_MAX};
-use fermata_api::decode::decode;
-use fermata_api::events::Event;
-use fermata_api::jobs::{
-    CompletedRequest, LaunchBatch, LaunchRequest, Launches, Priority, StartedRequest,
-};
+use fermata_api::decode::parse;
+use fermata_api::events::EventDefinition;
+use fermata_api::jobs::{Batch, CompletionReport, Launch, LaunchBody, Priority, StartedRequest};
 use fermata_api::limits::{JobLimit, Limit, QueueLimit, RateLimit, RetryLimit, TimeLimit};
 use fermata_api::pools::Override;
-use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::servers::{PollRequest, ServerBody};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::servers::{ServerBody, WorkerPoll};
 use fermata_api::settings::Settings;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 #[derive(serde::Deserialize)]
-struct Refusal {
+struct InvalidRequest {
     call: String,
     body: String,
     code: ErrorCode,
@@ -28,43 +21,42 @@ struct Refusal {
     says: Vec<String>,
 }
 
-fn refusal_of<T: DeserializeOwned>(body: &[u8]) -> Option<Problem> {
-    decode::<T>(body).err()
+fn error_of<T: DeserializeOwned>(body: &[u8]) -> Option<ProblemDetails> {
+    parse::<T>(body).err()
 }
 
 #[test]
-fn each_bad_body_is_refused_with_the_field_that_is_at_fault() {
-    let refusals: Vec<Refusal> =
-        serde_json::from_str(include_str!("data/refusals.json")).expect("the table is well-formed");
-    assert!(refusals.len() > 40, "the table is not cut off");
+fn invalid_bodies_name_the_field() {
+    let cases: Vec<InvalidRequest> = serde_json::from_str(include_str!("../data/refusals.json"))
+        .expect("the table is well-formed");
+    assert!(cases.len() > 40, "the table is truncated");
     let mut wrong = Vec::new();
-    for refusal in refusals {
-        let body = refusal.body.as_bytes();
-        let problem = match refusal.call.as_str() {
-            "launch" => match Launches::decode(body) {
-                Ok(Launches::Batch(items)) => items.into_iter().find_map(|item| item.request.err()),
-                Ok(Launches::One(_)) => None,
+    for case in cases {
+        let body = case.body.as_bytes();
+        let problem = match case.call.as_str() {
+            "launch" => match LaunchBody::decode(body) {
+                Ok(LaunchBody::Batch(items)) => {
+                    items.into_iter().find_map(|item| item.request.err())
+                }
+                Ok(LaunchBody::One(_)) => None,
                 Err(problem) => Some(problem),
             },
-            "event" => refusal_of::<Event>(body),
-            "started" => refusal_of::<StartedRequest>(body),
-            "completed" => refusal_of::<CompletedRequest>(body),
-            "server" => refusal_of::<ServerBody>(body),
-            "poll" => refusal_of::<PollRequest>(body),
-            "override" => refusal_of::<Override>(body),
-            "settings" => refusal_of::<Settings>(body),
-            other => panic!("no call {other}"),
+            "event" => error_of::<EventDefinition>(body),
+            "started" => error_of::<StartedRequest>(body),
+            "completed" => error_of::<CompletionReport>(body),
+            "server" => error_of::<ServerBody>(body),
+            "poll" => error_of::<WorkerPoll>(body),
+            "override" => error_of::<Override>(body),
+            "settings" => error_of::<Settings>(body),
+            other => panic!("unknown request {other}"),
         };
-        let body = refusal.body;
+        let body = case.body;
         match problem {
             None => wrong.push(format!("{body}: accepted")),
             Some(problem)
-                if problem.code != refusal.code
-                    || problem.field != refusal.field
-                    || !refusal
-                        .says
-                        .iter()
-                        .all(|text| problem.detail.contains(text)) =>
+                if problem.code != case.code
+                    || problem.field != case.field
+                    || !case.says.iter().all(|text| problem.detail.contains(text)) =>
             {
                 wrong.push(format!("{body}: {problem} (field {:?})", problem.field));
             }
@@ -74,18 +66,17 @@ fn each_bad_body_is_refused_with_the_field_that_is_at_fault() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Reads each document, writes it and reads it again: nothing is lost, and what was given is
-/// there.
+/// Asserts that serializing a parsed document keeps its fields and parses to the same value.
 fn round_trip<T>(documents: &Value)
 where
     T: DeserializeOwned + serde::Serialize + PartialEq + std::fmt::Debug,
 {
     for document in documents.as_array().expect("a list of documents") {
-        let read: T = decode(document.to_string().as_bytes())
+        let read: T = parse(document.to_string().as_bytes())
             .unwrap_or_else(|problem| panic!("{document}: {problem}"));
-        let written = serde_json::to_value(&read).expect("it can be written");
+        let written = serde_json::to_value(&read).expect("JSON");
         contains(&written, document);
-        let again: T = decode(written.to_string().as_bytes()).expect("what was written is read");
+        let again: T = parse(written.to_string().as_bytes()).expect("the output parses");
         assert_eq!(read, again);
     }
 }
@@ -115,22 +106,23 @@ fn contains(written: &Value, given: &Value) {
 }
 
 #[test]
-fn good_bodies_survive_reading_and_writing() {
-    let documents: Value = serde_json::from_str(include_str!("data/requests.json")).expect("JSON");
-    round_trip::<Event>(&documents["event"]);
-    round_trip::<LaunchRequest>(&documents["launch"]);
-    round_trip::<LaunchBatch>(&documents["batch"]);
+fn valid_bodies_round_trip() {
+    let documents: Value =
+        serde_json::from_str(include_str!("../data/requests.json")).expect("JSON");
+    round_trip::<EventDefinition>(&documents["event"]);
+    round_trip::<Launch>(&documents["launch"]);
+    round_trip::<Batch>(&documents["batch"]);
     round_trip::<ServerBody>(&documents["server"]);
-    round_trip::<PollRequest>(&documents["poll"]);
-    round_trip::<CompletedRequest>(&documents["completed"]);
+    round_trip::<WorkerPoll>(&documents["poll"]);
+    round_trip::<CompletionReport>(&documents["completed"]);
     round_trip::<Override>(&documents["override"]);
     round_trip::<Settings>(&documents["settings"]);
 }
 
 #[test]
-fn the_limits_of_the_reference_documents_are_accepted_verbatim() {
-    let examples: Vec<Event> =
-        serde_json::from_str(include_str!("data/reference_limits.json")).expect("accepted");
+fn reference_limits_are_accepted_verbatim() {
+    let examples: Vec<EventDefinition> =
+        serde_json::from_str(include_str!("../data/reference_limits.json")).expect("accepted");
     let Limit::Job(salesforce) = &examples[2].limits[0] else {
         panic!("the first limit of the third example is a job limit");
     };
@@ -143,7 +135,7 @@ fn the_limits_of_the_reference_documents_are_accepted_verbatim() {
 }
 
 #[test]
-fn limits_of_a_program_are_those_of_json() {
+fn limit_builders_match_json() {
     let read: Vec<Limit> = serde_json::from_value(json!([
         {"type": "job", "amount": 5, "rate": 100, "window": 60, "cap_key": "salesforce"},
         {"type": "queue", "amount": 1000},
@@ -166,7 +158,7 @@ fn limits_of_a_program_are_those_of_json() {
 }
 
 #[test]
-fn a_limit_is_enabled_unless_it_says_otherwise() {
+fn limits_are_enabled_by_default() {
     let limits: Vec<Limit> = serde_json::from_value(json!([
         {"type": "queue", "amount": 7},
         {"amount": 7, "enabled": false, "type": "queue"},
@@ -180,14 +172,19 @@ fn a_limit_is_enabled_unless_it_says_otherwise() {
 }
 
 #[test]
-fn the_key_jobs_makes_a_batch_wherever_it_stands() {
-    let batch = |body: &str| matches!(Launches::decode(body.as_bytes()), Ok(Launches::Batch(_)));
+fn top_level_jobs_key_selects_a_batch() {
+    let batch = |body: &str| {
+        matches!(
+            LaunchBody::decode(body.as_bytes()),
+            Ok(LaunchBody::Batch(_))
+        )
+    };
     assert!(batch(r#"{"jobs": []}"#));
     assert!(batch(r#"{"jobs": [{"event": "e"}, {}]}"#));
     assert!(!batch(r#"{"event": "jobs", "params": {"jobs": []}}"#));
     // An escape in the key changes nothing.
     assert!(batch(r#"{"\u006aobs": []}"#));
-    let problem = Launches::decode(br#"{"id": "a", "jobs": []}"#).expect_err("both are given");
+    let problem = LaunchBody::decode(br#"{"id": "a", "jobs": []}"#).expect_err("both are given");
     assert_eq!(
         (problem.code, problem.field.as_deref()),
         (ErrorCode::UnknownField, Some("id"))
@@ -195,48 +192,51 @@ fn the_key_jobs_makes_a_batch_wherever_it_stands() {
 }
 
 #[test]
-fn lists_are_bounded_while_they_are_read() {
+fn list_lengths_are_limited_during_parsing() {
     let jobs = |count| json!({"jobs": vec![json!({}); count]}).to_string();
-    assert!(Launches::decode(jobs(BATCH_JOBS_MAX).as_bytes()).is_ok());
-    let problem = Launches::decode(jobs(BATCH_JOBS_MAX + 1).as_bytes()).expect_err("too many");
+    assert!(LaunchBody::decode(jobs(BATCH_JOBS_MAX).as_bytes()).is_ok());
+    let problem = LaunchBody::decode(jobs(BATCH_JOBS_MAX + 1).as_bytes()).expect_err("too many");
     assert_eq!(problem.field.as_deref(), Some("jobs"));
     assert!(problem.detail.contains("at most 1000"), "{problem}");
 
     let limits = |count| json!({"limits": vec![json!({"type": "job"}); count]}).to_string();
-    assert!(decode::<Event>(limits(LIMITS_MAX).as_bytes()).is_ok());
-    assert!(decode::<Event>(limits(LIMITS_MAX + 1).as_bytes()).is_err());
+    assert!(parse::<EventDefinition>(limits(LIMITS_MAX).as_bytes()).is_ok());
+    assert!(parse::<EventDefinition>(limits(LIMITS_MAX + 1).as_bytes()).is_err());
 }
 
 #[test]
-fn params_are_kept_as_the_bytes_that_came() {
+fn params_are_preserved_verbatim() {
     let text = "{ \"b\":1.50,  \"a\":[1e2, \"\\u00e9\" ], \"b\":null}";
     let body = format!(r#"{{"event": "e", "params":  {text}  }}"#);
-    let launch: LaunchRequest = decode(body.as_bytes()).expect("accepted");
+    let launch: Launch = parse(body.as_bytes()).expect("accepted");
     let params = launch.params.as_ref().expect("given");
     assert_eq!(params.as_json(), text);
     assert!(
         serde_json::to_string(&launch).expect("JSON").contains(text),
-        "written as it came"
+        "params are serialized verbatim"
     );
-    assert!(!format!("{launch:?}").contains("1.50"), "not in any log");
+    assert!(
+        !format!("{launch:?}").contains("1.50"),
+        "Debug hides params"
+    );
 }
 
 #[test]
-fn params_may_be_nested_to_the_bound_and_not_beyond() {
+fn params_depth_is_limited() {
     let nested = |depth| {
         let value = format!("{}\"[[\\\"[\"{}", "[".repeat(depth), "]".repeat(depth));
-        decode::<LaunchRequest>(format!(r#"{{"params": {value}}}"#).as_bytes())
+        parse::<Launch>(format!(r#"{{"params": {value}}}"#).as_bytes())
     };
     assert!(nested(PARAMS_DEPTH_MAX).is_ok());
     let problem = nested(PARAMS_DEPTH_MAX + 1).expect_err("too deep");
     assert_eq!(problem.field.as_deref(), Some("params"));
-    assert!(nested(200_000).is_err(), "and the stack holds");
+    assert!(nested(200_000).is_err(), "no stack overflow");
     let array = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
-    assert!(decode::<Vec<Value>>(array(200_000).as_bytes()).is_err());
+    assert!(parse::<Vec<Value>>(array(200_000).as_bytes()).is_err());
 }
 
 #[test]
-fn priorities_are_numbers_or_truth_values() {
+fn priorities_are_integers_or_booleans() {
     let read = |text: &str| {
         serde_json::from_str::<Priority>(text)
             .ok()
@@ -246,7 +246,7 @@ fn priorities_are_numbers_or_truth_values() {
     assert_eq!(read("false"), Some(0));
     assert_eq!(read("-100"), Some(-100));
     assert_eq!(read("100"), Some(100));
-    for refused in [
+    for invalid in [
         "101",
         "-101",
         "1.0",
@@ -254,13 +254,13 @@ fn priorities_are_numbers_or_truth_values() {
         "null",
         "18446744073709551615",
     ] {
-        assert_eq!(read(refused), None, "{refused}");
+        assert_eq!(read(invalid), None, "{invalid}");
     }
 }
 
 #[test]
-fn defaults_of_settings_are_those_of_the_rules() {
-    let settings: Settings = decode(b"{}").expect("accepted");
+fn empty_settings_take_the_defaults() {
+    let settings: Settings = parse(b"{}").expect("accepted");
     assert_eq!(settings, Settings::default());
     assert_eq!(
         (settings.start_timeout_s, settings.max_start_attempts),
@@ -269,8 +269,8 @@ fn defaults_of_settings_are_those_of_the_rules() {
 }
 
 #[test]
-fn the_docs_list_every_setting_with_its_default() {
-    let docs = include_str!("../../../docs/settings.md");
+fn docs_list_every_setting_with_its_default() {
+    let docs = include_str!("../../../../docs/settings.md");
     let defaults = serde_json::to_value(Settings::default()).expect("JSON");
     for (name, value) in defaults.as_object().expect("an object") {
         let value = match value {

@@ -1,32 +1,26 @@
-//! Answers: problems, instants, paths, and views as they stand in JSON.
-
-#![expect(
-    clippy::expect_used,
-    reason = "the documents that the tests read are their own"
-)]
+//! Responses, problems, timestamps and paths.
 
 use std::collections::BTreeSet;
 
 use fermata_api::audit::AuditRecord;
 use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
-use fermata_api::extended::{ExtendedJob, ExtendedPollAnswer, ExtendedPool, ExtendedWhy};
-use fermata_api::jobs::{BatchAnswer, JobView, MinimalBatch};
-use fermata_api::pools::{PoolView, WindowView};
-use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, Problem};
+use fermata_api::jobs::{BatchResponse, Job, MinimalBatchResponse};
+use fermata_api::pools::{Pool, Window};
+use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, ProblemDetails};
 use fermata_api::query::Page;
 use fermata_api::quotas::{BackoffView, TakeView, TenantView};
 use fermata_api::routes;
-use fermata_api::servers::{PollAnswer, ServerView};
+use fermata_api::servers::{PollResponse, ServerView};
 use fermata_api::settings::MemoryView;
 use fermata_api::stats::StatsView;
 use fermata_api::time::Timestamp;
-use fermata_api::why::{DryRunAnswer, WhyView};
+use fermata_api::why::{DryRunResponse, Explanation};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Reads each document and writes it: the same JSON comes out.
-fn same<T: DeserializeOwned + serde::Serialize>(documents: &Value) {
+/// Asserts that each document is unchanged after parsing and serializing it.
+fn round_trip<T: DeserializeOwned + serde::Serialize>(documents: &Value) {
     for document in documents.as_array().expect("a list of documents") {
         let read: T = serde_json::from_str(&document.to_string())
             .unwrap_or_else(|error| panic!("{document}: {error}"));
@@ -35,46 +29,45 @@ fn same<T: DeserializeOwned + serde::Serialize>(documents: &Value) {
 }
 
 #[test]
-fn views_are_written_as_they_were_read() {
-    let documents: Value = serde_json::from_str(include_str!("data/answers.json")).expect("JSON");
-    same::<JobView>(&documents["job"]);
-    same::<BatchAnswer>(&documents["batch"]);
-    same::<MinimalBatch>(&documents["minimal_batch"]);
-    same::<Page<JobView>>(&documents["jobs"]);
-    same::<PollAnswer>(&documents["poll"]);
-    same::<ServerView>(&documents["server"]);
-    same::<PoolView>(&documents["pool"]);
-    same::<WindowView>(&documents["window"]);
-    same::<WhyView>(&documents["why"]);
-    same::<DryRunAnswer>(&documents["dry_run"]);
-    same::<ClusterView>(&documents["cluster"]);
-    same::<Page<AuditRecord>>(&documents["audit"]);
-    same::<CreatedKey>(&documents["key"]);
-    same::<SessionView>(&documents["session"]);
-    same::<MemoryView>(&documents["memory"]);
-    same::<NetworkView>(&documents["network"]);
-    same::<StatsView>(&documents["stats"]);
-    same::<Problem>(&documents["problem"]);
-    for samples in [&documents, &documents["quotas"]] {
-        same::<ExtendedJob>(&samples["job"]);
-        same::<ExtendedPollAnswer>(&samples["poll"]);
-        same::<ExtendedPool>(&samples["pool"]);
-        same::<ExtendedWhy>(&samples["why"]);
-    }
-    same::<BackoffView>(&documents["quotas"]["backoff"]);
-    same::<TakeView>(&documents["quotas"]["take"]);
-    same::<TenantView>(&documents["quotas"]["tenant"]);
+fn responses_round_trip() {
+    let documents: Value =
+        serde_json::from_str(include_str!("../data/answers.json")).expect("JSON");
+    round_trip::<Job>(&documents["job"]);
+    round_trip::<BatchResponse>(&documents["batch"]);
+    round_trip::<MinimalBatchResponse>(&documents["minimal_batch"]);
+    round_trip::<Page<Job>>(&documents["jobs"]);
+    round_trip::<PollResponse>(&documents["poll"]);
+    round_trip::<ServerView>(&documents["server"]);
+    round_trip::<Pool>(&documents["pool"]);
+    round_trip::<Window>(&documents["window"]);
+    round_trip::<Explanation>(&documents["why"]);
+    round_trip::<DryRunResponse>(&documents["dry_run"]);
+    round_trip::<ClusterView>(&documents["cluster"]);
+    round_trip::<Page<AuditRecord>>(&documents["audit"]);
+    round_trip::<CreatedKey>(&documents["key"]);
+    round_trip::<SessionView>(&documents["session"]);
+    round_trip::<MemoryView>(&documents["memory"]);
+    round_trip::<NetworkView>(&documents["network"]);
+    round_trip::<StatsView>(&documents["stats"]);
+    round_trip::<ProblemDetails>(&documents["problem"]);
+    round_trip::<Job>(&documents["quotas"]["job"]);
+    round_trip::<PollResponse>(&documents["quotas"]["poll"]);
+    round_trip::<Pool>(&documents["quotas"]["pool"]);
+    round_trip::<Explanation>(&documents["quotas"]["why"]);
+    round_trip::<BackoffView>(&documents["quotas"]["backoff"]);
+    round_trip::<TakeView>(&documents["quotas"]["take"]);
+    round_trip::<TenantView>(&documents["quotas"]["tenant"]);
 }
 
 #[test]
-fn an_answer_may_have_gained_fields() {
+fn unknown_response_fields_are_ignored() {
     let server = json!({"id": "s", "groups": [], "enabled": true, "revision": 1, "online": true, "draining": false, "starting": 0,
         "active": 0, "weight": 0, "added_in_a_later_version": 1});
     assert!(serde_json::from_value::<ServerView>(server).is_ok());
 }
 
 #[test]
-fn codes_are_distinct_and_their_statuses_are_errors() {
+fn error_codes_are_distinct_and_have_error_statuses() {
     let names: BTreeSet<&str> = ErrorCode::ALL.iter().map(|code| code.as_str()).collect();
     assert_eq!(names.len(), ErrorCode::ALL.len());
     for code in ErrorCode::ALL {
@@ -84,15 +77,18 @@ fn codes_are_distinct_and_their_statuses_are_errors() {
 }
 
 #[test]
-fn a_problem_quotes_but_does_not_mirror() {
-    let problem = Problem::new(ErrorCode::InvalidRequest, "é".repeat(DETAIL_BYTES_MAX));
+fn problem_detail_is_truncated() {
+    let problem = ProblemDetails::new(ErrorCode::InvalidRequest, "é".repeat(DETAIL_BYTES_MAX));
     assert!(problem.detail.len() <= DETAIL_BYTES_MAX);
     assert!(problem.detail.ends_with("é…"));
-    assert_eq!(Problem::new(ErrorCode::Final, "short").detail, "short");
+    assert_eq!(
+        ProblemDetails::new(ErrorCode::Final, "short").detail,
+        "short"
+    );
 }
 
 #[test]
-fn instants_are_utc_with_milliseconds() {
+fn timestamps_are_utc_with_milliseconds() {
     for (given, written) in [
         ("2026-03-02T12:00:17.000Z", "2026-03-02T12:00:17.000Z"),
         ("2026-03-02T12:00:17Z", "2026-03-02T12:00:17.000Z"),
@@ -102,11 +98,11 @@ fn instants_are_utc_with_milliseconds() {
         ("1970-01-01T00:00:00Z", "1970-01-01T00:00:00.000Z"),
         ("9999-12-31T23:59:59.999Z", "9999-12-31T23:59:59.999Z"),
     ] {
-        let instant = Timestamp::parse(given).unwrap_or_else(|| panic!("{given} is refused"));
-        assert_eq!(instant.to_string(), written);
-        assert_eq!(Timestamp::parse(written), Some(instant));
+        let timestamp = Timestamp::parse(given).unwrap_or_else(|| panic!("{given} is rejected"));
+        assert_eq!(timestamp.to_string(), written);
+        assert_eq!(Timestamp::parse(written), Some(timestamp));
     }
-    for refused in [
+    for invalid in [
         "",
         "2026-03-02",
         "2026-03-02T12:00:17",
@@ -116,12 +112,12 @@ fn instants_are_utc_with_milliseconds() {
         "9999-12-31T23:59:59.9999Z",
         "1772452817",
     ] {
-        assert_eq!(Timestamp::parse(refused), None, "{refused}");
+        assert_eq!(Timestamp::parse(invalid), None, "{invalid}");
     }
 }
 
 #[test]
-fn shown_instants_are_rounded_up() {
+fn timestamps_are_rounded_up() {
     assert_eq!(Timestamp::from_unix_us_rounded_up(1_000).unix_ms(), 1);
     assert_eq!(Timestamp::from_unix_us_rounded_up(1_001).unix_ms(), 2);
     assert_eq!(Timestamp::from_unix_us_rounded_up(-5).unix_ms(), 0);

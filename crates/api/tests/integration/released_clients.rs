@@ -1,8 +1,6 @@
 //! Freezes what released clients parse strictly. See `docs/client-compatibility.md`.
 //!
-//! `data/released.json` describes commit 19237e4 and must not change.
-
-#![expect(clippy::expect_used, reason = "a failed expectation fails the test")]
+//! `tests/data/released.json` describes commit 19237e4 and must not change.
 
 use std::any::type_name;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +13,7 @@ const FIELD: &str = r#"{"?": 0}"#;
 
 fn assert_released<'a>(name: &str, current: impl Iterator<Item = &'a str>) {
     let released: BTreeMap<&str, BTreeSet<&str>> =
-        serde_json::from_str(include_str!("data/released.json")).expect("JSON");
+        serde_json::from_str(include_str!("../data/released.json")).expect("JSON");
     assert_eq!(
         current.collect::<BTreeSet<_>>(),
         released[name],
@@ -23,9 +21,13 @@ fn assert_released<'a>(name: &str, current: impl Iterator<Item = &'a str>) {
     );
 }
 
-/// Compares the names that serde lists as expected when it rejects `probe`.
 fn frozen<T: DeserializeOwned>(probe: &str) {
     let name = type_name::<T>().rsplit("::").next().expect("a name");
+    frozen_as::<T>(name, probe);
+}
+
+/// Compares the names that serde lists as expected when it rejects `probe`.
+fn frozen_as<T: DeserializeOwned>(name: &str, probe: &str) {
     let error = serde_json::from_str::<T>(probe)
         .err()
         .expect(name)
@@ -56,6 +58,7 @@ fn response_enums_have_only_released_values() {
     frozen::<limits::Limit>(r#"{"type": "?"}"#);
     frozen::<pools::Gate>(r#"{"gate": "?"}"#);
     frozen::<why::GateKind>(r#"{"gate": "?"}"#);
+    frozen_as::<why::GateDetail>("GateKind", r#"{"gate": "?"}"#);
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Extended types keep the parsing rules of their bases.
 
-#![expect(clippy::expect_used, reason = "a failed expectation fails the test")]
-
 use fermata_api::decode::decode;
 use fermata_api::extended::{ExtendedLaunch, ExtendedPollRequest};
 use fermata_api::jobs::LaunchRequest;
@@ -23,7 +21,7 @@ fn params_keep_their_bytes_between_added_fields() {
 }
 
 #[test]
-fn without_added_fields_a_launch_is_written_as_its_base() {
+fn launch_without_added_fields_serializes_as_its_base() {
     let base: LaunchRequest = decode(br#"{"id": "j", "priority": 3}"#).expect("a launch");
     assert_eq!(text(&ExtendedLaunch::from(base.clone())), text(&base));
 }

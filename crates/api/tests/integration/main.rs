@@ -1,0 +1,9 @@
+//! Tests of the JSON form of the API types.
+
+#![expect(clippy::expect_used, reason = "a failed expectation fails the test")]
+
+mod extended;
+mod released_clients;
+mod released_types;
+mod requests;
+mod responses;
