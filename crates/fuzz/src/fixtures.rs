@@ -3,12 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-/// The bytes of every fixture whose name starts with `prefix`.
+/// The bytes of every fixture whose name starts with `prefix`, in all formats (`v1`, `v2`, ...).
 pub(crate) fn read(prefix: &str) -> Vec<Vec<u8>> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../replica/tests/store/fixtures");
-    let mut fixtures: Vec<Vec<u8>> = ["v1", "v2"]
-        .iter()
-        .flat_map(|format| fs::read_dir(root.join(format)).expect("the fixtures exist"))
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../replica/tests/fixtures");
+    let mut fixtures: Vec<Vec<u8>> = fs::read_dir(root)
+        .expect("the fixtures exist")
+        .map(|format| format.expect("the directory is readable"))
+        .filter(|format| format.file_name().to_string_lossy().starts_with('v'))
+        .flat_map(|format| fs::read_dir(format.path()).expect("the fixtures exist"))
         .map(|file| file.expect("the directory is readable"))
         .filter(|file| file.file_name().to_string_lossy().starts_with(prefix))
         .map(|file| from_hex(&fs::read_to_string(file.path()).expect("the fixture is text")))

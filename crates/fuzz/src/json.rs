@@ -2,29 +2,30 @@
 
 use std::fmt::Debug;
 
-use fermata_api::decode::decode;
-use fermata_api::extended::{ExtendedLaunches, ExtendedPollRequest};
+use fermata_api::decode::parse;
+use fermata_api::jobs::LaunchBody;
 use fermata_api::limits::Limit;
+use fermata_api::servers::WorkerPoll;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub(crate) fn run(input: &[u8]) -> bool {
-    let limit = decode::<Limit>(input).inspect(round_trip);
-    let launches = ExtendedLaunches::decode(input).inspect(|launches| match launches {
-        ExtendedLaunches::One(launch) => round_trip(launch),
-        ExtendedLaunches::Batch(items) => items
+    let limit = parse::<Limit>(input).inspect(round_trip);
+    let launches = LaunchBody::decode(input).inspect(|launches| match launches {
+        LaunchBody::One(launch) => round_trip(launch),
+        LaunchBody::Batch(items) => items
             .iter()
             .flat_map(|item| &item.request)
             .for_each(round_trip),
     });
-    let poll = decode::<ExtendedPollRequest>(input).inspect(round_trip);
+    let poll = parse::<WorkerPoll>(input).inspect(round_trip);
     limit.is_ok() || launches.is_ok() || poll.is_ok()
 }
 
 fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
     let encoded = serde_json::to_vec(value).expect("an accepted value encodes");
-    assert_eq!(decode::<T>(&encoded).as_ref(), Ok(value));
+    assert_eq!(parse::<T>(&encoded).as_ref(), Ok(value));
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {

@@ -21,6 +21,7 @@
 
 #![forbid(unsafe_code)]
 
+mod compat;
 mod config;
 mod convert;
 mod dashboard;
@@ -44,7 +45,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::IntoResponse;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -58,12 +60,23 @@ use crate::state::AppState;
 pub use config::{
     AllowedHosts, Auth, AuthConfigError, AuthMode, Config, InvalidHost, Options, PublicUrl, TlsMode,
 };
-pub use convert::normalize;
 pub use fermata_replica::RATE_SPANS_TARGET;
 pub use listener::ServeError;
 pub use middleware::observe::REQUEST_SPANS_TARGET;
 pub use tls::peers::PeerTransport;
 pub use waiting::serve_waiting;
+
+/// Validates definitions without a cluster, and returns them as a `GET` would after a `PUT`.
+///
+/// Rules that depend on the cluster, such as whether a category exists, are not checked. The
+/// `revision` is returned unchanged.
+pub mod normalize {
+    pub use crate::compat::{category, event, settings};
+    pub use crate::convert::normalize::{
+        BUDGET_BYTES_DEFAULT, HTTPS_START_ACTIONS, QUOTAS, category_definition, cluster_settings,
+        event_definition, large_count,
+    };
+}
 
 /// The types needed to open the replica that [`serve`] takes.
 pub mod member {
@@ -99,6 +112,28 @@ pub async fn serve_with(
     config: Config,
     options: Options,
     shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), ServeError> {
+    run_boxed(listener, replica, config, options, Box::pin(shutdown)).await
+}
+
+/// An `async fn` is compiled in each crate that awaits it. A boxed one is compiled only here.
+#[inline(never)]
+fn run_boxed(
+    listener: TcpListener,
+    replica: Replica,
+    config: Config,
+    options: Options,
+    shutdown: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, Result<(), ServeError>> {
+    Box::pin(run(listener, replica, config, options, shutdown))
+}
+
+async fn run(
+    listener: TcpListener,
+    replica: Replica,
+    config: Config,
+    options: Options,
+    shutdown: BoxFuture<'_, ()>,
 ) -> Result<(), ServeError> {
     let (close, closing) = watch::channel(false);
     let app = AppState::new(replica.clone(), &config, options.clone(), closing);
@@ -149,7 +184,7 @@ async fn answer_forwarded(router: axum::Router, call: Vec<u8>) -> Vec<u8> {
         Err(error) => {
             tracing::error!(%error, "malformed forwarded request");
             let detail = format!("malformed forwarded request: {error}");
-            ApiError::from(Problem::new(ErrorCode::Internal, detail)).into_response()
+            ApiError::from(ProblemDetails::new(ErrorCode::Internal, detail)).into_response()
         }
     };
     leader_forwarding::encode_response(response).await

@@ -1,7 +1,6 @@
 //! Accepts a limited number of HTTP/1.1 connections and shuts them down gracefully.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,8 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::SERVER_IDLE_MS_MAX;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use futures_util::future::BoxFuture;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -51,13 +51,12 @@ pub(crate) async fn listen(
     router: Router,
     connections_max: usize,
     options: &Options,
-    shutdown: impl Future<Output = ()> + Send,
+    mut shutdown: BoxFuture<'_, ()>,
     close: watch::Sender<bool>,
 ) -> Result<(), ServeError> {
     let slots = Arc::new(Semaphore::new(connections_max));
     let acceptor = Arc::new(ClientAcceptor::new(options));
     let mut connections = JoinSet::new();
-    let mut shutdown = std::pin::pin!(shutdown);
     let served = loop {
         let accepted = tokio::select! {
             () = &mut shutdown => break Ok(()),
@@ -177,5 +176,5 @@ async fn connection(
 
 fn tls_required() -> Response {
     let detail = "this port requires TLS: use https:// instead of http://";
-    ApiError::from(Problem::new(ErrorCode::InvalidRequest, detail)).into_response()
+    ApiError::from(ProblemDetails::new(ErrorCode::InvalidRequest, detail)).into_response()
 }

@@ -3,6 +3,7 @@
 use axum::Router;
 use axum::routing::get;
 use fermata_api::routes::LIVEZ;
+use futures_util::future::BoxFuture;
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -27,16 +28,32 @@ pub async fn serve_waiting<T>(
         .try_clone()
         .and_then(|socket| TcpListener::from_std(socket.into()))
         .map_err(ServeError::Accept)?;
+    // Open connections are dropped with the server, so that a slow client cannot delay the start.
+    tokio::select! {
+        opened = opening => Ok(opened),
+        Err(error) = serve_unavailable(listener, options) => Err(error),
+    }
+}
+
+/// Boxed, so that the HTTP stack is not compiled again in the caller's crate.
+#[inline(never)]
+fn serve_unavailable(
+    listener: TcpListener,
+    options: &Options,
+) -> BoxFuture<'_, Result<(), ServeError>> {
     let router = Router::new()
         .route(LIVEZ, get(|| async { "alive\n" }))
         .fallback(|| async {
             ApiError::no_leader("this node is starting or waiting for its cluster")
         });
     let (close, _) = watch::channel(false);
-    let never = std::future::pending();
-    // Open connections are dropped with the server, so that a slow client cannot delay the start.
-    tokio::select! {
-        opened = opening => Ok(opened),
-        Err(error) = listen(listener, router, CONNECTIONS_MAX, options, never, close) => Err(error),
-    }
+    let never = Box::pin(std::future::pending());
+    Box::pin(listen(
+        listener,
+        router,
+        CONNECTIONS_MAX,
+        options,
+        never,
+        close,
+    ))
 }

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::Uri;
 use http::uri::Scheme;
 
@@ -42,7 +42,7 @@ impl AllowedHosts {
         Ok(Self(Some(patterns.collect::<Result<_, _>>()?)))
     }
 
-    pub(crate) fn check(&self, url: &str) -> Result<(), Problem> {
+    pub(crate) fn check(&self, url: &str) -> Result<(), ProblemDetails> {
         let Some(patterns) = &self.0 else {
             return Ok(());
         };
@@ -58,7 +58,7 @@ impl AllowedHosts {
              --start-action-hosts",
             excerpt(&host)
         );
-        Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field("on_start.url"))
+        Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("on_start.url"))
     }
 }
 

@@ -6,14 +6,15 @@
 use fermata_api::events::{self, Algorithm, EventType};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::{self, JobState};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::ServerBody;
 use fermata_api::{limits as api_limits, pools, settings};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Category, Command, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure,
     Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
 };
-use fermata_pool::format::QUOTAS;
+use fermata_pool::format::Features;
 use fermata_pool::id::{check_id, check_key, check_scope_name};
 use fermata_pool::limits::{
     Align, InvalidField, JobLimit, Limit, LimitKind, Mode, QueueLimit, RATE_MAX, RateLimit,
@@ -38,29 +39,29 @@ const RESERVED_HEADERS: [HeaderName; 6] = [
     TRANSFER_ENCODING,
 ];
 
-pub(crate) fn invalid(mut fault: InvalidField) -> Problem {
+pub(crate) fn invalid(mut fault: InvalidField) -> ProblemDetails {
     /// Fits the longest valid key with its quotes and length.
     const GIVEN_BYTES_MAX: usize = 160;
     fault.given = fermata_api::excerpt::sanitize(&fault.given, GIVEN_BYTES_MAX);
-    Problem::new(ErrorCode::InvalidRequest, fault.to_string()).with_field(fault.field)
+    ProblemDetails::new(ErrorCode::InvalidRequest, fault.to_string()).with_field(fault.field)
 }
 
-pub(crate) fn id(field: &str, text: &str) -> Result<Box<str>, Problem> {
+pub(crate) fn id(field: &str, text: &str) -> Result<Box<str>, ProblemDetails> {
     check_id(field, text).map_err(invalid)?;
     Ok(text.into())
 }
 
-pub(crate) fn scope(field: &str, text: &str) -> Result<Box<str>, Problem> {
+pub(crate) fn scope(field: &str, text: &str) -> Result<Box<str>, ProblemDetails> {
     check_scope_name(field, text).map_err(invalid)?;
     Ok(text.into())
 }
 
 /// Builds a launch with its final id and request fingerprint.
 pub(crate) fn launch(
-    request: jobs::LaunchRequest,
+    request: jobs::Launch,
     id: &str,
     request_hash: u64,
-) -> Result<Launch, Problem> {
+) -> Result<Launch, ProblemDetails> {
     // Checked here because the pool must keep accepting commands that are already in the log.
     if request.executor == Some(jobs::Executor::Caller) && !request.targets.is_empty() {
         let allowed = "no targets, because a job that the caller executes uses no server";
@@ -87,7 +88,11 @@ pub(crate) fn launch(
     Ok(launch)
 }
 
-pub(crate) fn event(body: events::Event, id: &str) -> Result<Event, Problem> {
+pub(crate) fn event_attributes(body: &events::EventDefinition) -> Vec<Attribute> {
+    Vec::from_iter((body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates))
+}
+
+pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, ProblemDetails> {
     same_id(body.id.as_deref(), id)?;
     let event = Event {
         id: id.into(),
@@ -121,7 +126,7 @@ pub(crate) fn event(body: events::Event, id: &str) -> Result<Event, Problem> {
 }
 
 /// Validates the action when it is defined, so that it can always be sent.
-fn start_action(action: events::StartAction) -> Result<Box<StartAction>, Problem> {
+fn start_action(action: events::StartAction) -> Result<Box<StartAction>, ProblemDetails> {
     let allowed = "http[s]://HOST[:PORT]/PATH, without a user or password";
     let host = action.url.parse::<Uri>().ok().and_then(|url| {
         let authority = url.authority()?;
@@ -188,7 +193,7 @@ fn node(node: events::Node) -> Node {
     }
 }
 
-pub(crate) fn category(body: events::Category, id: &str) -> Result<Category, Problem> {
+pub(crate) fn category(body: events::Category, id: &str) -> Result<Category, ProblemDetails> {
     same_id(body.id.as_deref(), id)?;
     let category = Category {
         id: id.into(),
@@ -199,7 +204,7 @@ pub(crate) fn category(body: events::Category, id: &str) -> Result<Category, Pro
     Ok(category)
 }
 
-pub(crate) fn settings(body: settings::Settings) -> Result<Settings, Problem> {
+pub(crate) fn settings(body: settings::Settings) -> Result<Settings, ProblemDetails> {
     let settings = Settings {
         universal_event_limits: limits(body.universal_limits.default),
         universal_workflow_limits: limits(body.universal_limits.workflow),
@@ -218,7 +223,7 @@ pub(crate) fn settings(body: settings::Settings) -> Result<Settings, Problem> {
     Ok(settings)
 }
 
-pub(crate) fn server(body: ServerBody, id: &str) -> Result<ServerDefinition, Problem> {
+pub(crate) fn server(body: ServerBody, id: &str) -> Result<ServerDefinition, ProblemDetails> {
     let definition = ServerDefinition {
         id: id.into(),
         groups: names(body.groups),
@@ -233,7 +238,7 @@ pub(crate) fn server(body: ServerBody, id: &str) -> Result<ServerDefinition, Pro
 }
 
 /// The stored count holds at most `RATE_MAX`. [`put_override`] carries a larger one beside it.
-pub(crate) fn sizes(body: pools::Override, scope: &str) -> Result<Override, Problem> {
+pub(crate) fn sizes(body: pools::Override, scope: &str) -> Result<Override, ProblemDetails> {
     let count = |field, given: Option<u64>| given.map(|given| number(field, given)).transpose();
     let sizes = Override {
         count: count("count", body.count.map(|it| it.min(RATE_MAX)))?,
@@ -246,24 +251,18 @@ pub(crate) fn sizes(body: pools::Override, scope: &str) -> Result<Override, Prob
     Ok(sizes)
 }
 
-/// Format 1 applies at most 100,000 of a count to a sliding window, so a larger one needs the newer
-/// command to take full effect (S68).
+/// Format 1 applies at most 100,000 of a count to a sliding window, so a larger one needs an
+/// attribute to take full effect (S68).
 pub(crate) fn put_override(
     body: pools::Override,
     scope: Box<str>,
-    format: u32,
-) -> Result<Command, Problem> {
+    features: Features,
+) -> Result<Command, ProblemDetails> {
     let count = body.count.unwrap_or(0);
     let sizes = sizes(body, &scope)?;
-    let is_large = count > RATE_MAX || (count > SLIDING_RATE_MAX && format >= QUOTAS);
-    Ok(match is_large {
-        true => Command::PutLargeOverride {
-            scope,
-            sizes,
-            count,
-        },
-        false => Command::PutOverride { scope, sizes },
-    })
+    let is_large = count > RATE_MAX || (count > SLIDING_RATE_MAX && features.has_quotas());
+    let count = is_large.then_some(Attribute::Count(count));
+    Ok(Command::PutOverride { scope, sizes }.with(Vec::from_iter(count)))
 }
 
 /// Identifies a worker process. The pool compares incarnations as text, so they are zero-padded.
@@ -374,20 +373,20 @@ fn params(json: &fermata_api::params::Params) -> Box<[u8]> {
 }
 
 /// Validates a key from a header (S11).
-pub(crate) fn key<'a>(field: &str, given: &'a str) -> Result<&'a str, Problem> {
+pub(crate) fn key<'a>(field: &str, given: &'a str) -> Result<&'a str, ProblemDetails> {
     check_key(field, given).map_err(invalid)?;
     Ok(given)
 }
 
 /// Narrows a number to the stored 32 bits. The pool checks its actual range.
-fn number(field: &str, given: u64) -> Result<u32, Problem> {
+fn number(field: &str, given: u64) -> Result<u32, ProblemDetails> {
     u32::try_from(given).map_err(|_| {
         let allowed = format!("0 to {}", u32::MAX);
         invalid(InvalidField::new(field, given, allowed))
     })
 }
 
-fn same_id(given: Option<&str>, id: &str) -> Result<(), Problem> {
+fn same_id(given: Option<&str>, id: &str) -> Result<(), ProblemDetails> {
     match given {
         Some(given) if given != id => {
             let allowed = format!("{id:?} as in the path, or no id");

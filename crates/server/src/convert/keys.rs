@@ -1,14 +1,14 @@
 //! Converts API keys.
 
 use fermata_api::auth::{self, KeyRequest, KeyView};
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_pool::access::{ApiKey, KeyHash, Role, StoredKey};
 use fermata_pool::time::Instant;
 
 use super::from_api::invalid;
 use super::to_api::time;
 
-pub(crate) fn from_request(body: KeyRequest, hash: KeyHash) -> Result<ApiKey, Problem> {
+pub(crate) fn from_request(body: KeyRequest, hash: KeyHash) -> Result<ApiKey, ProblemDetails> {
     let key = ApiKey {
         owner: body.owner.as_deref().unwrap_or(&body.id).into(),
         id: body.id.into(),

@@ -6,10 +6,11 @@
 pub(crate) mod audit;
 pub(crate) mod from_api;
 pub(crate) mod keys;
-pub mod normalize;
+pub(crate) mod normalize;
 pub(crate) mod quotas;
 pub(crate) mod rates;
 pub(crate) mod rejections;
+pub(crate) mod submission;
 pub(crate) mod to_api;
 pub(crate) mod why;
 

@@ -1,11 +1,8 @@
-//! Validates definitions without a cluster, and returns them as a `GET` would after a `PUT`.
-//!
-//! Rules that depend on the cluster, such as whether a category exists, are not checked. The
-//! `revision` is returned unchanged.
+//! The functions of [`crate::normalize`].
 
-use fermata_api::events::{Category, Event};
+use fermata_api::events::{Category, EventDefinition};
 use fermata_api::limits::Limit;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
 pub use fermata_pool::format::{HTTPS_START_ACTIONS, QUOTAS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
@@ -17,17 +14,20 @@ use crate::convert::{from_api, to_api};
 ///
 /// # Errors
 /// The problem with which a node would reject it.
-pub fn event(event: Event) -> Result<Event, Problem> {
+pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, ProblemDetails> {
     let (id, revision) = (event.id.clone().unwrap_or_default(), event.revision);
-    let event = to_api::event(&stored(&from_api::event(event, &id)?));
-    Ok(Event { revision, ..event })
+    let inherit_rates = event.inherit_rates.filter(|inherits| !inherits);
+    let mut event = to_api::event_fields(&stored(&from_api::event(event, &id)?));
+    event.inherit_rates = inherit_rates;
+    event.revision = revision;
+    Ok(event)
 }
 
 /// Normalizes a category, which must have an id.
 ///
 /// # Errors
 /// The problem with which a node would reject it.
-pub fn category(category: Category) -> Result<Category, Problem> {
+pub fn category_definition(category: Category) -> Result<Category, ProblemDetails> {
     let (id, revision) = (category.id.clone().unwrap_or_default(), category.revision);
     let category = to_api::category(&stored(&from_api::category(category, &id)?));
     Ok(Category {
@@ -40,7 +40,7 @@ pub fn category(category: Category) -> Result<Category, Problem> {
 ///
 /// # Errors
 /// The problem with which a node would reject them.
-pub fn settings(settings: Settings) -> Result<Settings, Problem> {
+pub fn cluster_settings(settings: Settings) -> Result<Settings, ProblemDetails> {
     let revision = settings.revision;
     let settings = to_api::settings(&stored(&from_api::settings(settings)?));
     Ok(Settings {

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use fermata_api::extended::ExtendedLaunch;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::{BackoffView, TakeRequest, TenantView, Throttled};
 use fermata_pool::Pool;
-use fermata_pool::command::Launch;
 use fermata_pool::limits::RateLimit;
 use fermata_pool::query;
 use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
@@ -16,25 +14,7 @@ use super::from_api::{self, invalid};
 use super::rates::gate;
 use super::to_api::{millis_until, time};
 
-/// A validated launch.
-#[derive(Clone)]
-pub(crate) struct NewJob {
-    pub(crate) launch: Box<Launch>,
-    pub(crate) options: LaunchOptions,
-}
-
-pub(crate) fn new_job(request: ExtendedLaunch, id: &str, hash: u64) -> Result<NewJob, Problem> {
-    let launch = Box::new(from_api::launch(request.base, id, hash)?);
-    let options = LaunchOptions {
-        costs: costs(request.cost),
-        tenant: request.tenant.map(Into::into),
-        drops_inherited_rates: request.inherit_rates == Some(false),
-    };
-    options.check().map_err(invalid)?;
-    Ok(NewJob { launch, options })
-}
-
-fn costs(given: BTreeMap<String, u64>) -> Vec<Cost> {
+pub(super) fn costs(given: BTreeMap<String, u64>) -> Vec<Cost> {
     if given.is_empty() {
         return Vec::new();
     }
@@ -61,7 +41,7 @@ pub(crate) fn report(cost: BTreeMap<String, u64>, throttled: Option<Throttled>) 
     }
 }
 
-pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, Problem> {
+pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, ProblemDetails> {
     let take = Take {
         limit: RateLimit {
             key,

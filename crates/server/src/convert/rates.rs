@@ -1,9 +1,6 @@
 //! Converts pools, windows, overrides and statistics to API responses.
 
-use fermata_api::extended::{ExtendedPool, ExtendedWindow};
-use fermata_api::pools::{
-    Gate, LimitsInForce, Override, OverrideView, PoolView, RateInForce, WindowView,
-};
+use fermata_api::pools::{self, Gate, LimitsInForce, Override, OverrideView, RateInForce, Window};
 use fermata_api::stats::{JobCounts, RateOutcomes, StatsView};
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Reason;
@@ -20,27 +17,29 @@ pub(crate) fn pool(
     state: &Pool,
     view: &query::PoolView<'_>,
     seen: (Instant, Calendar<'_>),
-) -> ExtendedPool {
+) -> pools::Pool {
     let (name, at) = (view.name, seen.0);
     let in_force = match view.rate.and_then(|_| state.pool_rate(name)) {
         Some(declared) => Some(state.rate_under_override(name, declared)),
         None => state.window_usage(name, at).map(|usage| usage.rate),
     };
-    let mut shown = ExtendedPool::from(PoolView {
-        id: name.to_owned(),
-        running: view.running.into(),
-        waiting: view.waiting,
-        delayed: view.delayed,
-        limits: LimitsInForce {
-            amount: view.amount.map(u64::from),
-            queue: view.queue.map(u64::from),
-            rate: in_force.map(rate),
-        },
-        head: view.head.map(|(id, _)| id.to_owned()),
-        waits_for: view.head.and_then(|(_, it)| gate(state, it, name)),
-        r#override: view.sizes.map(|sizes| overridden(state, name, sizes)),
-        window: view.window.as_ref().map(|it| window(state, it, seen).base),
-    });
+    let mut shown = pools::Pool::default();
+    shown.id = name.to_owned();
+    shown.running = view.running.into();
+    shown.waiting = view.waiting;
+    shown.delayed = view.delayed;
+    shown.limits = LimitsInForce {
+        amount: view.amount.map(u64::from),
+        queue: view.queue.map(u64::from),
+        rate: in_force.map(rate),
+    };
+    shown.head = view.head.map(|(id, _)| id.to_owned());
+    shown.waits_for = view.head.and_then(|(_, it)| gate(state, it, name));
+    shown.r#override = view.sizes.map(|sizes| overridden(state, name, sizes));
+    shown.window = view
+        .window
+        .as_ref()
+        .map(|it| nested_window(state, it, seen));
     shown.backoff_until = state.backoff_until(name, at).map(time);
     shown.tenants = state.tenant_count(name);
     shown
@@ -87,27 +86,36 @@ pub(crate) fn used(usage: &WindowUsage) -> u64 {
 pub(crate) fn window(
     pool: &Pool,
     view: &query::WindowView<'_>,
+    seen: (Instant, Calendar<'_>),
+) -> Window {
+    let mut shown = nested_window(pool, view, seen);
+    shown.backoff_until = pool.backoff_until(view.name, seen.0).map(time);
+    shown
+}
+
+/// Like [`window`], without the backoff, which the enclosing pool or gate shows.
+pub(super) fn nested_window(
+    pool: &Pool,
+    view: &query::WindowView<'_>,
     (at, calendar): (Instant, Calendar<'_>),
-) -> ExtendedWindow {
+) -> Window {
     let name = view.name;
     // The view's own counts saturate at 32 bits.
     let usage = pool.window_usage(name, at);
     let narrow = (view.count.into(), view.max.into());
     let (count, max) = usage.map_or(narrow, |it| (it.count, it.max));
-    let mut shown = ExtendedWindow::from(WindowView {
-        id: name.to_owned(),
-        event: name.strip_prefix("event:").map(str::to_owned),
-        count,
-        max,
-        window_s: view.settings.window_s.into(),
-        style: style(view.settings.style),
-        expires_at: view.expires_at.map(time),
-        expires_in_ms: view.expires_at.map(|expires| millis_until(expires, at)),
-        next_at: pool.rate_opens_at(name, at, calendar).map(time),
-        r#override: view.sizes.map(|sizes| overridden(pool, name, sizes)),
-        settings_differ: view.settings_differ,
-    });
-    shown.backoff_until = pool.backoff_until(name, at).map(time);
+    let mut shown = Window::default();
+    shown.id = name.to_owned();
+    shown.event = name.strip_prefix("event:").map(str::to_owned);
+    shown.count = count;
+    shown.max = max;
+    shown.window_s = view.settings.window_s.into();
+    shown.style = style(view.settings.style);
+    shown.expires_at = view.expires_at.map(time);
+    shown.expires_in_ms = view.expires_at.map(|expires| millis_until(expires, at));
+    shown.next_at = pool.rate_opens_at(name, at, calendar).map(time);
+    shown.r#override = view.sizes.map(|sizes| overridden(pool, name, sizes));
+    shown.settings_differ = view.settings_differ;
     shown
 }
 

@@ -1,8 +1,8 @@
 //! Converts the pool's abort reasons and rejections to error codes and problems.
 
-use fermata_api::jobs::{AbortReason, JobView, MetaLine};
+use fermata_api::jobs::{AbortReason, Job, MetaLine};
 use fermata_api::limits::Limit;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::job::State;
 use fermata_pool::limits::Mode;
 use fermata_pool::outcome::{Reason, Refusal};
@@ -51,7 +51,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
 }
 
 /// Builds the problem, with a message and the offending field.
-pub(crate) fn refusal(refusal: Refusal) -> Problem {
+pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
     let code = code(&refusal);
     let (field, detail) = match refusal {
         Refusal::Invalid(mut fault) => {
@@ -103,21 +103,21 @@ pub(crate) fn refusal(refusal: Refusal) -> Problem {
         | Refusal::RateLimited
         | Refusal::Superseded => (None, code.title().to_owned()),
     };
-    let problem = Problem::new(code, detail);
+    let problem = ProblemDetails::new(code, detail);
     match field {
         Some(field) => problem.with_field(field),
         None => problem,
     }
 }
 
-pub(crate) fn unknown_job(id: &str) -> Problem {
+pub(crate) fn unknown_job(id: &str) -> ProblemDetails {
     let detail = format!("job \"{id}\" not found; its retention period may have ended");
-    Problem::new(ErrorCode::UnknownJob, detail)
+    ProblemDetails::new(ErrorCode::UnknownJob, detail)
 }
 
 /// Adds a line with a skipped job's rates to its meta log. The state does not record which rate was
 /// exhausted, so the line lists each that can skip the job.
-pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut JobView) {
+pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
     if !matches!(&view.job.state, State::Ended(end) if end.result == Err(Reason::RateLimited)) {
         return;
     }
@@ -150,7 +150,7 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut JobView) {
 }
 
 /// The count of one of the job's windows in 64 bits, which its resolved rules do not have.
-fn declared_count(job: &JobView, window: &str) -> Option<u64> {
+fn declared_count(job: &Job, window: &str) -> Option<u64> {
     let key = window.strip_prefix("rate:");
     job.limits.iter().find_map(|it| match (&it.limit, key) {
         (Limit::Job(job), None) if job.enabled => Some(job.rate),

@@ -1,7 +1,7 @@
 //! Tests of conversion round trips and validation errors.
 
-use fermata_api::events::Event;
-use fermata_api::jobs::LaunchRequest;
+use fermata_api::events::EventDefinition;
+use fermata_api::jobs::Launch;
 use fermata_api::problem::ErrorCode;
 use fermata_api::servers::ServerBody;
 use fermata_api::settings::Settings;
@@ -10,13 +10,15 @@ use serde_json::{Value, json};
 
 use super::{from_api, to_api};
 
-fn launch(body: Value) -> Result<fermata_pool::command::Launch, fermata_api::problem::Problem> {
-    let request: LaunchRequest = serde_json::from_value(body).expect("a well-formed launch");
+fn launch(
+    body: Value,
+) -> Result<fermata_pool::command::Launch, fermata_api::problem::ProblemDetails> {
+    let request: Launch = serde_json::from_value(body).expect("a well-formed launch");
     from_api::launch(request, "j", 7)
 }
 
 #[test]
-fn an_event_is_shown_as_it_was_put() {
+fn event_round_trips() {
     let whole = json!({
         "id": "e", "title": "Mail", "type": "workflow", "enabled": false, "category": "c",
         "limits": [
@@ -34,20 +36,20 @@ fn an_event_is_shown_as_it_was_put() {
                    "limits": [{"type": "job", "enabled": true, "amount": 0, "rate": 0}]}],
         "resolve_limits": "first_start"
     });
-    let body: Event = serde_json::from_value(whole.clone()).expect("a well-formed event");
-    let definition = from_api::event(body, "e").expect("an event that keeps the rules");
+    let body: EventDefinition = serde_json::from_value(whole.clone()).expect("a well-formed event");
+    let definition = from_api::event(body, "e").expect("a valid event");
     let stored = Stored {
         definition: &definition,
         revision: 4,
     };
-    let mut shown = serde_json::to_value(to_api::event(&stored)).expect("JSON");
+    let mut shown = serde_json::to_value(to_api::event_fields(&stored)).expect("JSON");
     assert_eq!(shown["revision"].take(), json!(4));
     shown.as_object_mut().expect("an object").remove("revision");
     assert_eq!(shown, whole);
 }
 
 #[test]
-fn settings_are_shown_as_they_were_put() {
+fn settings_round_trip() {
     let body = Settings {
         start_timeout_s: 31,
         lease_s: 7,
@@ -66,7 +68,7 @@ fn settings_are_shown_as_they_were_put() {
 }
 
 #[test]
-fn a_launch_keeps_what_was_given_and_nothing_else() {
+fn launch_conversion_applies_no_defaults() {
     let bare = launch(json!({})).expect("a bare launch");
     let expected = fermata_pool::command::Launch {
         id: "j".into(),
@@ -75,16 +77,16 @@ fn a_launch_keeps_what_was_given_and_nothing_else() {
     };
     assert_eq!(bare, expected, "S40 compares before defaults");
     let given = launch(json!({"params": {"b":  1}, "priority": true, "targets": ["t"]}))
-        .expect("a launch that keeps the rules");
+        .expect("a valid launch");
     assert_eq!(given.priority, Some(1));
     assert_eq!(given.targets.map(|targets| targets.len()), Some(1));
 }
 
 #[test]
-fn params_are_the_bytes_that_came() {
-    let request: LaunchRequest =
+fn params_are_preserved_verbatim() {
+    let request: Launch =
         serde_json::from_str(r#"{"params": {"b":  1.0, "a": 1e2}}"#).expect("a launch");
-    let launch = from_api::launch(request, "j", 7).expect("a launch that keeps the rules");
+    let launch = from_api::launch(request, "j", 7).expect("a valid launch");
     assert_eq!(
         launch.params.as_deref(),
         Some(br#"{"b":  1.0, "a": 1e2}"#.as_slice())
@@ -92,7 +94,7 @@ fn params_are_the_bytes_that_came() {
 }
 
 #[test]
-fn launches_that_break_a_rule_name_the_field() {
+fn invalid_launches_name_the_field() {
     let long = "x".repeat(65);
     let cases = [
         (json!({"event": "a b"}), "event"),
@@ -125,7 +127,7 @@ fn launches_that_break_a_rule_name_the_field() {
 }
 
 #[test]
-fn definitions_that_break_a_rule_name_the_field() {
+fn invalid_definitions_name_the_field() {
     let event = |body: Value| from_api::event(serde_json::from_value(body).expect("an event"), "e");
     let cases = [
         (json!({"id": "f"}), "id"),
@@ -156,7 +158,7 @@ fn definitions_that_break_a_rule_name_the_field() {
 }
 
 #[test]
-fn incarnations_keep_their_order_as_text() {
+fn incarnations_sort_as_text() {
     let text = |incarnation| from_api::holder("s", incarnation).incarnation;
     assert!(text(9) < text(10));
     assert!(text(10) < text(u64::MAX));
@@ -165,7 +167,7 @@ fn incarnations_keep_their_order_as_text() {
 
 /// API errors quote these bounds, so they must match the pool's.
 #[test]
-fn the_bounds_of_the_contract_are_those_of_the_rules() {
+fn api_bounds_match_the_pool() {
     use fermata_api::bounds;
     use fermata_pool::limits as rules;
     assert_eq!(bounds::AMOUNT_MAX, rules::AMOUNT_MAX);

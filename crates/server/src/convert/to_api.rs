@@ -1,10 +1,9 @@
 //! Converts pool state and outcomes to API responses.
 
-use fermata_api::events::{self, Algorithm, EventType};
-use fermata_api::extended::{ExtendedEvent, ExtendedJob, ExtendedOffer};
-use fermata_api::jobs::{self, JobState, LogPlace, Priority};
+use fermata_api::events::{self, Algorithm, EventDefinition, EventType};
+use fermata_api::jobs::{self, Job, JobState, LogPlace, Priority};
 use fermata_api::params::Params;
-use fermata_api::servers::{Offer, ServerView, StopReason};
+use fermata_api::servers::{JobOffer, ServerView, StopReason};
 use fermata_api::time::Timestamp;
 use fermata_api::{limits as api_limits, settings};
 use fermata_pool::Pool;
@@ -41,50 +40,32 @@ pub(crate) enum Detail {
     Brief,
 }
 
-pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> ExtendedJob {
-    let mut shown = ExtendedJob::from(base_job(pool, view, detail));
+pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
+    let job = view.job;
+    let mut shown = Job::default();
+    shown.id = String::from(&*job.id);
+    shown.event = view.terms.event.as_deref().map(Into::into);
+    shown.state = state(&job.state);
+    shown.pool = pool.pool_name(view);
+    shown.priority = priority(job.priority);
+    shown.executor = executor(view.terms.executor);
+    shown.workflow = job.parent.as_deref().map(|parent| jobs::WorkflowNode {
+        job: parent.job.to_string(),
+        node: parent.node.to_string(),
+    });
+    shown.attempt = job.attempt;
+    shown.server = view.server.map(Into::into);
+    shown.launched_at = time(job.launched_at);
+    shown.launch_number = view.number.0;
+    shown.lease_s = job.lease.as_deref().map(|lease| u64::from(lease.lease_s));
+    shown.limits = view.terms.limits.iter().map(sourced).collect();
+    shown.throttles = pool.throttles(view.number);
     let options = pool.launch_options(view.number);
     if !options.is_default() {
         shown.cost = costs_by_window(options);
         shown.tenant = options.tenant.as_deref().map(Into::into);
         shown.inherit_rates = options.drops_inherited_rates.then_some(false);
     }
-    shown.throttles = pool.throttles(view.number);
-    shown
-}
-
-fn base_job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobView {
-    let job = view.job;
-    let mut shown = jobs::JobView {
-        id: String::from(&*job.id),
-        event: view.terms.event.as_deref().map(Into::into),
-        state: state(&job.state),
-        code: None,
-        reason: None,
-        description: None,
-        pool: pool.pool_name(view),
-        priority: priority(job.priority),
-        executor: executor(view.terms.executor),
-        workflow: job.parent.as_deref().map(|parent| jobs::WorkflowNode {
-            job: parent.job.to_string(),
-            node: parent.node.to_string(),
-        }),
-        attempt: job.attempt,
-        server: view.server.map(Into::into),
-        cancel: false,
-        position: None,
-        launched_at: time(job.launched_at),
-        launch_number: view.number.0,
-        due_at: None,
-        started_at: None,
-        start_index: None,
-        active_at: None,
-        ended_at: None,
-        lease_s: job.lease.as_deref().map(|lease| u64::from(lease.lease_s)),
-        limits: view.terms.limits.iter().map(sourced).collect(),
-        params: None,
-        meta: Vec::new(),
-    };
     if detail == Detail::Full {
         shown.params = view.params.and_then(params);
         shown.meta = job.meta.iter().map(meta_line).collect();
@@ -112,7 +93,7 @@ fn base_job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> jobs::JobView {
     shown
 }
 
-fn show_attempt(shown: &mut jobs::JobView, attempt: &Attempt) {
+fn show_attempt(shown: &mut Job, attempt: &Attempt) {
     shown.started_at = Some(time(attempt.at));
     shown.start_index = Some(place(attempt.index, attempt.ordinal));
     shown.active_at = attempt.confirmed_at.map(time);
@@ -120,19 +101,18 @@ fn show_attempt(shown: &mut jobs::JobView, attempt: &Attempt) {
 }
 
 /// Builds the offer of a `starting` attempt.
-pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> ExtendedOffer {
-    let mut offer = ExtendedOffer::from(Offer {
-        job: view.job.id.to_string(),
-        attempt: view.job.attempt,
-        start_at: time(attempt.at),
-        start_at_us: attempt.at.us(),
-        start_index: place(attempt.index, attempt.ordinal),
-        event: view.terms.event.as_deref().map(Into::into),
-        // A started job has resolved limits, and therefore a pool.
-        pool: pool.pool_name(view).unwrap_or_default(),
-        priority: priority(view.job.priority),
-        params: view.params.and_then(params),
-    });
+pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> JobOffer {
+    let mut offer = JobOffer::default();
+    offer.job = view.job.id.to_string();
+    offer.attempt = view.job.attempt;
+    offer.start_at = time(attempt.at);
+    offer.start_at_us = attempt.at.us();
+    offer.start_index = place(attempt.index, attempt.ordinal);
+    offer.event = view.terms.event.as_deref().map(Into::into);
+    // A started job has resolved limits, and therefore a pool.
+    offer.pool = pool.pool_name(view).unwrap_or_default();
+    offer.priority = priority(view.job.priority);
+    offer.params = view.params.and_then(params);
     let options = pool.launch_options(view.number);
     offer.cost = costs_by_window(options);
     offer.tenant = options.tenant.as_deref().map(Into::into);
@@ -179,31 +159,32 @@ pub(crate) fn standing(standing: &Standing) -> JobState {
     }
 }
 
-pub(crate) fn extended_event(pool: &Pool, stored: &Stored<'_, Event>) -> ExtendedEvent {
-    let mut shown = ExtendedEvent::from(event(stored));
+pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition {
+    let mut shown = event_fields(stored);
     // Released clients reject the field, so it appears only while it is in use.
     shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
     shown
 }
 
-pub(crate) fn event(stored: &Stored<'_, Event>) -> events::Event {
+/// Converts the fields that are stored in the event's own row.
+pub(super) fn event_fields(stored: &Stored<'_, Event>) -> EventDefinition {
     let event = stored.definition;
-    events::Event {
-        id: Some(event.id.to_string()),
-        title: text(&event.title),
-        r#type: event_type(event.kind),
-        enabled: event.enabled,
-        category: event.category.as_deref().map(Into::into),
-        limits: event.limits.iter().map(limit).collect(),
-        targets: event.targets.iter().map(ToString::to_string).collect(),
-        algo: algorithm(event.algo),
-        priority: priority(event.priority),
-        params: event.params.as_deref().and_then(params),
-        nodes: event.nodes.iter().map(node).collect(),
-        resolve_limits: resolve_limits(event.resolve),
-        on_start: event.on_start.as_deref().map(start_action),
-        revision: Some(stored.revision),
-    }
+    let mut shown = EventDefinition::default();
+    shown.id = Some(event.id.to_string());
+    shown.title = text(&event.title);
+    shown.r#type = event_type(event.kind);
+    shown.enabled = event.enabled;
+    shown.category = event.category.as_deref().map(Into::into);
+    shown.limits = event.limits.iter().map(limit).collect();
+    shown.targets = event.targets.iter().map(ToString::to_string).collect();
+    shown.algo = algorithm(event.algo);
+    shown.priority = priority(event.priority);
+    shown.params = event.params.as_deref().and_then(params);
+    shown.nodes = event.nodes.iter().map(node).collect();
+    shown.resolve_limits = resolve_limits(event.resolve);
+    shown.on_start = event.on_start.as_deref().map(start_action);
+    shown.revision = Some(stored.revision);
+    shown
 }
 
 pub(super) fn event_type(kind: EventKind) -> EventType {

@@ -1,9 +1,9 @@
 //! Converts the explanation of why a job waits to an API response.
 
-use fermata_api::extended::{ExtendedGate, ExtendedWhy};
 use fermata_api::jobs::AbortReason;
-use fermata_api::why::{GateKind, GateView, ServerRoom, WhyView};
+use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 use fermata_pool::Pool;
+use fermata_pool::command::Submission;
 use fermata_pool::outcome::Standing;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::quota::LaunchOptions;
@@ -11,8 +11,7 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
-use super::quotas::NewJob;
-use super::rates::{overridden, window};
+use super::rates::{nested_window, overridden};
 use super::rejections::reason;
 use super::to_api::{mode, standing, time};
 
@@ -21,7 +20,7 @@ pub(crate) fn of_job(
     view: &JobView<'_>,
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
-) -> ExtendedWhy {
+) -> Explanation {
     let (options, rates) = (
         pool.launch_options(view.number),
         pool.job_rates(view, seen.0),
@@ -31,12 +30,12 @@ pub(crate) fn of_job(
 
 pub(crate) fn of_dry_run(
     pool: &Pool,
-    job: &NewJob,
+    job: &Submission<'_>,
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
-) -> ExtendedWhy {
-    let rates = pool.launch_rates(&job.launch, &job.options, seen.0);
-    explain(pool, &job.launch.id, &job.options, &rates, why, seen)
+) -> Explanation {
+    let rates = pool.submission_rates(job, seen.0);
+    explain(pool, &job.launch.id, job.options(), &rates, why, seen)
 }
 
 fn explain(
@@ -46,10 +45,10 @@ fn explain(
     rates: &[JobRate],
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
-) -> ExtendedWhy {
+) -> Explanation {
     let gates = why.gates.iter().map(|view| {
-        let mut shown = ExtendedGate::from(gate(pool, why, view, seen));
-        if let GateKind::Rate { id, max, .. } = &mut shown.base.what {
+        let mut shown = gate(pool, why, view, seen);
+        if let GateDetail::Rate { id, max, .. } = &mut shown.what {
             shown.cost = Some(options.cost_of(id)).filter(|cost| *cost != 1);
             shown.backoff_until = pool.backoff_until(id, seen.0).map(time);
             if let Some(rate) = rates.iter().find(|rate| rate.window == *id) {
@@ -60,29 +59,23 @@ fn explain(
         }
         shown
     });
-    let mut shown = ExtendedWhy::from(outcome(id, why));
+    let mut shown = outcome(id, why);
     shown.tenant = options.tenant.as_deref().map(Into::into);
     shown.gates = gates.collect();
     shown
 }
 
 /// Converts everything but the gates.
-fn outcome(id: &str, why: &Why<'_>) -> WhyView {
-    let mut shown = WhyView {
-        id: id.to_owned(),
-        state: standing(&why.standing),
-        reason: None,
-        code: None,
-        attempt: None,
-        server: None,
-        pool: why.pool.clone(),
-        position: why.position,
-        behind: why.behind.map(str::to_owned),
-        gates: Vec::new(),
-        earliest_at: why.earliest.map(time),
-        earliest_is_exact: why.earliest.map(|_| why.is_exact),
-        aborts_at: why.aborts.map(|(at, _)| time(at)),
-    };
+fn outcome(id: &str, why: &Why<'_>) -> Explanation {
+    let mut shown = Explanation::default();
+    shown.id = id.to_owned();
+    shown.state = standing(&why.standing);
+    shown.pool = why.pool.clone();
+    shown.position = why.position;
+    shown.behind = why.behind.map(str::to_owned);
+    shown.earliest_at = why.earliest.map(time);
+    shown.earliest_is_exact = why.earliest.map(|_| why.is_exact);
+    shown.aborts_at = why.aborts.map(|(at, _)| time(at));
     match &why.standing {
         Standing::Delayed | Standing::Queued => {
             shown.reason = match why.aborts {
@@ -116,47 +109,46 @@ fn gate(
     why: &Why<'_>,
     view: &why::GateView<'_>,
     seen: (Instant, Calendar<'_>),
-) -> GateView {
+) -> GateStatus {
     let pool_name = why.pool.as_deref().unwrap_or_default();
-    GateView {
-        what: match &view.what {
-            What::Slot {
-                running,
-                amount,
-                holders,
-                sizes,
-            } => GateKind::Slot {
-                running: (*running).into(),
-                amount: amount.map(u64::from),
-                holders: holders.iter().map(ToString::to_string).collect(),
-                r#override: sizes.map(|sizes| overridden(pool, pool_name, sizes)),
-            },
-            What::Rate {
-                name,
-                mode: shut,
-                window: open,
-                max,
-                sizes,
-                ahead,
-            } => GateKind::Rate {
-                id: name.clone(),
-                mode: shut.map(mode),
-                max: (*max).into(),
-                window: open
-                    .as_deref()
-                    .map(|view| Box::new(window(pool, view, seen).base)),
-                r#override: sizes.map(|sizes| overridden(pool, name, sizes)),
-                ahead: ahead.iter().map(ToString::to_string).collect(),
-            },
-            What::Server { weight, servers } => GateKind::Server {
-                weight: (*weight).into(),
-                servers: servers.iter().map(room).collect(),
-            },
+    let mut shown = GateStatus::new(match &view.what {
+        What::Slot {
+            running,
+            amount,
+            holders,
+            sizes,
+        } => GateDetail::Slot {
+            running: (*running).into(),
+            amount: amount.map(u64::from),
+            holders: holders.iter().map(ToString::to_string).collect(),
+            r#override: sizes.map(|sizes| overridden(pool, pool_name, sizes)),
         },
-        open: view.is_open,
-        waited_for: is_waited_for(pool, why.waits_for, &view.what),
-        opens_at: view.opens_at.map(time),
-    }
+        What::Rate {
+            name,
+            mode: shut,
+            window: open,
+            max,
+            sizes,
+            ahead,
+        } => GateDetail::Rate {
+            id: name.clone(),
+            mode: shut.map(mode),
+            max: (*max).into(),
+            window: open
+                .as_deref()
+                .map(|view| Box::new(nested_window(pool, view, seen))),
+            r#override: sizes.map(|sizes| overridden(pool, name, sizes)),
+            ahead: ahead.iter().map(ToString::to_string).collect(),
+        },
+        What::Server { weight, servers } => GateDetail::Server {
+            weight: (*weight).into(),
+            servers: servers.iter().map(room).collect(),
+        },
+    });
+    shown.open = view.is_open;
+    shown.waited_for = is_waited_for(pool, why.waits_for, &view.what);
+    shown.opens_at = view.opens_at.map(time);
+    shown
 }
 
 fn room(server: &why::ServerRoom<'_>) -> ServerRoom {

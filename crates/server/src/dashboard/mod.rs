@@ -5,16 +5,13 @@
 
 use std::sync::LazyLock;
 
-use axum::Router;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::{HeaderMap, HeaderName, StatusCode, Uri, header};
 use sha2::{Digest, Sha256};
 
 use crate::protocol::response::ApiError;
-use crate::state::AppState;
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; \
@@ -42,12 +39,6 @@ static ASSETS: LazyLock<[(&str, File); 4]> = LazyLock::new(|| {
     ]
 });
 
-pub(crate) fn router() -> Router<AppState> {
-    Router::new()
-        .route("/", get(index))
-        .route("/assets/{id}", get(asset))
-}
-
 pub(crate) async fn index(headers: HeaderMap) -> Response {
     INDEX.respond(&headers)
 }
@@ -55,7 +46,7 @@ pub(crate) async fn index(headers: HeaderMap) -> Response {
 pub(crate) async fn asset(uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
     let Some((_, file)) = ASSETS.iter().find(|(path, _)| *path == uri.path()) else {
         let detail = format!("path \"{}\" not found", excerpt(uri.path()));
-        return Err(Problem::new(ErrorCode::NotFound, detail).into());
+        return Err(ProblemDetails::new(ErrorCode::NotFound, detail).into());
     };
     Ok(file.respond(&headers))
 }

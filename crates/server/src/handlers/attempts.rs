@@ -7,9 +7,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
-use fermata_api::extended::ExtendedCompletedRequest;
-use fermata_api::jobs::{AttemptAnswer, Executor, HeartbeatRequest, JobView, StartedRequest};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::jobs::{
+    AttemptAnswer, CompletionReport, Executor, HeartbeatRequest, Job, StartedRequest,
+};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Holder};
@@ -73,7 +74,7 @@ pub(crate) async fn started(
     };
     let confirmed = confirmed.await;
     confirmed.map_err(|error| with_attempt_detail(error, attempt))?;
-    Ok(json(StatusCode::OK, &respond(&app.job(&job)?.base)))
+    Ok(json(StatusCode::OK, &respond(&app.job(&job)?)))
 }
 
 pub(crate) async fn completed(
@@ -82,12 +83,12 @@ pub(crate) async fn completed(
     Extension(deadline): Extension<Deadline>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<ExtendedCompletedRequest>,
+    Json(body): Json<CompletionReport>,
 ) -> Result<Response, ApiError> {
     let attempt = body.attempt;
     app.authorize_attempt(&principal, deadline, &job, Some(attempt))
         .await?;
-    let description = description("description", body.base.description)?;
+    let description = description("description", body.description)?;
     let report = quotas::report(body.cost, body.throttled);
     if !report.is_empty() {
         report.check().map_err(invalid)?;
@@ -95,20 +96,12 @@ pub(crate) async fn completed(
         let checked = app.replica.read(|pool| pool.check_report(&job, &report));
         checked.map_err(invalid)?;
     }
-    let command = completion(
-        job.clone(),
-        attempt,
-        body.base.code,
-        description,
-        None,
-        report,
-    );
+    let command = completion(job.clone(), attempt, body.code, description, None, report);
     let proposed = app.propose_for_job(deadline, &job, command).await;
     proposed.map_err(|error| with_attempt_detail(error, attempt))?;
     Ok(json(StatusCode::OK, &app.job(&job)?))
 }
 
-/// Returns the oldest command that can express a completion.
 pub(crate) fn completion(
     job: Box<str>,
     attempt: u32,
@@ -117,23 +110,14 @@ pub(crate) fn completion(
     from: Option<Holder>,
     report: Report,
 ) -> Command {
-    match report.is_empty() {
-        true => Command::Completed {
-            job,
-            attempt,
-            code,
-            description,
-            from,
-        },
-        false => Command::CompletedWithReport {
-            job,
-            attempt,
-            code,
-            description,
-            from,
-            report: Box::new(report),
-        },
-    }
+    let command = Command::Completed {
+        job,
+        attempt,
+        code,
+        description,
+        from,
+    };
+    command.with(report.into_attributes())
 }
 
 pub(crate) async fn heartbeat(
@@ -167,31 +151,31 @@ pub(crate) async fn heartbeat(
     match heartbeat_rejection(&view, body.attempt) {
         None => Ok(json(StatusCode::OK, &respond(&view))),
         Some(mut problem) => {
-            problem.job = Some(Box::new(view.base));
+            problem.job = Some(Box::new(view));
             Err(problem.into())
         }
     }
 }
 
 /// Checks that the sender still owns the attempt, by the same rules as a confirmation (S14).
-fn heartbeat_rejection(view: &JobView, given: Option<u32>) -> Option<Problem> {
+fn heartbeat_rejection(view: &Job, given: Option<u32>) -> Option<ProblemDetails> {
     let is_other = given.is_some_and(|given| given != view.attempt);
     if view.state.is_final() && !is_other {
         let detail = format!("job \"{}\" has ended", view.id);
-        return Some(Problem::new(ErrorCode::Final, detail));
+        return Some(ProblemDetails::new(ErrorCode::Final, detail));
     }
     let given = given.filter(|_| is_other || !is_running(view))?;
     Some(stale(view, given))
 }
 
-fn stale(view: &JobView, given: u32) -> Problem {
+fn stale(view: &Job, given: u32) -> ProblemDetails {
     let now = view.attempt;
     let detail = if now == given {
         format!("attempt {given} has ended, and the job may start again")
     } else {
         format!("got attempt {given}, but the current attempt is {now}")
     };
-    Problem::new(ErrorCode::StaleAttempt, detail).with_field("attempt")
+    ProblemDetails::new(ErrorCode::StaleAttempt, detail).with_field("attempt")
 }
 
 /// Adds the requested and the current attempt number to a `stale_attempt` error.
@@ -271,31 +255,31 @@ impl AppState {
             }
             if timeout_at(deadline.at, notified).await.is_err() {
                 let detail = "the start action has not finished; retry the confirmation";
-                return Err(Problem::new(ErrorCode::StartActionPending, detail).into());
+                return Err(ProblemDetails::new(ErrorCode::StartActionPending, detail).into());
             }
         }
     }
 }
 
 /// Checks the length of a description (S11).
-pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>, Problem> {
+pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>, ProblemDetails> {
     let text = given.unwrap_or_default();
     if text.len() > DESCRIPTION_BYTES_MAX {
         let detail = format!(
             "invalid {field}: got {} bytes, expected at most {DESCRIPTION_BYTES_MAX}",
             text.len()
         );
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(field));
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
     }
     Ok(text.into())
 }
 
-fn is_running(view: &JobView) -> bool {
+fn is_running(view: &Job) -> bool {
     use fermata_api::jobs::JobState::{Active, Starting};
     matches!(view.state, Starting | Active)
 }
 
-fn respond(view: &JobView) -> AttemptAnswer {
+fn respond(view: &Job) -> AttemptAnswer {
     AttemptAnswer {
         state: view.state,
         attempt: view.attempt,

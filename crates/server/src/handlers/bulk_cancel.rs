@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::incidents::{CancelProgress, CancelRequest};
 use fermata_api::jobs::JobState;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
 use fermata_pool::command::Command;
 use fermata_pool::id::is_bucket_name;
@@ -69,7 +69,7 @@ fn is_waiting(view: &JobView<'_>) -> bool {
     )
 }
 
-fn filter(body: CancelRequest) -> Result<JobFilter, Problem> {
+fn filter(body: CancelRequest) -> Result<JobFilter, ProblemDetails> {
     let invalid =
         |field, given, allowed| from_api::invalid(InvalidField::new(field, given, allowed));
     if body.pool.is_none() && body.event.is_none() {

@@ -9,7 +9,7 @@ use fermata_api::cluster::{
     ClusterStatus, ClusterView, MemberBody, NetworkView, NodeView, PeerRoundTrip, Role,
     TransferRequest, Warning, WarningCode,
 };
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::command::{Command, MemberChange};
 use fermata_replica::{
@@ -105,7 +105,7 @@ pub(crate) async fn transfer(
         Ok(Ok(_)) => {}
         Ok(Err(_)) | Err(_) => {
             let detail = format!("leadership transfer to node {successor} has not completed yet");
-            return Err(Problem::new(ErrorCode::UnknownOutcome, detail).into());
+            return Err(ProblemDetails::new(ErrorCode::UnknownOutcome, detail).into());
         }
     }
     Ok(json(StatusCode::OK, &app.cluster().await))

@@ -3,8 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::events::Category;
-use fermata_api::extended::ExtendedEvent;
+use fermata_api::events::{Category, EventDefinition};
 use fermata_api::headers::ETAG;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::settings::Settings;
@@ -32,23 +31,17 @@ pub(crate) async fn put_event(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
-    Json(body): Json<ExtendedEvent>,
+    Json(body): Json<EventDefinition>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
-    let event = Box::new(from_api::event(body.base, &id)?);
+    let attributes = from_api::event_attributes(&body);
+    let event = Box::new(from_api::event(body, &id)?);
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
-    let command = match body.inherit_rates {
-        Some(false) => Command::PutEventWith {
-            event,
-            if_revision,
-            inherit_rates: false,
-        },
-        Some(true) | None => Command::PutEvent { event, if_revision },
-    };
+    let command = Command::PutEvent { event, if_revision }.with(attributes);
     app.edit(actor, deadline, expected, command).await?;
     event_response(&app, &principal, &id)
 }
@@ -85,7 +78,7 @@ pub(crate) async fn list_events(
     let events = |pool: &Pool, after: &str, most| {
         let events = pool.events(after).take(most);
         events
-            .map(|stored| principal.redact(to_api::extended_event(pool, &stored)))
+            .map(|stored| principal.redact(to_api::event(pool, &stored)))
             .collect()
     };
     let page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
@@ -196,7 +189,7 @@ impl AppState {
 fn event_response(app: &AppState, principal: &Principal, id: &str) -> Result<Response, ApiError> {
     let event = app.replica.read(|pool| {
         pool.event(id)
-            .map(|stored| principal.redact(to_api::extended_event(pool, &stored)))
+            .map(|stored| principal.redact(to_api::event(pool, &stored)))
     });
     let Some(event) = event else {
         let missing = Refusal::EventMissing { event: id.into() };

@@ -3,13 +3,13 @@
 //! A dry run is a `POST`, but it is routed like a read and has the same consistency.
 
 use axum::response::Response;
-use fermata_api::extended::ExtendedDryRunAnswer;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::why::DryRunResponse;
+use fermata_pool::format::FORMAT_FIRST;
 use http::StatusCode;
 
 use super::launch::in_batch;
-use super::ownership::Launcher;
-use crate::convert::quotas::NewJob;
+use crate::convert::submission::NewJob;
 use crate::convert::{rejections, why};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
@@ -18,9 +18,10 @@ impl AppState {
     pub(crate) async fn dry_run_one(&self, job: &NewJob) -> Result<Response, ApiError> {
         self.require_format(format_of(job)).await?;
         let at = self.replica.now();
+        let job = &job.submission();
         let found = self.replica.read(|pool| {
             let calendar = self.calendar();
-            pool.would_with(&job.launch, &job.options, at, &calendar)
+            pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, (at, &calendar)))
         });
         Ok(json(StatusCode::OK, &found.map_err(rejections::refusal)?))
@@ -29,37 +30,36 @@ impl AppState {
     /// Predicts a batch. Each item sees the capacity that earlier items would use.
     pub(crate) async fn dry_run_all(
         &self,
-        jobs: Vec<Result<NewJob, Problem>>,
+        jobs: Vec<Result<NewJob, ProblemDetails>>,
     ) -> Result<Response, ApiError> {
         if let Some(format) = jobs.iter().flatten().map(format_of).max() {
             self.require_format(format).await?;
         }
         let at = self.replica.now();
         let calendar = self.calendar();
-        let wanted = Vec::from_iter(jobs.iter().flatten().map(|it| (&*it.launch, &it.options)));
+        let wanted = Vec::from_iter(jobs.iter().flatten().map(NewJob::submission));
         let rehearsal = self
             .replica
-            .read(|pool| pool.rehearse_with(&wanted, at, &calendar));
+            .read(|pool| pool.dry_run_batch(&wanted, at, &calendar));
         let mut rehearsal = rehearsal.map_err(|error| {
             let detail = format!("{error}; send one job or a smaller batch");
-            Problem::new(ErrorCode::InvalidRequest, detail).with_field("dry_run")
+            ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("dry_run")
         })?;
         let results = jobs.into_iter().enumerate().map(|(place, job)| {
             let job = job?;
-            let found = rehearsal.would_with(&job.launch, &job.options);
+            let job = job.submission();
+            let found = rehearsal.predict(&job);
             let found = found.map_err(|refusal| in_batch(rejections::refusal(refusal), place))?;
             let view = why::of_dry_run(rehearsal.pool(), &job, &found, (at, &calendar));
-            rehearsal.launch_with(&job.launch, &job.options);
+            rehearsal.submit(&job);
             Ok(view)
         });
-        Ok(json(
-            StatusCode::OK,
-            &ExtendedDryRunAnswer::from_iter(results),
-        ))
+        Ok(json(StatusCode::OK, &DryRunResponse::from_iter(results)))
     }
 }
 
-/// The format that the real launch would need.
+/// The oldest format that can express the launch.
 fn format_of(job: &NewJob) -> u32 {
-    Launcher::default().command(job.clone()).format()
+    let command = job.clone().into_command(&[]);
+    command.for_format(FORMAT_FIRST).format()
 }

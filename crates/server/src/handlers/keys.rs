@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, Secret};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
 use fermata_pool::access::BOOTSTRAP;
@@ -41,7 +41,7 @@ pub(crate) async fn create(
         .is_some_and(|it| it.bootstrap_hash == hash);
     if is_bootstrap || !Secret::is_well_formed(secret.expose()) {
         let detail = "invalid secret: expected fermata_ and 64 new random lowercase hex digits";
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail)
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail)
             .with_field("secret")
             .into());
     }
@@ -87,7 +87,7 @@ pub(crate) async fn revoke(
 ) -> Result<Response, ApiError> {
     if &*key == BOOTSTRAP {
         let detail = "the bootstrap key cannot be revoked; restart the nodes with a new one";
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail)
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail)
             .with_field("id")
             .into());
     }
@@ -131,6 +131,6 @@ pub(crate) fn no_store(mut response: Response) -> Response {
     response
 }
 
-fn unknown(id: &str) -> Problem {
-    Problem::new(ErrorCode::NotFound, format!("API key \"{id}\" not found"))
+fn unknown(id: &str) -> ProblemDetails {
+    ProblemDetails::new(ErrorCode::NotFound, format!("API key \"{id}\" not found"))
 }

@@ -3,44 +3,19 @@
 use std::sync::Arc;
 
 use fermata_api::auth::Denial;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::command::{Command, Executor, Holder};
-use fermata_pool::format::API_KEYS;
 use fermata_pool::job::State;
 use fermata_pool::outcome::Refusal;
-use fermata_pool::trace::TraceContext;
 
-use crate::convert::quotas::NewJob;
 use crate::convert::rejections::{self, unknown_job};
+use crate::convert::submission::NewJob;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
-
-/// What a launch records about its sender.
-#[derive(Default)]
-pub(crate) struct Launcher {
-    pub(crate) key: Option<Arc<str>>,
-    pub(crate) trace: Option<TraceContext>,
-}
-
-impl Launcher {
-    /// Returns the oldest command that can express the launch.
-    pub(crate) fn command(&self, NewJob { launch, options }: NewJob) -> Command {
-        match (self.key.clone(), self.trace) {
-            (key, trace) if !options.is_default() => Command::LaunchWithOptions {
-                launch,
-                options: Box::new(options),
-                key,
-                trace,
-            },
-            (None, None) => Command::Launch(launch),
-            (key, trace) => Command::LaunchWith { launch, key, trace },
-        }
-    }
-}
 
 /// What a request does to a server.
 #[derive(Clone, Copy)]
@@ -54,8 +29,8 @@ impl AppState {
     /// The id of the sender's key, unless the format cannot store owners.
     pub(crate) fn owning_key(&self, principal: &Principal) -> Option<Arc<str>> {
         let key = principal.key.as_ref()?;
-        let is_stored =
-            principal.replicated_key().is_some() || self.replica.read(Pool::format) >= API_KEYS;
+        let is_stored = principal.replicated_key().is_some()
+            || self.replica.read(Pool::features).has_api_keys();
         is_stored.then(|| Arc::clone(&key.id))
     }
 
@@ -83,7 +58,7 @@ impl AppState {
         job: &NewJob,
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
-            pool.authorize_launches(key, &[(0, &job.launch, &job.options)])
+            pool.authorize_submissions(key, &[(0, job.submission())])
                 .map_err(|(_, fault)| ApiError::forbidden_field(key, fault))
         };
         self.authorize(principal, deadline, check).await
@@ -94,17 +69,18 @@ impl AppState {
         &self,
         principal: &Principal,
         deadline: Deadline,
-        items: &[Result<NewJob, Problem>],
+        items: &[Result<NewJob, ProblemDetails>],
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
             let items = items.iter().enumerate();
             let valid: Vec<_> = items
                 .filter_map(|(at, it)| Some((at, it.as_ref().ok()?)))
-                .map(|(at, job)| (at, &*job.launch, &job.options))
+                .map(|(at, job)| (at, job.submission()))
                 .collect();
-            pool.authorize_launches(key, &valid).map_err(|(at, fault)| {
-                ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))
-            })
+            pool.authorize_submissions(key, &valid)
+                .map_err(|(at, fault)| {
+                    ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))
+                })
         };
         self.authorize(principal, deadline, check).await
     }
@@ -200,7 +176,7 @@ impl AppState {
             let is_superseded = pool
                 .server(server)
                 .is_some_and(|it| it.superseded.contains(&worker.incarnation));
-            pool.format() >= API_KEYS
+            pool.features().has_api_keys()
                 && !is_superseded
                 && pool.server_owner(server) != Some(&key.owner)
         });

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use fermata_api::bounds::PAGE_ITEMS_DEFAULT;
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_pool::Pool;
 
@@ -15,12 +15,12 @@ pub(crate) fn items_max(limit: Option<u32>) -> usize {
 }
 
 /// Parses a numeric cursor.
-pub(crate) fn after<T: FromStr>(given: Option<&str>) -> Result<Option<T>, Problem> {
+pub(crate) fn after<T: FromStr>(given: Option<&str>) -> Result<Option<T>, ProblemDetails> {
     let number = given.map(str::parse).transpose();
     number.map_err(|_| {
         let given = excerpt(given.unwrap_or_default());
         let detail = format!("invalid after: got \"{given}\", expected the previous page's cursor");
-        Problem::new(ErrorCode::InvalidRequest, detail).with_field("after")
+        ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("after")
     })
 }
 

@@ -3,9 +3,8 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::extended::{ExtendedPool, ExtendedWindow};
-use fermata_api::pools::{Override, OverrideView};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::pools::{self, Override, OverrideView, Window};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::quotas::TenantView;
 use fermata_api::routes;
@@ -37,7 +36,7 @@ pub(crate) async fn get(
     Ok(json(StatusCode::OK, &view))
 }
 
-fn unknown_pool(app: &AppState, id: &str) -> Problem {
+fn unknown_pool(app: &AppState, id: &str) -> ProblemDetails {
     let detail = if is_bucket_name(id) {
         let window = routes::path(routes::WINDOW, id);
         format!("\"{id}\" is a rate bucket, not a pool; use GET {window}")
@@ -48,7 +47,7 @@ fn unknown_pool(app: &AppState, id: &str) -> Problem {
     } else {
         format!("pool \"{id}\" not found; a pool exists while it has jobs, a window or an override")
     };
-    Problem::new(ErrorCode::UnknownPool, detail)
+    ProblemDetails::new(ErrorCode::UnknownPool, detail)
 }
 
 fn pool_of_event(app: &AppState, event: &str) -> Option<String> {
@@ -67,7 +66,7 @@ pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQu
             .map(|view| rates::pool(pool, &view, (at, &calendar)))
             .collect()
     };
-    let page = app.page(&query, pools, |pool: &ExtendedPool| pool.id.clone());
+    let page = app.page(&query, pools, |pool: &pools::Pool| pool.id.clone());
     json(StatusCode::OK, &page)
 }
 
@@ -103,7 +102,7 @@ pub(crate) async fn list_windows(
             .map(|view| rates::window(pool, &view, (at, &calendar)))
             .collect()
     };
-    let page = app.page(&query, windows, |window: &ExtendedWindow| window.id.clone());
+    let page = app.page(&query, windows, |window: &Window| window.id.clone());
     json(StatusCode::OK, &page)
 }
 
@@ -119,7 +118,7 @@ pub(crate) async fn get_window(
     });
     let view = view.ok_or_else(|| {
         let detail = format!("window \"{id}\" not found; the next job start opens one");
-        Problem::new(ErrorCode::UnknownWindow, detail)
+        ProblemDetails::new(ErrorCode::UnknownWindow, detail)
     })?;
     Ok(json(StatusCode::OK, &view))
 }
@@ -161,7 +160,7 @@ pub(crate) async fn put_override(
             ..body
         },
     };
-    let command = from_api::put_override(body, scope, app.replica.read(Pool::format))?;
+    let command = from_api::put_override(body, scope, app.replica.read(Pool::features))?;
     app.propose_by(actor, deadline, command).await?;
     Ok(json(StatusCode::OK, &answer))
 }
@@ -177,7 +176,7 @@ pub(crate) async fn get_override(
     });
     let view = view.ok_or_else(|| {
         let detail = format!("override \"{id}\" not found");
-        Problem::new(ErrorCode::UnknownOverride, detail)
+        ProblemDetails::new(ErrorCode::UnknownOverride, detail)
     })?;
     Ok(json(StatusCode::OK, &view))
 }

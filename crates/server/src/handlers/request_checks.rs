@@ -2,8 +2,7 @@
 
 use fermata_api::bounds::PARAMS_BYTES_MAX;
 use fermata_api::params::Params;
-use fermata_api::problem::Problem;
-use fermata_pool::format::FORMAT_FIRST;
+use fermata_api::problem::ProblemDetails;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::Refusal;
 use http::HeaderMap;
@@ -29,7 +28,7 @@ impl AppState {
         resource: Resource<'_>,
         headers: &HeaderMap,
         body: Option<u64>,
-    ) -> Result<ExpectedRevision, Problem> {
+    ) -> Result<ExpectedRevision, ProblemDetails> {
         let current = self.replica.read(|pool| match resource {
             Resource::Event(id) => pool.event(id).map(|it| it.revision),
             Resource::Category(id) => pool.category(id).map(|it| it.revision),
@@ -40,7 +39,7 @@ impl AppState {
     }
 
     /// Rejects params that no setting allows, naming the limit in force. The pool checks the rest.
-    pub(crate) fn check_params(&self, params: Option<&Params>) -> Result<(), Problem> {
+    pub(crate) fn check_params(&self, params: Option<&Params>) -> Result<(), ProblemDetails> {
         let bytes = params.map_or(0, |it| it.as_json().len());
         if bytes <= PARAMS_BYTES_MAX {
             return Ok(());
@@ -66,7 +65,8 @@ impl AppState {
             .map(|it| job_id::choose(None, Some(&key), it))
             .collect();
         let keeps_quotes = self.replica.read(|pool| {
-            pool.format() == FORMAT_FIRST || ids.iter().any(|id| pool.job(id).is_some())
+            pool.features().may_include_first_release()
+                || ids.iter().any(|id| pool.job(id).is_some())
         });
         if keeps_quotes { key } else { bare }
     }

@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::servers::{LeaveRequest, ServerBody, ServerView};
 use fermata_pool::Pool;
@@ -143,6 +143,6 @@ fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
     Ok(with_etag(&view, Some(view.revision)))
 }
 
-pub(crate) fn unknown(id: &str) -> Problem {
+pub(crate) fn unknown(id: &str) -> ProblemDetails {
     rejections::refusal(Refusal::UnknownServer { server: id.into() })
 }

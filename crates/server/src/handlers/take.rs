@@ -6,7 +6,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::quotas::{TakeRequest, TakeView};
 use fermata_pool::command::Command;
@@ -82,7 +82,8 @@ impl AppState {
         let contended = format!("{id} is in use by waiting jobs or other takes");
         let rate = self.bucket_rate(id, take);
         let cause = rate.shortfall(take.cost).unwrap_or(contended);
-        let mut problem = Problem::new(ErrorCode::RateLimited, format!("take denied; {cause}"));
+        let mut problem =
+            ProblemDetails::new(ErrorCode::RateLimited, format!("take denied; {cause}"));
         problem.retry_after_ms = wait_ms;
         let mut response = response::problem(&problem);
         rate.write(response.headers_mut());

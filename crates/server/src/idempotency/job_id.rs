@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_from_keys_stay_what_they_were() {
+    fn ids_derived_from_keys_are_frozen() {
         // Frozen: a different id would turn a retry into a second job.
         let cases = [
             ("order 7", 0, "key-0fc89f8ae19394b48debd6353bb9ad33"),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn an_own_id_wins_and_each_job_has_its_own() {
+    fn explicit_id_wins_and_generated_ids_are_unique() {
         assert_eq!(choose(Some("own".into()), Some("key"), 1), "own");
         let ids: std::collections::BTreeSet<String> = [
             choose(None, Some("k"), 0),

@@ -5,10 +5,9 @@
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::extended::ExtendedLaunches;
 use fermata_api::headers::IDEMPOTENCY_KEY;
+use fermata_api::jobs::LaunchBody;
 use fermata_pool::Pool;
-use fermata_pool::format::FORMAT_FIRST;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
 use http_body_util::{BodyExt, Collected};
@@ -33,7 +32,7 @@ pub(crate) async fn assign(app: &AppState, request: Request, next: impl Continua
     let seed = IdSeed::generate();
     seed.write(&mut parts.headers);
     // A leader from the first release ignores the seed.
-    let seed = (app.replica.read(Pool::format) > FORMAT_FIRST).then_some(seed);
+    let seed = (!app.replica.read(Pool::features).may_include_first_release()).then_some(seed);
     let response = next
         .run(Request::from_parts(parts, launches.clone().into()))
         .await;
@@ -55,14 +54,11 @@ fn with_ids(problem: &[u8], launches: &[u8], seed: Option<IdSeed>) -> Option<Str
     if problem["code"] != "unknown_outcome" {
         return None;
     }
-    let (is_batch, given) = match ExtendedLaunches::decode(launches).ok()? {
-        ExtendedLaunches::One(request) => (false, vec![request.base.id]),
-        ExtendedLaunches::Batch(items) => (
+    let (is_batch, given) = match LaunchBody::decode(launches).ok()? {
+        LaunchBody::One(request) => (false, vec![request.id]),
+        LaunchBody::Batch(items) => (
             true,
-            items
-                .into_iter()
-                .map(|it| it.request.ok()?.base.id)
-                .collect(),
+            items.into_iter().map(|it| it.request.ok()?.id).collect(),
         ),
     };
     if given.iter().all(Option::is_some) {

@@ -9,7 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::BODY_BYTES_MAX;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http_body_util::BodyExt;
@@ -54,7 +54,7 @@ async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<
         .await
         .map_err(|_| {
             let detail = format!("the request body did not arrive within {BODY_TIMEOUT_MS} ms");
-            Problem::new(ErrorCode::InvalidRequest, detail)
+            ProblemDetails::new(ErrorCode::InvalidRequest, detail)
         })??;
     parts.extensions.insert(deadline);
     parts.extensions.insert(slot);

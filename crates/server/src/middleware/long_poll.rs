@@ -16,10 +16,9 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::extended::{ExtendedBatchAnswer, ExtendedJob};
 use fermata_api::headers::APPLIED_INDEX;
-use fermata_api::jobs::{JobQuery, LaunchQuery, Wait};
-use fermata_api::problem::Problem;
+use fermata_api::jobs::{BatchResponse, Job, JobQuery, LaunchQuery, Wait};
+use fermata_api::problem::ProblemDetails;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
@@ -47,11 +46,11 @@ struct JobWait {
 /// The result of a wait, with the last known state of the job.
 enum WaitOutcome {
     /// The job reached the requested state.
-    Reached(ExtendedJob),
+    Reached(Job),
     /// The wait ended first.
-    TimedOut(ExtendedJob),
+    TimedOut(Job),
     /// The job ended and is no longer retained.
-    Expired(ExtendedJob),
+    Expired(Job),
 }
 
 /// Delays the response to a launch or job read until the job reaches the requested state.
@@ -105,7 +104,7 @@ pub(crate) async fn long_poll(
 }
 
 /// Parses the requested wait and limits the request's deadline to it.
-fn requested_wait(request: &mut Request) -> Result<Option<JobWait>, Problem> {
+fn requested_wait(request: &mut Request) -> Result<Option<JobWait>, ProblemDetails> {
     let (wait, timeout_s) = if request.method() == Method::GET {
         let query: JobQuery = extract::query(request.uri())?;
         (query.wait, query.timeout_s)
@@ -137,7 +136,7 @@ impl AppState {
         headers: &HeaderMap,
         body: &Bytes,
     ) -> Response {
-        let view: ExtendedJob = match parse_response(body) {
+        let view: Job = match parse_response(body) {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
@@ -151,7 +150,7 @@ impl AppState {
     }
 
     async fn wait_after_get(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
-        let view: ExtendedJob = match parse_response(body) {
+        let view: Job = match parse_response(body) {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
@@ -163,7 +162,7 @@ impl AppState {
     }
 
     async fn wait_after_batch(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
-        let mut batch: ExtendedBatchAnswer = match parse_response(body) {
+        let mut batch: BatchResponse = match parse_response(body) {
             Ok(batch) => batch,
             Err(error) => return error.into_response(),
         };
@@ -184,7 +183,7 @@ impl AppState {
     }
 
     /// Waits until the job reaches the requested state or the wait ends.
-    async fn watch(&self, hold: JobWait, headers: &HeaderMap, known: ExtendedJob) -> WaitOutcome {
+    async fn watch(&self, hold: JobWait, headers: &HeaderMap, known: Job) -> WaitOutcome {
         if known.state.has_come(hold.wait) {
             return WaitOutcome::Reached(known);
         }

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::routes;
 use fermata_api::trace::TRACEPARENT;
 use fermata_pool::trace::TraceContext;
 use http::{HeaderMap, HeaderValue, Method};
@@ -18,7 +17,7 @@ use tracing::field::Empty;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::middleware::Continuation;
-use crate::middleware::auth::policy;
+use crate::middleware::auth::policy::Policy;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deferred::Deferred;
 use crate::state::AppState;
@@ -29,18 +28,17 @@ pub const REQUEST_SPANS_TARGET: &str = "fermata::request";
 
 const API_PREFIX: &str = "/v1/";
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "DELETE", "HEAD"];
-/// Long polls that clients repeat even when idle. They get no spans.
-const BACKGROUND_ROUTES: [&str; 2] = [routes::SERVER_POLL, routes::LEADER];
 
 pub(crate) async fn observe(
     app: &AppState,
+    policy: &Policy,
     mut request: Request,
     next: impl Continuation,
 ) -> Response {
     if !request.uri().path().starts_with(API_PREFIX) {
         return next.run(request).await;
     }
-    let observation = Observation::start(app.clone(), &mut request);
+    let observation = Observation::start(app.clone(), policy, &mut request);
     let response = next.run(request).await;
     if response.extensions().get::<Deferred>().is_none() {
         return observation.finish(response);
@@ -59,11 +57,12 @@ struct Observation {
 }
 
 impl Observation {
-    fn start(app: AppState, request: &mut Request) -> Self {
+    fn start(app: AppState, policy: &Policy, request: &mut Request) -> Self {
         let method = method_label(request.method());
-        let route = policy::template(request.uri().path()).unwrap_or("unmatched");
+        let rule = policy.rule_for_path(request.uri().path());
+        let route = rule.map_or("unmatched", |rule| rule.path);
         let is_forwarded = request.extensions().get::<Forwarded>().is_some();
-        let is_background = BACKGROUND_ROUTES.contains(&route);
+        let is_background = rule.is_some_and(|rule| rule.is_background);
         let query = request.uri().query().unwrap_or_default();
         let waits = form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name == "wait");
         let span = if is_background {

@@ -2,17 +2,12 @@
 
 use fermata_api::auth::Denial;
 use fermata_api::bounds;
-use fermata_api::extended::{
-    ExtendedCompletedRequest, ExtendedCompletion, ExtendedEvent, ExtendedGate, ExtendedJob,
-    ExtendedLaunch, ExtendedOffer, ExtendedPool, ExtendedWhy, ExtendedWindow,
-};
-use fermata_api::quotas::Throttled;
 use serde_json::{Map, Value, json};
+use utoipa::ToSchema;
 use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
 /// Registers a schema and returns a reference to it.
-pub(super) type Source = fn(&mut Schemas) -> Value;
+pub(crate) type Source = fn(&mut Schemas) -> Value;
 
 /// Each limit's schema, `type` and required fields. Responses have more fields than requests need.
 const LIMITS: [(&str, &str, &[&str]); 5] = [
@@ -57,22 +52,6 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ),
 ];
 
-type Derived = fn() -> RefOr<Schema>;
-
-/// Released schemas and the types that extend them. The document keeps the released names, so that
-/// generated clients keep theirs.
-const EXTENSIONS: [(&str, Derived); 9] = [
-    ("CompletedRequest", ExtendedCompletedRequest::schema),
-    ("Completion", ExtendedCompletion::schema),
-    ("Event", ExtendedEvent::schema),
-    ("JobView", ExtendedJob::schema),
-    ("LaunchRequest", ExtendedLaunch::schema),
-    ("Offer", ExtendedOffer::schema),
-    ("PoolView", ExtendedPool::schema),
-    ("WhyView", ExtendedWhy::schema),
-    ("WindowView", ExtendedWindow::schema),
-];
-
 /// Requests with a `cost`, and its minimum.
 const COSTS: [(&str, u64); 3] = [
     ("LaunchRequest", 1),
@@ -81,19 +60,19 @@ const COSTS: [(&str, u64); 3] = [
 ];
 
 #[derive(Default)]
-pub(super) struct Schemas(Map<String, Value>);
+pub(crate) struct Schemas(Map<String, Value>);
 
 pub(super) fn reference(kind: &str, name: &str) -> Value {
     json!({"$ref": format!("#/components/{kind}/{name}")})
 }
 
-pub(super) fn of<T: ToSchema>(schemas: &mut Schemas) -> Value {
+pub(crate) fn of<T: ToSchema>(schemas: &mut Schemas) -> Value {
     let schema = inline::<T>(schemas);
     schemas.add(&T::name(), schema)
 }
 
 /// Returns the schema itself, and registers only those that it refers to.
-pub(super) fn inline<T: ToSchema>(schemas: &mut Schemas) -> Value {
+pub(crate) fn inline<T: ToSchema>(schemas: &mut Schemas) -> Value {
     let mut nested = Vec::new();
     T::schemas(&mut nested);
     for (name, schema) in nested {
@@ -102,13 +81,13 @@ pub(super) fn inline<T: ToSchema>(schemas: &mut Schemas) -> Value {
     to_json(&T::schema())
 }
 
-pub(super) fn page<T: ToSchema>(schemas: &mut Schemas) -> Value {
+pub(crate) fn page<T: ToSchema>(schemas: &mut Schemas) -> Value {
     let item = of::<T>(schemas);
     schemas.add_page(&T::name(), &item)
 }
 
 /// One object with the fields of both types.
-pub(super) fn merged<A: ToSchema, B: ToSchema>(schemas: &mut Schemas) -> Value {
+pub(crate) fn merged<A: ToSchema, B: ToSchema>(schemas: &mut Schemas) -> Value {
     json!({"allOf": [of::<A>(schemas), of::<B>(schemas)]})
 }
 
@@ -133,18 +112,13 @@ impl Schemas {
 
     pub(super) fn finish(mut self) -> Value {
         let denial = of::<Denial>(&mut self);
-        of::<Throttled>(&mut self);
         let gates = self.0.remove("GateKind").unwrap_or_default();
         let mut all = Value::Object(self.0);
         // Client generators cannot merge an object with a union, so merge it with each variant.
-        let mut common = all["GateView"]["allOf"][1].take();
-        add_fields(&mut common, &to_json(&ExtendedGate::schema())["allOf"][1]);
+        let common = all["GateView"]["allOf"][1].take();
         let gates = gates["oneOf"].as_array().into_iter().flatten();
         let gates = Vec::from_iter(gates.map(|gate| json!({"allOf": [gate, common]})));
         all["GateView"] = json!({"oneOf": gates});
-        for (name, extended) in EXTENSIONS {
-            add_fields(&mut all[name], &to_json(&extended()));
-        }
         for (name, minimum) in COSTS {
             let cost = &mut all[name]["properties"]["cost"];
             cost["maxProperties"] = json!(bounds::COSTS_MAX);
@@ -186,15 +160,6 @@ impl Schemas {
         problem["properties"]["job_ids"] = json!({"type": "array", "items": {"type": "string"}});
         problem["required"] = json!(["type", "title", "status", "code", "detail"]);
         all
-    }
-}
-
-/// Copies the added fields of an extended type, all of which are optional.
-fn add_fields(base: &mut Value, extended: &Value) {
-    for (name, field) in extended["properties"].as_object().into_iter().flatten() {
-        if name != "base" && base["properties"].get(name).is_none() {
-            base["properties"][name] = field.clone();
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers::TIMEOUT_MS;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::{Extensions, HeaderMap};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ pub(crate) struct Deadline {
 }
 
 impl Deadline {
-    pub(crate) fn of(headers: &HeaderMap, now: Instant) -> Result<Self, Problem> {
+    pub(crate) fn of(headers: &HeaderMap, now: Instant) -> Result<Self, ProblemDetails> {
         let Some(given) = headers.get(TIMEOUT_MS) else {
             return Ok(Self {
                 at: now + Duration::from_millis(DEADLINE_MS_DEFAULT),
@@ -40,7 +40,7 @@ impl Deadline {
                 "invalid {TIMEOUT_MS}: got {given}, expected milliseconds as an integer \
                 from 0"
             );
-            Problem::new(ErrorCode::InvalidRequest, detail).with_field(TIMEOUT_MS)
+            ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(TIMEOUT_MS)
         })?;
         let time_ms = given_ms.min(DEADLINE_MS_MAX);
         let margin_ms = (time_ms / 20).min(RESPONSE_MARGIN_MS_MAX);
@@ -51,8 +51,8 @@ impl Deadline {
     }
 
     /// The deadline that load shedding attached.
-    pub(crate) fn of_request(extensions: &Extensions) -> Result<Self, Problem> {
-        let missing = || Problem::new(ErrorCode::Internal, "the request has no deadline");
+    pub(crate) fn of_request(extensions: &Extensions) -> Result<Self, ProblemDetails> {
+        let missing = || ProblemDetails::new(ErrorCode::Internal, "the request has no deadline");
         extensions.get().copied().ok_or_else(missing)
     }
 

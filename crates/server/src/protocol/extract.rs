@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
-use fermata_api::decode::{decode, fault};
+use fermata_api::decode::{field_error, parse};
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
@@ -68,7 +68,7 @@ async fn segment<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<String,
         .await
         .map_err(|rejection| {
             let detail = format!("invalid id in the path: {}", rejection.body_text());
-            Problem::new(ErrorCode::InvalidRequest, detail).with_field("id")
+            ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id")
         })?;
     Ok(segment)
 }
@@ -86,7 +86,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         let body = body(request).await?;
-        Ok(decode(&body).map(Self)?)
+        Ok(parse(&body).map(Self)?)
     }
 }
 
@@ -100,7 +100,7 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJ
             return Ok(Self(T::default()));
         }
         said?;
-        Ok(decode(&bytes).map(Self)?)
+        Ok(parse(&bytes).map(Self)?)
     }
 }
 
@@ -113,7 +113,8 @@ pub(crate) async fn body(request: Request) -> Result<Bytes, ApiError> {
 /// Load shedding has already buffered the body and limited its size.
 async fn bytes(request: Request) -> Result<Bytes, ApiError> {
     let body = request.into_body().collect().await;
-    let body = body.map_err(|error| Problem::new(ErrorCode::InvalidRequest, error.to_string()))?;
+    let body =
+        body.map_err(|error| ProblemDetails::new(ErrorCode::InvalidRequest, error.to_string()))?;
     Ok(body.to_bytes())
 }
 
@@ -122,7 +123,7 @@ pub(crate) fn header_text(value: &HeaderValue) -> Cow<'_, str> {
     String::from_utf8_lossy(value.as_bytes())
 }
 
-fn is_json(given: &HeaderMap) -> Result<(), Problem> {
+fn is_json(given: &HeaderMap) -> Result<(), ProblemDetails> {
     let given = given.get(CONTENT_TYPE);
     let given = given.map_or(Cow::Borrowed("none"), header_text);
     // Ignore parameters such as the charset: JSON is always UTF-8.
@@ -135,18 +136,18 @@ fn is_json(given: &HeaderMap) -> Result<(), Problem> {
         excerpt(&given),
         headers::JSON
     );
-    let problem = Problem::new(ErrorCode::UnsupportedMediaType, detail);
+    let problem = ProblemDetails::new(ErrorCode::UnsupportedMediaType, detail);
     Err(problem.with_field(CONTENT_TYPE.as_str()))
 }
 
-pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, ProblemDetails> {
     let text = uri.query().unwrap_or("");
     is_utf8(text)?;
     let pairs = form_urlencoded::parse(text.as_bytes());
     let deserializer = serde_urlencoded::Deserializer::new(pairs);
     serde_path_to_error::deserialize(deserializer).map_err(|error| {
         let path = error.path().to_string();
-        let mut problem = fault(&path, error.into_inner().to_string());
+        let mut problem = field_error(&path, error.into_inner().to_string());
         let given = form_urlencoded::parse(text.as_bytes()).find(|(name, _)| *name == path);
         let given = given.map_or_else(String::new, |(name, value)| {
             format!("{} is \"{}\": ", excerpt(&name), excerpt(&value))
@@ -157,14 +158,14 @@ pub(crate) fn query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
 }
 
 /// Rejects values that are not UTF-8, which the parser would silently alter.
-fn is_utf8(query: &str) -> Result<(), Problem> {
+fn is_utf8(query: &str) -> Result<(), ProblemDetails> {
     for pair in query.split('&') {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if percent_decode_str(value).decode_utf8().is_err() {
             let name = excerpt(&percent_decode_str(name).decode_utf8_lossy());
             let value = excerpt(value);
             let detail = format!("invalid query: {name} is {value}, expected UTF-8");
-            return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(name));
+            return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(name));
         }
     }
     Ok(())
@@ -206,7 +207,7 @@ pub(crate) fn expected(
     headers: &HeaderMap,
     body: Option<u64>,
     current: Option<u64>,
-) -> Result<ExpectedRevision, Problem> {
+) -> Result<ExpectedRevision, ProblemDetails> {
     let says = |revision, field| ExpectedRevision { revision, field };
     if let Some(given) = headers.get(headers::IF_NONE_MATCH) {
         if given == "*" && !headers.contains_key(headers::IF_MATCH) && body.is_none() {
@@ -215,7 +216,7 @@ pub(crate) fn expected(
         let given = excerpt(&header_text(given));
         let detail =
             format!("invalid If-None-Match: got {given}, expected * and no other revision");
-        let problem = Problem::new(ErrorCode::InvalidRequest, detail);
+        let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
         return Err(problem.with_field(headers::IF_NONE_MATCH));
     }
     let lines = headers.get_all(headers::IF_MATCH).iter();
@@ -239,24 +240,26 @@ pub(crate) fn expected(
             "invalid If-Match: got {}, expected a quoted revision such as \"3\", a list or *",
             excerpt(&given)
         );
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field(headers::IF_MATCH));
+        return Err(
+            ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(headers::IF_MATCH)
+        );
     };
     match body {
         Some(other) if other != revision => {
             let detail = format!("If-Match has revision {revision}, but the body has {other}");
-            Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field("revision"))
+            Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("revision"))
         }
         _ => Ok(says(Some(revision), headers::IF_MATCH)),
     }
 }
 
 /// The idempotency key of a launch, if it has one.
-pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, ProblemDetails> {
     let Some(given) = headers.get(headers::IDEMPOTENCY_KEY) else {
         return Ok(None);
     };
     let text = std::str::from_utf8(given.as_bytes()).map_err(|_| {
-        Problem::new(
+        ProblemDetails::new(
             ErrorCode::InvalidRequest,
             "the idempotency key is not valid UTF-8",
         )
@@ -289,7 +292,7 @@ impl<S: Send + Sync> FromRequestParts<S> for PathNode {
         let node = segment.parse().map_err(|_| {
             let given = excerpt(&segment);
             let detail = format!("invalid id: got \"{given}\", expected a numeric node id");
-            Problem::new(ErrorCode::InvalidRequest, detail).with_field("id")
+            ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id")
         })?;
         Ok(Self(node))
     }

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use axum::extract::FromRequestParts;
 use fermata_api::auth::Denial;
-use fermata_api::extended::ExtendedEvent;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::events::EventDefinition;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
@@ -90,7 +90,7 @@ impl Principal {
     }
 
     /// Hides a start action's query and header values from everyone but admins.
-    pub(crate) fn redact(&self, mut event: ExtendedEvent) -> ExtendedEvent {
+    pub(crate) fn redact(&self, mut event: EventDefinition) -> EventDefinition {
         if let Some(action) = event.on_start.as_mut().filter(|_| !self.is_admin()) {
             if let Some((base, _)) = action.url.split_once('?') {
                 action.url = format!("{base}?{REDACTED}");
@@ -130,7 +130,7 @@ impl<S: Sync> FromRequestParts<S> for Principal {
 
 impl ApiError {
     pub(crate) fn denied(denial: Denial, detail: impl Into<String>) -> Self {
-        let mut error = Self::from(Problem::new(ErrorCode::InvalidRequest, detail));
+        let mut error = Self::from(ProblemDetails::new(ErrorCode::InvalidRequest, detail));
         error.denial = Some(denial);
         error
     }

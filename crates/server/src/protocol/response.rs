@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::Denial;
 use fermata_api::headers;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_replica::{HeardError, MembershipError, ProposeError};
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
@@ -18,7 +18,7 @@ pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
 /// A failed request.
 #[derive(Debug)]
 pub(crate) struct ApiError {
-    pub(crate) problem: Box<Problem>,
+    pub(crate) problem: Box<ProblemDetails>,
     /// The request had no effect because this node is not the leader, so it is safe to retry.
     pub(crate) is_no_leader: bool,
     /// Makes the response a 401 or 403.
@@ -32,7 +32,7 @@ pub(crate) struct NoLeader;
 impl ApiError {
     /// There is no leader, and the request had no effect.
     pub(crate) fn no_leader(detail: &str) -> Self {
-        let mut error = Self::from(Problem::new(ErrorCode::NoLeader, detail));
+        let mut error = Self::from(ProblemDetails::new(ErrorCode::NoLeader, detail));
         error.is_no_leader = true;
         error
     }
@@ -46,16 +46,16 @@ impl ApiError {
     pub(crate) fn unknown() -> Self {
         let detail = "the request timed out or the leader changed; it may have been applied or \
                       may still be, and retrying with the same id is safe";
-        Problem::new(ErrorCode::UnknownOutcome, detail).into()
+        ProblemDetails::new(ErrorCode::UnknownOutcome, detail).into()
     }
 
     pub(crate) fn overloaded(detail: &str) -> Self {
-        Problem::new(ErrorCode::Overloaded, detail).into()
+        ProblemDetails::new(ErrorCode::Overloaded, detail).into()
     }
 }
 
-impl From<Problem> for ApiError {
-    fn from(mut problem: Problem) -> Self {
+impl From<ProblemDetails> for ApiError {
+    fn from(mut problem: ProblemDetails) -> Self {
         let is_transient = matches!(
             problem.code,
             ErrorCode::NoLeader
@@ -83,7 +83,7 @@ impl From<ProposeError> for ApiError {
             ProposeError::Unknown => Self::unknown(),
             ProposeError::Overloaded => Self::overloaded("the proposal queue is full"),
             ProposeError::TooLarge { .. } => {
-                Problem::new(ErrorCode::BodyTooLarge, error.to_string()).into()
+                ProblemDetails::new(ErrorCode::BodyTooLarge, error.to_string()).into()
             }
         }
     }
@@ -94,7 +94,9 @@ impl From<HeardError> for ApiError {
         match error {
             HeardError::Propose(error) => error.into(),
             HeardError::Refused(refusal) => rejections::refusal(refusal).into(),
-            HeardError::Gone => Problem::new(ErrorCode::UnknownOutcome, error.to_string()).into(),
+            HeardError::Gone => {
+                ProblemDetails::new(ErrorCode::UnknownOutcome, error.to_string()).into()
+            }
         }
     }
 }
@@ -104,16 +106,20 @@ impl From<MembershipError> for ApiError {
         let detail = error.to_string();
         match error {
             MembershipError::NotLeader { .. } => Self::no_leader(&detail),
-            MembershipError::Unknown => Problem::new(ErrorCode::UnknownOutcome, detail).into(),
+            MembershipError::Unknown => {
+                ProblemDetails::new(ErrorCode::UnknownOutcome, detail).into()
+            }
             MembershipError::UnderWay
             | MembershipError::NotCaughtUp { .. }
             | MembershipError::NoSuccessor
             | MembershipError::Needed { .. } => {
-                Problem::new(ErrorCode::MembershipConflict, detail).into()
+                ProblemDetails::new(ErrorCode::MembershipConflict, detail).into()
             }
-            MembershipError::Invalid(_) => Problem::new(ErrorCode::InvalidRequest, detail).into(),
+            MembershipError::Invalid(_) => {
+                ProblemDetails::new(ErrorCode::InvalidRequest, detail).into()
+            }
             MembershipError::UnknownMember { .. } => {
-                Problem::new(ErrorCode::UnknownMember, detail).into()
+                ProblemDetails::new(ErrorCode::UnknownMember, detail).into()
             }
         }
     }
@@ -133,7 +139,7 @@ impl IntoResponse for ApiError {
 }
 
 /// Builds a problem response. `Retry-After` is rounded up so that clients never retry too early.
-pub(crate) fn problem(problem: &Problem) -> Response {
+pub(crate) fn problem(problem: &ProblemDetails) -> Response {
     let status =
         StatusCode::from_u16(problem.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = serialize(status, headers::PROBLEM_JSON, problem);
@@ -145,7 +151,7 @@ pub(crate) fn problem(problem: &Problem) -> Response {
 }
 
 /// No released error code has status 401 or 403, so `reason` carries the precise cause.
-fn denied(denial: Denial, problem: &Problem) -> Response {
+fn denied(denial: Denial, problem: &ProblemDetails) -> Response {
     let (status, title) = match denial {
         Denial::Unauthenticated => (StatusCode::UNAUTHORIZED, "Authentication required"),
         _ => (StatusCode::FORBIDDEN, "Permission denied"),

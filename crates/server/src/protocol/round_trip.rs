@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::extract::{FromRequest, Request};
-use fermata_api::decode::decode;
+use fermata_api::decode::parse;
 use fermata_api::excerpt::excerpt;
 use fermata_api::pools::Override;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::ServerBody;
 use fermata_api::settings::MemoryBudget;
 use percent_encoding::percent_decode_str;
@@ -57,7 +57,7 @@ impl<T: Writable, S: Send + Sync> FromRequest<S> for PutBody<T> {
         let id = percent_decode_str(id).decode_utf8_lossy().into_owned();
         let body = extract::body(request).await?;
         let is_extra = |name: &str| T::READ_ONLY.contains(&name) || T::ENVELOPE == Some(name);
-        match decode(&body) {
+        match parse(&body) {
             Err(problem) if problem.field.as_deref().is_some_and(is_extra) => {
                 Ok(Self(from_response(&body, &id)?))
             }
@@ -66,14 +66,14 @@ impl<T: Writable, S: Send + Sync> FromRequest<S> for PutBody<T> {
     }
 }
 
-fn from_response<T: Writable>(body: &[u8], id: &str) -> Result<T, Problem> {
-    let mut fields: BTreeMap<String, &RawValue> = decode(body)?;
+fn from_response<T: Writable>(body: &[u8], id: &str) -> Result<T, ProblemDetails> {
+    let mut fields: BTreeMap<String, &RawValue> = parse(body)?;
     if let Some(given) = fields.get("id")
         && !serde_json::from_str::<String>(given.get()).is_ok_and(|given| given == id)
     {
         let (given, id) = (excerpt(given.get()), excerpt(id));
         let detail = format!("invalid id: got {given}, expected \"{id}\" as in the path, or no id");
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field("id"));
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id"));
     }
     fields.retain(|name, _| !T::READ_ONLY.contains(&name.as_str()));
     let nested = T::ENVELOPE.and_then(|name| fields.get_key_value(name));
@@ -84,7 +84,7 @@ fn from_response<T: Writable>(body: &[u8], id: &str) -> Result<T, Problem> {
             serde_json::to_string(&fields).unwrap_or_default(),
         ),
     };
-    decode(json.as_bytes()).map_err(|mut problem| {
+    parse(json.as_bytes()).map_err(|mut problem| {
         // The position refers to the rewritten text.
         if let Some(at) = problem.detail.rfind(" at line ") {
             problem.detail.truncate(at);

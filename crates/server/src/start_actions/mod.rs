@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fermata_api::servers::StartNotification;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, OnFailure, StartAction};
 use fermata_pool::job::State;
@@ -36,7 +37,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use self::sender::{Failure, Http, StartNotice, endpoint, send};
+use self::sender::{Failure, Http, endpoint, send};
 use crate::convert::to_api;
 use crate::state::AppState;
 use crate::state::start_actions::{Progress, Tracked};
@@ -55,14 +56,14 @@ struct UrlQueue {
 
 /// An action that is waiting for a permit.
 struct QueuedAction {
-    notice: StartNotice,
+    notice: StartNotification,
     action: Arc<StartAction>,
     /// The request timeout.
     time: Duration,
 }
 
 struct FinishedAction {
-    notice: StartNotice,
+    notice: StartNotification,
     action: Arc<StartAction>,
     result: Result<(), Failure>,
 }
@@ -218,10 +219,8 @@ impl Runner {
             params: None,
             ..*view
         };
-        let notice = StartNotice {
-            offer: to_api::offer(pool, &brief, attempt),
-            server: view.server.map(Into::into),
-        };
+        let offer = to_api::offer(pool, &brief, attempt);
+        let notice = StartNotification::new(offer, view.server.map(Into::into));
         let queue = self.queues.entry(endpoint(&action.url).into());
         queue
             .or_insert_with(UrlQueue::new)
@@ -314,7 +313,7 @@ impl Runner {
     }
 
     /// Ends the job in the background, so that other actions continue.
-    fn abort(&self, notice: &StartNotice, failure: &Failure) {
+    fn abort(&self, notice: &StartNotification, failure: &Failure) {
         let command = Command::StartActionFailed {
             job: notice.offer.job.as_str().into(),
             attempt: notice.offer.attempt,
@@ -330,7 +329,10 @@ impl Runner {
 }
 
 /// Returns the attempt's progress, unless the attempt has ended.
-fn current_attempt<'a>(tracked: &'a mut Tracked, notice: &StartNotice) -> Option<&'a mut Progress> {
+fn current_attempt<'a>(
+    tracked: &'a mut Tracked,
+    notice: &StartNotification,
+) -> Option<&'a mut Progress> {
     let progress = tracked.attempts.get_mut(&*notice.offer.job);
     progress.filter(|progress| progress.attempt == notice.offer.attempt)
 }

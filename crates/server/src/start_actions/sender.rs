@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
-use fermata_api::extended::ExtendedOffer;
 use fermata_api::headers;
+use fermata_api::servers::StartNotification;
 use fermata_pool::command::StartAction;
 use fermata_tls::{Connector, handshake_failure};
 use http::header::CONTENT_TYPE;
@@ -18,7 +18,6 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::config::{AllowedHosts, Options};
@@ -105,18 +104,9 @@ pub(super) fn endpoint(url: &str) -> &str {
     url.split('?').next().unwrap_or_default()
 }
 
-/// The JSON of [`fermata_api::servers::StartNotice`], with the offer's added fields.
-#[derive(Serialize)]
-pub(super) struct StartNotice {
-    #[serde(flatten)]
-    pub(super) offer: ExtendedOffer,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) server: Option<String>,
-}
-
 pub(super) async fn send(
     http: &Http,
-    notice: &StartNotice,
+    notice: &StartNotification,
     action: &StartAction,
     time: Duration,
 ) -> Result<(), Failure> {
@@ -155,7 +145,7 @@ async fn read(mut body: Incoming, excerpt: &mut Vec<u8>) {
 }
 
 /// Builds the request. The action was validated when it was stored, so an error here is a bug.
-fn request(notice: &StartNotice, action: &StartAction) -> Result<Request<Body>, String> {
+fn request(notice: &StartNotification, action: &StartAction) -> Result<Request<Body>, String> {
     let key = format!("{}/{}", notice.offer.job, notice.offer.attempt);
     let body = serde_json::to_vec(notice).map_err(|error| error.to_string())?;
     let mut request = Request::builder()

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use axum::body::{Body, Bytes};
 use axum::response::Response;
 use fermata_api::bounds::BODY_BYTES_MAX;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
@@ -109,7 +109,7 @@ impl Capacity {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| {
                 let detail = format!("cannot read the request body: {error}");
-                Problem::new(ErrorCode::InvalidRequest, detail)
+                ProblemDetails::new(ErrorCode::InvalidRequest, detail)
             })?;
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -190,9 +190,9 @@ impl RequestSlot {
     }
 }
 
-pub(crate) fn too_large() -> Problem {
+pub(crate) fn too_large() -> ProblemDetails {
     let detail = format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes");
-    Problem::new(ErrorCode::BodyTooLarge, detail)
+    ProblemDetails::new(ErrorCode::BodyTooLarge, detail)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Checks that the cluster's format supports a request.
 
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
+use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_FIRST;
 use fermata_replica::{FormatBlocker, NodeId};
 
@@ -9,6 +10,17 @@ use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 impl AppState {
+    /// Converts a command with attributes for a cluster whose format has none.
+    pub(super) fn for_cluster_format(&self, command: Command) -> Command {
+        match command {
+            Command::With { .. } | Command::By { .. } => {
+                command.for_format(self.replica.read(Pool::format))
+            }
+            // Most commands need no lock on the state.
+            _ => command,
+        }
+    }
+
     /// Fails unless the cluster has at least this format.
     pub(crate) async fn require_format(&self, format: u32) -> Result<(), ApiError> {
         if format <= FORMAT_FIRST {
@@ -41,7 +53,7 @@ impl AppState {
             "this request needs format {format}, but the cluster is on format {current}: {}",
             causes.join("; ")
         );
-        Problem::new(ErrorCode::MembershipConflict, detail).into()
+        ProblemDetails::new(ErrorCode::MembershipConflict, detail).into()
     }
 }
 

@@ -12,9 +12,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::extended::ExtendedJob;
 use fermata_api::headers::{AGE_MS, APPLIED_INDEX, CLUSTER, MEMBERS};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::jobs::Job;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::time::{Boundaries, Instant};
@@ -89,7 +89,7 @@ impl AppState {
     }
 
     /// Reads a job from the local replica.
-    pub(crate) fn job(&self, id: &str) -> Result<ExtendedJob, Problem> {
+    pub(crate) fn job(&self, id: &str) -> Result<Job, ProblemDetails> {
         let view = self.replica.read(|pool| {
             pool.job(id)
                 .map(|view| to_api::job(pool, &view, Detail::Full))
@@ -124,6 +124,7 @@ impl AppState {
         deadline: Deadline,
         command: Command,
     ) -> Result<Outcome, ApiError> {
+        let command = self.for_cluster_format(command);
         self.require_format(command.format()).await?;
         let proposal = self.metrics.time_commit(self.replica.propose(command));
         let proposal = timeout_at(deadline.at, proposal);
@@ -163,6 +164,8 @@ impl AppState {
         deadline: Deadline,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ApiError> {
+        let commands = commands.into_iter().map(|it| self.for_cluster_format(it));
+        let commands = Vec::from_iter(commands);
         let Some(format) = commands.iter().map(Command::format).max() else {
             return Ok(Vec::new());
         };
@@ -192,10 +195,10 @@ impl AppState {
             ErrorCode::UnknownJob => error.problem = Box::new(unknown_job(job)),
             ErrorCode::Final => {
                 error.problem.detail = format!("job \"{job}\" has ended");
-                error.problem.job = self.job(job).ok().map(|job| Box::new(job.base));
+                error.problem.job = self.job(job).ok().map(Box::new);
             }
             ErrorCode::StaleAttempt | ErrorCode::NotActive => {
-                error.problem.job = self.job(job).ok().map(|job| Box::new(job.base));
+                error.problem.job = self.job(job).ok().map(Box::new);
             }
             _ => {}
         }
@@ -214,12 +217,12 @@ impl AppState {
 
     /// Rejects a request meant for another cluster, which can happen when an address is reused or a
     /// port is forwarded.
-    pub(crate) fn check_cluster(&self, headers: &HeaderMap) -> Result<(), Problem> {
+    pub(crate) fn check_cluster(&self, headers: &HeaderMap) -> Result<(), ProblemDetails> {
         match headers.get(CLUSTER) {
             Some(meant) if meant != self.cluster => {
                 let (meant, ours) = (excerpt(&header_text(meant)), header_text(&self.cluster));
                 let detail = format!("the request is for cluster {meant}, but this is {ours}");
-                Err(Problem::new(ErrorCode::WrongCluster, detail))
+                Err(ProblemDetails::new(ErrorCode::WrongCluster, detail))
             }
             _ => Ok(()),
         }
@@ -255,5 +258,5 @@ impl AppState {
 /// Reports an outcome that the command cannot produce, which is a bug.
 pub(crate) fn unexpected(outcome: &Outcome) -> ApiError {
     tracing::error!(?outcome, "unexpected command outcome");
-    Problem::new(ErrorCode::Internal, "see the node's log").into()
+    ProblemDetails::new(ErrorCode::Internal, "see the node's log").into()
 }

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_wakes_its_job_and_its_server_alone() {
+    fn job_change_wakes_only_its_job_and_server() {
         let notifications = Notifications::default();
         let (job, other) = (
             notifications.jobs.listen("j"),
@@ -173,14 +173,14 @@ mod tests {
         let mut server = std::pin::pin!(server.next());
         let mut idle = std::pin::pin!(idle.next());
         notifications.notify_applied(&applied(&[("j", starting("s"))]));
-        assert!(job.as_mut().enable(), "the job moved");
+        assert!(job.as_mut().enable(), "the job changed");
         assert!(server.as_mut().enable(), "the server has work");
-        assert!(!other.as_mut().enable(), "another job did not move");
-        assert!(!idle.as_mut().enable(), "another server has nothing");
+        assert!(!other.as_mut().enable(), "the other job is unchanged");
+        assert!(!idle.as_mut().enable(), "the other server has no work");
     }
 
     #[test]
-    fn a_hint_between_looking_and_waiting_is_not_lost() {
+    fn notification_before_the_wait_is_not_lost() {
         let waiters = Waiters::default();
         let listener = waiters.listen("j");
         let next = listener.next();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_kept_as_long_as_somebody_waits() {
+    fn entry_is_removed_with_its_last_listener() {
         let waiters = Waiters::default();
         let (one, two) = (waiters.listen("j"), waiters.listen("j"));
         drop(one);

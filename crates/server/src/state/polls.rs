@@ -6,8 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use fermata_api::bounds::POLL_WAIT_MS_MAX;
-use fermata_api::extended::ExtendedOffer;
-use fermata_api::servers::{AttemptRef, StopOrder};
+use fermata_api::servers::{AttemptRef, JobOffer, StopOrder};
 use fermata_pool::command::{Claim, Holder};
 use fermata_pool::{Pool, time as pool_time};
 use fermata_replica::{Arrival, ServerLease};
@@ -91,7 +90,7 @@ pub(crate) enum Registration {
 /// Instructions for the worker.
 #[derive(Debug, Default)]
 pub(crate) struct Updates {
-    pub(crate) launches: Vec<ExtendedOffer>,
+    pub(crate) launches: Vec<JobOffer>,
     pub(crate) stop: Vec<StopOrder>,
     pub(crate) drain: bool,
 }

@@ -21,8 +21,8 @@ const TENANTS_MAX: usize = 50;
 pub(super) struct PoolEvent<'a> {
     id: &'a str,
     pub(super) row: Option<Row>,
-    queue: Vec<Job>,
-    running: Vec<Job>,
+    queue: Vec<JobSummary>,
+    running: Vec<JobSummary>,
     blocked_pools: Vec<&'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tenant_queues: Vec<TenantView>,
@@ -30,7 +30,7 @@ pub(super) struct PoolEvent<'a> {
 }
 
 #[derive(Serialize)]
-struct Job {
+struct JobSummary {
     id: String,
     event: Option<String>,
     state: JobState,
@@ -75,9 +75,9 @@ impl<'a> PoolEvent<'a> {
     }
 }
 
-fn job(pool: &Pool, view: &JobView<'_>) -> Job {
+fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
     let (job, options) = (view.job, pool.launch_options(view.number));
-    Job {
+    JobSummary {
         id: job.id.to_string(),
         event: view.terms.event.as_deref().map(str::to_owned),
         state: to_api::state(&job.state),

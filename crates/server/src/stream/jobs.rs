@@ -1,6 +1,6 @@
 //! The `jobs` topic: a filtered page of jobs, newest first.
 
-use fermata_api::extended::ExtendedJob;
+use fermata_api::jobs::Job;
 use fermata_pool::job::JobNumber;
 use fermata_pool::query::JobFilter;
 use fermata_replica::Replica;
@@ -21,7 +21,7 @@ pub(super) struct JobSelection {
 
 #[derive(Serialize)]
 pub(super) struct JobsEvent {
-    items: Vec<ExtendedJob>,
+    items: Vec<Job>,
     /// The cursor for older jobs.
     before: Option<u64>,
 }

@@ -25,7 +25,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get};
+use axum::routing::MethodRouter;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Semaphore, mpsc};
 
@@ -40,20 +40,20 @@ const STREAMS_MAX: usize = 128;
 
 /// The handler's link to the publisher.
 #[derive(Clone)]
-struct Streams {
+pub(crate) struct Streams {
     slots: Arc<Semaphore>,
     new_readers: mpsc::Sender<Reader>,
 }
 
-/// Spawns the publisher, which ends at shutdown, and returns the route that it serves.
-pub(crate) fn start(app: &AppState) -> MethodRouter<AppState> {
+/// Spawns the publisher, which ends at shutdown, and links the route of [`open`] to it.
+pub(crate) fn start(app: &AppState, route: MethodRouter<AppState>) -> MethodRouter<AppState> {
     let (new_readers, receiver) = mpsc::channel(STREAMS_MAX);
     tokio::spawn(publisher::run(app.clone(), receiver));
     let slots = Arc::new(Semaphore::new(STREAMS_MAX));
-    get(open).route_layer(Extension(Streams { slots, new_readers }))
+    route.route_layer(Extension(Streams { slots, new_readers }))
 }
 
-async fn open(
+pub(crate) async fn open(
     State(app): State<AppState>,
     Extension(streams): Extension<Streams>,
     principal: Principal,

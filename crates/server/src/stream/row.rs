@@ -51,8 +51,8 @@ impl Row {
         let name = view.pool.name;
         // Without a window, the conversion makes no forecast and never uses the calendar.
         let window = view.pool.window.take();
-        let extended = rates::pool(state, &view.pool, (at, &Boundaries::utc));
-        let (pool, backoff_until) = (extended.base, extended.backoff_until);
+        let pool = rates::pool(state, &view.pool, (at, &Boundaries::utc));
+        let backoff_until = pool.backoff_until;
         let jobs = pool.running + pool.waiting + pool.delayed;
         if jobs == 0 && window.is_none() && pool.r#override.is_none() && backoff_until.is_none() {
             return None;
@@ -87,7 +87,7 @@ impl Row {
             waits_for: pool.waits_for,
             r#override: pool.r#override,
             backoff_until,
-            tenants: NonZeroU64::new(extended.tenants),
+            tenants: NonZeroU64::new(pool.tenants),
             mismatches,
             starts_after_reset: 0,
             allowance_after_reset: state.allowance_after_reset(name).unwrap_or(0),

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use fermata_api::excerpt::excerpt;
 use fermata_api::jobs::JobState;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::query::JobFilter;
@@ -30,7 +30,7 @@ pub(super) enum Topic {
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct StreamQuery {
+pub(crate) struct StreamQuery {
     topics: Option<String>,
     limit: Option<String>,
     search: String,
@@ -45,7 +45,7 @@ pub(super) struct StreamQuery {
 }
 
 impl StreamQuery {
-    pub(super) fn topics(self) -> Result<Vec<Topic>, Problem> {
+    pub(super) fn topics(self) -> Result<Vec<Topic>, ProblemDetails> {
         if self.search.len() > SEARCH_BYTES_MAX {
             let allowed = format!("at most {SEARCH_BYTES_MAX} bytes");
             return Err(invalid("search", &self.search, &allowed));
@@ -94,7 +94,7 @@ fn integer<T: FromStr + PartialOrd + Display>(
     field: &str,
     given: Option<String>,
     range: &RangeInclusive<T>,
-) -> Result<Option<T>, Problem> {
+) -> Result<Option<T>, ProblemDetails> {
     let Some(given) = given else {
         return Ok(None);
     };
@@ -107,7 +107,7 @@ fn integer<T: FromStr + PartialOrd + Display>(
     }
 }
 
-fn invalid(field: &str, given: &str, allowed: &str) -> Problem {
+fn invalid(field: &str, given: &str, allowed: &str) -> ProblemDetails {
     let given = format!("\"{}\"", excerpt(given));
     from_api::invalid(InvalidField::new(field, given, allowed))
 }

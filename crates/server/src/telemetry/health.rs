@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_replica::{Leadership, ProposeError, Role};
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ pub(crate) async fn livez(State(app): State<AppState>) -> Response {
     if is_alive && !is_stopped {
         "alive\n".into_response()
     } else {
-        ApiError::from(Problem::new(
+        ApiError::from(ProblemDetails::new(
             ErrorCode::Internal,
             "the Raft core has stopped",
         ))

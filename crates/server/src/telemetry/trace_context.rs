@@ -1,10 +1,9 @@
 //! Carries W3C trace context from a launch to the worker that runs the job (S61).
 
 use axum::extract::Request;
-use fermata_api::extended::ExtendedPollAnswer;
+use fermata_api::servers::PollResponse;
 use fermata_api::trace::{PollTraces, TRACEPARENT};
 use fermata_pool::Pool;
-use fermata_pool::format::TRACE_CONTEXT;
 use fermata_pool::trace::TraceContext;
 use http::HeaderMap;
 use serde::Serialize;
@@ -21,20 +20,20 @@ pub(crate) fn of_headers(headers: &HeaderMap) -> Option<TraceContext> {
 /// The context to store with the request's jobs. Proxies add the header unasked, so on an older
 /// format it is dropped and the launch proceeds.
 pub(crate) fn of_launch(app: &AppState, request: &Request) -> Option<TraceContext> {
-    of_headers(request.headers()).filter(|_| app.replica.read(Pool::format) >= TRACE_CONTEXT)
+    of_headers(request.headers()).filter(|_| app.replica.read(Pool::features).keeps_trace_context())
 }
 
 /// A poll response with the trace contexts of the jobs that it confirms.
 #[derive(Serialize)]
 pub(crate) struct TracedPoll {
     #[serde(flatten)]
-    answer: ExtendedPollAnswer,
+    answer: PollResponse,
     #[serde(flatten)]
     traces: PollTraces,
 }
 
 impl TracedPoll {
-    pub(crate) fn new(app: &AppState, answer: ExtendedPollAnswer) -> Self {
+    pub(crate) fn new(app: &AppState, answer: PollResponse) -> Self {
         let mut traces = PollTraces::default();
         if !answer.started.is_empty() {
             let confirmed = answer

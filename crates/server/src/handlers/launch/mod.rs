@@ -6,17 +6,16 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
-use fermata_api::extended::{ExtendedBatchItem, ExtendedLaunches};
 use fermata_api::headers;
-use fermata_api::jobs::LaunchQuery;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::jobs::{LaunchBody, LaunchQuery, ParsedLaunch};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::outcome::{Outcome, Refusal};
 use tokio::time::Instant;
 
 use self::response::Form;
-use crate::convert::quotas::{NewJob, new_job};
 use crate::convert::rejections;
-use crate::handlers::ownership::Launcher;
+use crate::convert::submission::NewJob;
 use crate::idempotency::fingerprint;
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
@@ -34,16 +33,15 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
     let is_dry = query.dry_run == Some(true);
     if is_dry && query.wait.is_some() {
         let detail = "wait cannot be combined with dry_run, which launches nothing";
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail)
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail)
             .with_field("wait")
             .into());
     }
     let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
     let seed = key.is_none().then(|| IdSeed::read(request.headers()));
-    let launcher = Launcher {
-        key: app.owning_key(&principal),
-        trace: trace_context::of_launch(app, &request),
-    };
+    let owner = app.owning_key(&principal).map(Attribute::Key);
+    let trace = trace_context::of_launch(app, &request).map(Attribute::Trace);
+    let sender = Vec::from_iter(owner.into_iter().chain(trace));
     // A long poll needs the full job.
     let form = match query.wait.is_none() && extract::prefers_minimal(request.headers()) {
         true => Form::Minimal,
@@ -52,32 +50,32 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
     // Reading the body drops the request, but the body must stay counted while it is in memory.
     let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
     let body = extract::body(request).await?;
-    match ExtendedLaunches::decode(&body)? {
-        ExtendedLaunches::One(request) => {
+    match LaunchBody::decode(&body)? {
+        LaunchBody::One(request) => {
             app.check_params(request.params.as_ref())?;
             let key = key.map(|key| app.canonical_key(key, 1));
             let own = request.id.clone().or_else(|| Some(seed?.id(0)));
             let id = job_id::choose(own, key.as_deref(), 0);
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(&body).unwrap_or_default();
-            let launch = new_job(*request, &id, fingerprint::of_launch(json))?;
+            let launch = NewJob::new(*request, &id, fingerprint::of_launch(json))?;
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
                 return Box::pin(app.dry_run_one(&launch)).await;
             }
-            match app.propose(deadline, launcher.command(launch)).await? {
+            match app.propose(deadline, launch.into_command(&sender)).await? {
                 Outcome::Job(outcome) => Ok(app.respond_to_launch(&outcome, form)?),
                 outcome => Err(unexpected(&outcome)),
             }
         }
-        ExtendedLaunches::Batch(items) => {
+        LaunchBody::Batch(items) => {
             let key = key.map(|key| app.canonical_key(key, items.len()));
             let checked = app.check_batch(items, key.as_deref(), seed)?;
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
                 Box::pin(app.dry_run_all(checked)).await
             } else {
-                Box::pin(app.launch_all(deadline, &launcher, checked, form)).await
+                Box::pin(app.launch_all(deadline, &sender, checked, form)).await
             }
         }
     }
@@ -88,10 +86,10 @@ impl AppState {
     /// different request (S40).
     fn check_batch(
         &self,
-        items: Vec<ExtendedBatchItem<'_>>,
+        items: Vec<ParsedLaunch<'_>>,
         key: Option<&str>,
         seed: Option<IdSeed>,
-    ) -> Result<Vec<Result<NewJob, Problem>>, Problem> {
+    ) -> Result<Vec<Result<NewJob, ProblemDetails>>, ProblemDetails> {
         let batch = key.map(|_| fingerprint::of_batch(items.iter().map(|item| item.json)));
         let mut keyed = 0;
         let mut launches = Vec::with_capacity(items.len());
@@ -111,11 +109,13 @@ impl AppState {
                     None => fingerprint::of_launch(item.json),
                 };
                 self.check_params(request.params.as_ref())
-                    .and_then(|()| new_job(request, &id, hash))
+                    .and_then(|()| NewJob::new(request, &id, hash))
                     .map_err(|problem| in_batch(problem, place))
             });
-            if let (Ok(NewJob { launch, .. }), true) = (&launch, of_key.is_some())
-                && self.replica.read(|pool| pool.is_id_conflict(launch))
+            if let (Ok(job), true) = (&launch, of_key.is_some())
+                && self
+                    .replica
+                    .read(|pool| pool.conflicts_with_job(&job.submission()))
             {
                 let mut problem = rejections::refusal(Refusal::IdConflict);
                 problem.field = Some(headers::IDEMPOTENCY_KEY.to_owned());
@@ -129,8 +129,8 @@ impl AppState {
     async fn launch_all(
         &self,
         deadline: Deadline,
-        launcher: &Launcher,
-        launches: Vec<Result<NewJob, Problem>>,
+        sender: &[Attribute],
+        launches: Vec<Result<NewJob, ProblemDetails>>,
         form: Form,
     ) -> Result<Response, ApiError> {
         // The response repeats each job's parameters, so it can be far larger than the request.
@@ -147,7 +147,7 @@ impl AppState {
         let until = now + deadline.at.saturating_duration_since(now) / 2;
         let reservation = self.capacity.reserve_response(params_bytes, until).await?;
         let mut commands = Vec::with_capacity(launches.len());
-        let mut add = |launch| commands.push(launcher.command(launch));
+        let mut add = |job: NewJob| commands.push(job.into_command(sender));
         let checked = Vec::from_iter(launches.into_iter().map(|launch| launch.map(&mut add)));
         let mut outcomes = self.propose_all(deadline, commands).await?.into_iter();
         let mut items = Vec::with_capacity(checked.len());
@@ -167,7 +167,7 @@ impl AppState {
 }
 
 /// Prefixes the problem's field with the path of its batch item.
-pub(crate) fn in_batch(mut problem: Problem, place: usize) -> Problem {
+pub(crate) fn in_batch(mut problem: ProblemDetails, place: usize) -> ProblemDetails {
     problem.field = problem.field.map(|field| format!("jobs[{place}].{field}"));
     problem
 }

@@ -1,10 +1,11 @@
 //! Builds the responses to launches, in full or minimal form.
 
 use axum::response::Response;
-use fermata_api::extended::{ExtendedBatchAnswer, ExtendedJob, ExtendedLaunchResult};
 use fermata_api::headers::{PREFERENCE_APPLIED, RETURN_MINIMAL};
-use fermata_api::jobs::{AbortReason, JobView, MinimalBatch, MinimalJob};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::jobs::{
+    AbortReason, BatchResponse, BatchResult, Job, MinimalBatchResponse, MinimalJob,
+};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::outcome::{JobOutcome, Standing};
 use http::{HeaderValue, StatusCode};
 
@@ -36,21 +37,17 @@ fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
 }
 
 fn describe_each<T>(
-    items: Vec<Result<JobOutcome, Problem>>,
-    describe: impl Fn(&JobOutcome) -> Result<T, Problem>,
-) -> impl Iterator<Item = Result<T, Problem>> {
+    items: Vec<Result<JobOutcome, ProblemDetails>>,
+    describe: impl Fn(&JobOutcome) -> Result<T, ProblemDetails>,
+) -> impl Iterator<Item = Result<T, ProblemDetails>> {
     let items = items.into_iter().enumerate();
     items.map(move |(index, item)| describe(&item?).map_err(|problem| in_batch(problem, index)))
 }
 
 /// Returns the job's id, even if it was aborted, or `None` if no job was created.
-fn launched_id(result: &ExtendedLaunchResult) -> Option<&str> {
+fn launched_id(result: &BatchResult) -> Option<&str> {
     let aborted = || result.problem.as_ref()?.job.as_deref();
-    let job = result
-        .job
-        .as_deref()
-        .map(|job| &job.base)
-        .or_else(aborted)?;
+    let job = result.job.as_deref().or_else(aborted)?;
     Some(&job.id)
 }
 
@@ -59,7 +56,7 @@ impl AppState {
         &self,
         outcome: &JobOutcome,
         form: Form,
-    ) -> Result<Response, Problem> {
+    ) -> Result<Response, ProblemDetails> {
         if form == Form::Full {
             return Ok(self.launch_response(self.job(&outcome.job)?));
         }
@@ -73,7 +70,7 @@ impl AppState {
     /// The problems in `items` must already name their batch item.
     pub(super) fn respond_to_batch(
         &self,
-        items: Vec<Result<JobOutcome, Problem>>,
+        items: Vec<Result<JobOutcome, ProblemDetails>>,
         form: Form,
     ) -> Response {
         match form {
@@ -84,13 +81,14 @@ impl AppState {
             Form::Minimal => {
                 let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
                 let rate = self.tightest_rate(&ids);
-                let batch: MinimalBatch = describe_each(items, |it| self.minimal(it)).collect();
+                let batch: MinimalBatchResponse =
+                    describe_each(items, |it| self.minimal(it)).collect();
                 with_rate(rate, mark_minimal(json(StatusCode::OK, &batch)))
             }
         }
     }
 
-    fn minimal(&self, outcome: &JobOutcome) -> Result<MinimalJob, Problem> {
+    fn minimal(&self, outcome: &JobOutcome) -> Result<MinimalJob, ProblemDetails> {
         if matches!(outcome.standing, Standing::Aborted { .. }) {
             self.launched(self.job(&outcome.job)?)?;
         }
@@ -98,14 +96,13 @@ impl AppState {
         Ok(MinimalJob::new(String::from(&*outcome.job), state))
     }
 
-    /// Like [`JobView::launched`], with details of the limit that rejected the job.
-    pub(crate) fn launched(&self, mut job: ExtendedJob) -> Result<ExtendedJob, Problem> {
-        let launched = job.base.launched();
-        job.base = launched.map_err(|problem| self.explain_rejection(*problem))?;
-        Ok(job)
+    /// Like [`Job::launched`], with details of the limit that rejected the job.
+    pub(crate) fn launched(&self, job: Job) -> Result<Job, ProblemDetails> {
+        job.launched()
+            .map_err(|problem| self.explain_rejection(*problem))
     }
 
-    fn explain_rejection(&self, mut problem: Problem) -> Problem {
+    fn explain_rejection(&self, mut problem: ProblemDetails) -> ProblemDetails {
         let Some(job) = problem.job.take() else {
             return problem;
         };
@@ -134,7 +131,7 @@ impl AppState {
     }
 
     /// Describes the non-rate limit that rejected the job.
-    fn blocking_limit(&self, job: &JobView) -> Option<String> {
+    fn blocking_limit(&self, job: &Job) -> Option<String> {
         let pool = job.pool.as_deref()?;
         match job.reason? {
             AbortReason::ConcurrencyLimited => Some(format!("; {pool} has no free slot")),
@@ -162,7 +159,7 @@ impl AppState {
         })
     }
 
-    pub(crate) fn launch_response(&self, job: ExtendedJob) -> Response {
+    pub(crate) fn launch_response(&self, job: Job) -> Response {
         let id = job.id.clone();
         let answer = match self.launched(job) {
             Ok(job) => json(StatusCode::CREATED, &job),
@@ -176,7 +173,7 @@ impl AppState {
         with_rate(self.tightest_rate(ids), answer)
     }
 
-    pub(crate) fn batch_response(&self, answer: &ExtendedBatchAnswer) -> Response {
+    pub(crate) fn batch_response(&self, answer: &BatchResponse) -> Response {
         let ids: Vec<&str> = answer.results.iter().filter_map(launched_id).collect();
         self.with_rate_headers(&ids, json(StatusCode::OK, answer))
     }

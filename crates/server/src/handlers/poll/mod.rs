@@ -33,10 +33,9 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use fermata_api::extended::{ExtendedCompletion, ExtendedPollAnswer, ExtendedPollRequest};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
-use fermata_api::servers::{AttemptRef, PollAnswer};
+use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, WorkerPoll};
 use fermata_pool::Pool;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Claim, Command};
 use fermata_replica::Leadership;
@@ -63,16 +62,12 @@ pub(crate) async fn poll(
     Extension(slot): Extension<Arc<RequestSlot>>,
     Id(server): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(ExtendedPollRequest {
-        base: body,
-        completed,
-        ..
-    }): Json<ExtendedPollRequest>,
+    Json(body): Json<WorkerPoll>,
 ) -> Result<Deferred, ApiError> {
     let mut leadership = app.replica.leadership();
     let claim = claim(&leadership.borrow_and_update())
         .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
-    let ended = completed.iter().map(attempt_of).collect();
+    let ended = body.completed.iter().map(attempt_of).collect();
     let holder = from_api::holder(&server, body.incarnation);
     app.claim_server(&principal, deadline, &holder).await?;
     let poll = Poll {
@@ -88,8 +83,8 @@ pub(crate) async fn poll(
         draining: body.draining,
         server,
     };
-    let format = app.replica.read(Pool::format);
-    let reports = Reports::read(&poll, body.started, completed, format)?;
+    let features = app.replica.read(Pool::features);
+    let reports = Reports::read(&poll, body.started, body.completed, features)?;
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {
@@ -123,16 +118,14 @@ pub(crate) async fn poll(
 }
 
 impl Renewal {
-    fn into_body(self, updates: Updates) -> ExtendedPollAnswer {
-        let mut body = ExtendedPollAnswer::from(PollAnswer {
-            lease_ms: millis(self.lease.whole()),
-            server_timeout_ms: millis(self.lease.server_timeout),
-            started: self.started,
-            completed: self.completed,
-            launches: Vec::new(),
-            stop: updates.stop,
-            drain: updates.drain,
-        });
+    fn into_body(self, updates: Updates) -> PollResponse {
+        let mut body = PollResponse::default();
+        body.lease_ms = millis(self.lease.whole());
+        body.server_timeout_ms = millis(self.lease.server_timeout);
+        body.started = self.started;
+        body.completed = self.completed;
+        body.stop = updates.stop;
+        body.drain = updates.drain;
         body.launches = updates.launches;
         body
     }
@@ -248,7 +241,7 @@ impl AppState {
                 changed = leadership.changed() => {
                     if changed.is_err() || claim(&leadership.borrow_and_update()) != Some(poll.claim) {
                         let detail = "leadership was lost during the long poll";
-                        return Err(Problem::new(ErrorCode::NoLeader, detail).into());
+                        return Err(ProblemDetails::new(ErrorCode::NoLeader, detail).into());
                     }
                 }
             }
@@ -263,7 +256,7 @@ fn claim(leadership: &Leadership) -> Option<Claim> {
     }
 }
 
-fn attempt_of(ended: &ExtendedCompletion) -> AttemptRef {
+fn attempt_of(ended: &CompletedAttempt) -> AttemptRef {
     attempt_ref(&ended.job, ended.attempt)
 }
 

@@ -3,12 +3,11 @@
 //! They form one proposal, in that order. The commit confirms the leader, so it also renews the
 //! lease. Reports are idempotent (S40), so a worker resends a failed poll in full.
 
-use fermata_api::extended::ExtendedCompletion;
 use fermata_api::jobs::JobState;
-use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::servers::{AttemptRef, AttemptResult};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::command::Command;
-use fermata_pool::format::QUOTAS;
+use fermata_pool::format::Features;
 use fermata_pool::id::check_scope_name;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::quota::{CODE_THROTTLED, Report};
@@ -55,9 +54,9 @@ impl Reports {
     pub(super) fn read(
         poll: &Poll,
         started: Vec<AttemptRef>,
-        completed: Vec<ExtendedCompletion>,
-        format: u32,
-    ) -> Result<Self, Problem> {
+        completed: Vec<CompletedAttempt>,
+        features: Features,
+    ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
@@ -74,12 +73,12 @@ impl Reports {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
             let report = quotas::report(ended.cost, ended.throttled);
-            let (report, code) = storable(report, ended.base.code, format);
+            let (report, code) = storable(report, ended.code, features);
             let command = completion(
-                from_api::id(&format!("{field}.job"), &ended.base.job)?,
+                from_api::id(&format!("{field}.job"), &ended.job)?,
                 attempt.attempt,
                 code,
-                description(&format!("{field}.description"), ended.base.description)?,
+                description(&format!("{field}.description"), ended.description)?,
                 Some(poll.holder.clone()),
                 report,
             );
@@ -179,8 +178,8 @@ impl AppState {
 
 /// Reduces a report to what the cluster can store, and returns it with the exit code. Rejecting it
 /// would make the worker repeat the poll until its lease expires.
-fn storable(mut report: Report, code: i32, format: u32) -> (Report, i32) {
-    if format < QUOTAS {
+fn storable(mut report: Report, code: i32, features: Features) -> (Report, i32) {
+    if !features.has_quotas() {
         // As when a throttled job cannot be requeued (S67), it must not count as a success.
         let is_throttled = report.throttle.is_some() && code == 0;
         return (

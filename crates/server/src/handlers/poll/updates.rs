@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fermata_api::extended::ExtendedOffer;
-use fermata_api::problem::{ErrorCode, Problem};
-use fermata_api::servers::{AttemptRef, StopOrder, StopReason};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::servers::{AttemptRef, JobOffer, StopOrder, StopReason};
 use fermata_pool::job::State as JobState;
 use fermata_pool::{Pool, time as pool_time};
 
@@ -40,7 +39,11 @@ impl Poll {
     }
 
     /// Collects the current instructions for this worker.
-    pub(super) fn updates(&self, pool: &Pool, actions: &StartActions) -> Result<Updates, Problem> {
+    pub(super) fn updates(
+        &self,
+        pool: &Pool,
+        actions: &StartActions,
+    ) -> Result<Updates, ProblemDetails> {
         let server = pool
             .server(&self.server)
             .ok_or_else(|| servers::unknown(&self.server))?;
@@ -49,7 +52,7 @@ impl Poll {
                 "incarnation {} was superseded by a newer worker",
                 self.incarnation
             );
-            let problem = Problem::new(ErrorCode::Superseded, detail);
+            let problem = ProblemDetails::new(ErrorCode::Superseded, detail);
             return Err(problem.with_field("incarnation"));
         }
         Ok(Updates {
@@ -59,7 +62,7 @@ impl Poll {
         })
     }
 
-    fn launches(&self, pool: &Pool, actions: &StartActions) -> Vec<ExtendedOffer> {
+    fn launches(&self, pool: &Pool, actions: &StartActions) -> Vec<JobOffer> {
         let mut launches = Vec::new();
         let mut params_bytes = 0;
         for view in pool.held_by(&self.server) {

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spelling_does_not_tell_requests_apart_and_what_is_given_does() {
+    fn fingerprint_depends_on_values_not_formatting() {
         let same = [
             (r#"{"id": "a", "event": "e"}"#, r#"{ "event":"e" }"#),
             (r#"{"priority": true}"#, r#"{"priority": 1}"#),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_is_the_same_in_the_same_batch_only() {
+    fn item_fingerprint_depends_on_its_batch() {
         let batch = |items: &[&'static str]| of_batch(items.iter().copied());
         let (one, two) = (batch(&["{}"]), batch(&["{}", "{}"]));
         assert_ne!(one, two);

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::response::Response;
 use cookie::{Cookie, SameSite};
 use fermata_api::auth::{Denial, LoginRequest, SessionView};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::header::{ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
@@ -44,7 +44,7 @@ pub(crate) async fn login(
         // A parser's message could quote the key.
         let detail =
             format!("expected {{\"key\": \"API_KEY\"}} in at most {LOGIN_BYTES_MAX} bytes");
-        Problem::new(ErrorCode::InvalidRequest, detail).with_field("key")
+        ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("key")
     })?;
     let Some(auth) = &app.options.auth else {
         let detail = "this node has no bootstrap key, so it cannot create sessions";

@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::body::Bytes;
 use fermata_api::{headers, routes};
 use fermata_pool::command::Command;
-use fermata_pool::format::API_KEYS;
 use fermata_replica::ForwardError;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, Uri};
@@ -89,7 +88,7 @@ async fn record_requirement(app: &AppState) {
     if mode != Some(AuthMode::Required)
         || app
             .replica
-            .read(|pool| pool.format() < API_KEYS || pool.requires_keys())
+            .read(|pool| !pool.features().has_api_keys() || pool.requires_keys())
     {
         return;
     }

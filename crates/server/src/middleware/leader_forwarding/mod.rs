@@ -22,7 +22,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::POLL_WAIT_MS_MAX;
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::{headers, routes};
 use fermata_replica::{ForwardError, Leadership, Member};
 use http::header::{CONTENT_TYPE, LOCATION};
@@ -115,7 +115,8 @@ pub(crate) async fn route_to_leader(
         Ok(body) => body.to_bytes(),
         Err(error) => {
             let detail = format!("cannot read the request body: {error}");
-            return ApiError::from(Problem::new(ErrorCode::InvalidRequest, detail)).into_response();
+            return ApiError::from(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
+                .into_response();
         }
     };
     if mode == ResponseMode::LongPoll {
@@ -265,10 +266,11 @@ impl<C: Continuation + Clone> RoutedRequest<'_, C> {
                 }
             },
             Err(ForwardError::Unanswered) if !self.is_read => ApiError::unknown().into_response(),
-            Err(error @ ForwardError::TooLarge { .. }) => {
-                ApiError::from(Problem::new(ErrorCode::BodyTooLarge, error.to_string()))
-                    .into_response()
-            }
+            Err(error @ ForwardError::TooLarge { .. }) => ApiError::from(ProblemDetails::new(
+                ErrorCode::BodyTooLarge,
+                error.to_string(),
+            ))
+            .into_response(),
             Err(
                 error @ (ForwardError::NoLeader
                 | ForwardError::Here
@@ -306,7 +308,7 @@ fn write_sender(parts: &Parts, headers: &mut HeaderMap) {
     }
 }
 
-fn unsupported_precondition(parts: &Parts) -> Option<Problem> {
+fn unsupported_precondition(parts: &Parts) -> Option<ProblemDetails> {
     let mut names = [headers::IF_MATCH, headers::IF_NONE_MATCH].into_iter();
     let (name, value) = names.find_map(|name| Some((name, parts.headers.get(name)?)))?;
     let detail = format!(
@@ -315,7 +317,7 @@ fn unsupported_precondition(parts: &Parts) -> Option<Problem> {
         excerpt(&header_text(value)),
         excerpt(parts.uri.path())
     );
-    let problem = Problem::new(ErrorCode::InvalidRequest, detail);
+    let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
     (!parts.method.is_safe()).then(|| problem.with_field(name))
 }
 

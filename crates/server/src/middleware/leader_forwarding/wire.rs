@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_and_answers_arrive_as_they_were_sent() {
+    fn requests_and_responses_round_trip() {
         assert_eq!(ForwardedRequest::decode(&request().encode()), Ok(request()));
         assert_eq!(
             ForwardedResponse::decode(&response().encode().into()),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_longer_is_refused_at_every_byte() {
+    fn truncated_or_overlong_messages_are_rejected() {
         let whole = request().encode();
         for end in 0..whole.len() {
             assert!(ForwardedRequest::decode(&whole[..end]).is_err(), "{end}");
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_named() {
+    fn unknown_version_is_reported() {
         let mut bytes = request().encode();
         bytes[0] = 9;
         assert_eq!(ForwardedRequest::decode(&bytes), Err(WireError::Version(9)));

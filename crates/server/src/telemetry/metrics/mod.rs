@@ -8,7 +8,7 @@ mod scrape;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::header::CONTENT_TYPE;
 use prometheus::{TEXT_FORMAT, TextEncoder};
 
@@ -27,7 +27,7 @@ pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, Api
     families.extend(app.metrics.registry.gather());
     let text = TextEncoder::new()
         .encode_to_string(&families)
-        .map_err(|error| Problem::new(ErrorCode::Internal, error.to_string()))?;
+        .map_err(|error| ProblemDetails::new(ErrorCode::Internal, error.to_string()))?;
     Ok(([(CONTENT_TYPE, TEXT_FORMAT)], text).into_response())
 }
 

@@ -1,0 +1,57 @@
+//! Converts a launch request to a stored launch and its attributes.
+
+use std::mem;
+
+use fermata_api::jobs;
+use fermata_api::problem::ProblemDetails;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Launch, Submission};
+
+use super::from_api::{self, invalid};
+use super::quotas::costs;
+
+/// A validated launch.
+#[derive(Clone)]
+pub(crate) struct NewJob {
+    pub(crate) launch: Box<Launch>,
+    attributes: Vec<Attribute>,
+}
+
+impl NewJob {
+    pub(crate) fn new(
+        mut request: jobs::Launch,
+        id: &str,
+        hash: u64,
+    ) -> Result<Self, ProblemDetails> {
+        let job = Self {
+            attributes: take_attributes(&mut request),
+            launch: Box::new(from_api::launch(request, id, hash)?),
+        };
+        job.submission().check_attributes().map_err(invalid)?;
+        Ok(job)
+    }
+
+    pub(crate) fn submission(&self) -> Submission<'_> {
+        Submission::new(&self.launch, &self.attributes)
+    }
+
+    /// The command, with the attributes that describe the sender.
+    pub(crate) fn into_command(mut self, sender: &[Attribute]) -> Command {
+        self.attributes.extend_from_slice(sender);
+        Command::Launch(self.launch).with(self.attributes)
+    }
+}
+
+fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
+    let mut attributes = Vec::new();
+    if !request.cost.is_empty() {
+        attributes.push(Attribute::Costs(costs(mem::take(&mut request.cost))));
+    }
+    if let Some(tenant) = request.tenant.take() {
+        attributes.push(Attribute::Tenant(tenant.into()));
+    }
+    if request.inherit_rates == Some(false) {
+        attributes.push(Attribute::NoInheritedRates);
+    }
+    attributes
+}
