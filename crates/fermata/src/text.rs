@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::error::Error;
 
-use fermata_api::jobs::{JobState, JobView};
+use fermata_api::jobs::{Job, JobState};
 use serde::Serialize;
 
 /// The name that an API enum value has in JSON.
@@ -27,7 +27,7 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
 }
 
 /// Describes a job's state, to follow its name in a sentence.
-pub(crate) fn job_status(job: &JobView) -> String {
+pub(crate) fn job_status(job: &Job) -> String {
     match (job.state, job.code, job.reason) {
         (JobState::Complete, Some(code), _) => format!("exited with code {code}"),
         (JobState::Aborted, _, Some(reason)) => {

@@ -174,8 +174,21 @@ fn details(view: &ClusterView, peers: &[PeerRoundTrip], printer: Printer) -> Str
     );
     let rows: Vec<_> = view.nodes.iter().map(|node| row(node, peers)).collect();
     let heading = [
-        "NODE", "ROLE", "VOTER", "TERM", "LOG", "APPLIED", "LAG", "CLIENTS", "PEERS", "ZONE",
-        "TZDB", "SKEW", "VERSION", "RTT",
+        "NODE",
+        "ROLE",
+        "VOTER",
+        "TERM",
+        "LOG",
+        "APPLIED",
+        "LAG",
+        "CLIENTS",
+        "PEERS",
+        "ZONE",
+        "TZDB",
+        "SKEW",
+        "VERSION",
+        "RTT",
+        "MAX FORMAT",
     ];
     let warnings: String = view
         .warnings
@@ -191,7 +204,7 @@ fn details(view: &ClusterView, peers: &[PeerRoundTrip], printer: Printer) -> Str
     head + &table(printer, heading, &rows) + &warnings + end
 }
 
-fn row(node: &NodeView, peers: &[PeerRoundTrip]) -> [Cell; 14] {
+fn row(node: &NodeView, peers: &[PeerRoundTrip]) -> [Cell; 15] {
     let peer = peers.iter().find(|peer| peer.node == node.id);
     let tone = match node.role {
         Role::Leader => Tone::Good,
@@ -214,5 +227,7 @@ fn row(node: &NodeView, peers: &[PeerRoundTrip]) -> [Cell; 14] {
         maybe(node.clock_skew_ms.map(|skew_ms| format!("{skew_ms} ms"))),
         maybe(node.version.as_ref()),
         maybe(peer.map(|peer| format!("{:.1} ms", peer.round_trip_us as f64 / 1e3))),
+        // Release 0.2.0 reports version 0.1.0, so only this column tells the two apart.
+        maybe(node.format_max),
     ]
 }

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use fermata_api::events::StartAction;
-use fermata_api::extended::ExtendedEvent;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::events::{EventDefinition, StartAction};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 
 use super::apply::found;
@@ -102,7 +101,7 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
             EventAction::Import(args) => import::run(args, printer),
             EventAction::List(list) => show_list(&client, list, printer).await,
             EventAction::Show { id } => {
-                let event = client.event_extended(id).await?;
+                let event = client.get_event(id).await?;
                 printer.show(&event, |printer| details(&event, printer))
             }
             EventAction::Enable { id } => set_enabled(&client, id, true, printer).await,
@@ -126,7 +125,7 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         let name = definition.name();
         let Definition::Event(event) = definition else {
             let detail = format!("{name} is not an event; use `fermata apply`");
-            return Err(origin.invalid(Problem::new(ErrorCode::InvalidRequest, detail)));
+            return Err(origin.invalid(ProblemDetails::new(ErrorCode::InvalidRequest, detail)));
         };
         events.push((name.id.unwrap_or_default(), event));
     }
@@ -146,12 +145,12 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
 async fn put(
     client: &Client,
     id: &str,
-    mut event: ExtendedEvent,
-) -> Result<ExtendedEvent, ClientError> {
-    if event.revision.is_some() && found(client.event(id).await)?.is_none() {
+    mut event: EventDefinition,
+) -> Result<EventDefinition, ClientError> {
+    if event.revision.is_some() && found(client.get_event(id).await)?.is_none() {
         event.revision = Some(0);
     }
-    client.put_event_extended(id, &event).await
+    client.save_event(id, &event).await
 }
 
 async fn set_enabled(
@@ -163,14 +162,11 @@ async fn set_enabled(
     let state = if enabled { "enabled" } else { "disabled" };
     for_each(ids, printer.format, async |id| {
         let failed = |error| CommandError::for_item("event", id, error);
-        let mut event = client.event_extended(id).await.map_err(failed)?;
+        let mut event = client.get_event(id).await.map_err(failed)?;
         if event.enabled != enabled {
             // The revision that was read protects a concurrent edit.
             event.enabled = enabled;
-            event = client
-                .put_event_extended(id, &event)
-                .await
-                .map_err(failed)?;
+            event = client.save_event(id, &event).await.map_err(failed)?;
         }
         printer.show_next(&event, |_| format!("{id} {state}\n"))
     })
@@ -179,7 +175,7 @@ async fn set_enabled(
 
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.events_extended(&query).await)
+        .fetch_unfiltered(async |query| client.list_events(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
@@ -188,7 +184,7 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
     })
 }
 
-fn row(event: &ExtendedEvent) -> [Cell; 6] {
+fn row(event: &EventDefinition) -> [Cell; 6] {
     [
         maybe(event.id.as_ref()),
         enabled(event.enabled),
@@ -199,7 +195,7 @@ fn row(event: &ExtendedEvent) -> [Cell; 6] {
     ]
 }
 
-fn details(event: &ExtendedEvent, printer: Printer) -> String {
+fn details(event: &EventDefinition, printer: Printer) -> String {
     let one = [
         ("event", Some(maybe(event.id.as_ref()))),
         ("title", event.title.as_ref().map(cell)),

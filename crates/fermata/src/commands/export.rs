@@ -1,8 +1,7 @@
 //! `fermata export`: prints the cluster's definitions as a file for `fermata apply`.
 
 use fermata_api::bounds::PAGE_ITEMS_MAX;
-use fermata_api::events::Category;
-use fermata_api::extended::ExtendedEvent;
+use fermata_api::events::{Category, EventDefinition};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::settings::{MemoryBudget, Settings};
@@ -42,7 +41,7 @@ struct Export {
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<MemoryBudget>,
     categories: Vec<Category>,
-    events: Vec<ExtendedEvent>,
+    events: Vec<EventDefinition>,
 }
 
 pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandError> {
@@ -50,7 +49,7 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
     block_on(async {
         let mut export = Export {
             // Events are read first, so that a category created meanwhile is not missing.
-            events: all_pages(async |page| client.events_extended(&page).await).await?,
+            events: all_pages(async |page| client.list_events(&page).await).await?,
             categories: all_pages(async |page| client.categories(&page).await).await?,
             settings: client.settings().await?,
             memory: custom_budget(&client).await?,
@@ -76,7 +75,7 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
 async fn custom_budget(client: &Client) -> Result<Option<MemoryBudget>, ClientError> {
     const UNSUPPORTED: [ErrorCode; 2] = [ErrorCode::NotFound, ErrorCode::MembershipConflict];
     let bytes = match client.memory().await {
-        Err(ClientError::Refused(problem)) if UNSUPPORTED.contains(&problem.code) => None,
+        Err(error) if error.code().is_some_and(|code| UNSUPPORTED.contains(&code)) => None,
         memory => memory?.budget_bytes,
     };
     Ok(bytes

@@ -55,7 +55,7 @@ fn wrong_id(id: &str, view: &ImpactView) -> Option<String> {
 /// A lookup that the server refuses must not prevent the change itself.
 pub(super) fn unless_refused<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match result {
-        Err(ClientError::Refused(_)) => Ok(None),
+        Err(error) if error.is_refused() => Ok(None),
         result => result.map(Some),
     }
 }

@@ -1,8 +1,7 @@
 //! `fermata pool`: shows pools and their tenants, and resets rate windows.
 
 use clap::{ArgGroup, Subcommand};
-use fermata_api::extended::{ExtendedPool, ExtendedWindow};
-use fermata_api::pools::{Gate, LimitsInForce, RateInForce, WindowView};
+use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
 use fermata_api::quotas::TenantView;
 use fermata_client::Client;
 
@@ -75,7 +74,7 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
             PoolAction::List(list) => show_list(&client, list, printer).await,
             PoolAction::Windows(list) => show_windows(&client, list, printer).await,
             PoolAction::Show { id } => {
-                let pool = client.pool_extended(id).await?;
+                let pool = client.get_pool(id).await?;
                 printer.show(&pool, |printer| details(&pool, printer))
             }
             PoolAction::Tenants { id, list } => show_tenants(&client, id, list, printer).await,
@@ -117,7 +116,7 @@ async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), Comman
 
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.pools_extended(&query).await)
+        .fetch_unfiltered(async |query| client.list_pools(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
@@ -142,7 +141,7 @@ async fn show_windows(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.windows_extended(&query).await)
+        .fetch_unfiltered(async |query| client.list_windows(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(window_row).collect();
@@ -184,8 +183,8 @@ fn tenant_row(queue: &TenantView) -> [Cell; 4] {
     ]
 }
 
-fn window_row(window: &ExtendedWindow) -> [Cell; 8] {
-    let WindowView { count, max, .. } = window.base;
+fn window_row(window: &Window) -> [Cell; 8] {
+    let Window { count, max, .. } = window;
     [
         cell(&window.id),
         cell(format!("{count}/{max} {}", counted(window.style))),
@@ -198,7 +197,7 @@ fn window_row(window: &ExtendedWindow) -> [Cell; 8] {
     ]
 }
 
-fn row(pool: &ExtendedPool) -> [Cell; 9] {
+fn row(pool: &Pool) -> [Cell; 9] {
     let LimitsInForce { amount, queue, .. } = pool.limits;
     [
         cell(&pool.id),
@@ -213,7 +212,7 @@ fn row(pool: &ExtendedPool) -> [Cell; 9] {
     ]
 }
 
-fn tenants(pool: &ExtendedPool) -> Option<Cell> {
+fn tenants(pool: &Pool) -> Option<Cell> {
     (pool.tenants > 0).then(|| cell(pool.tenants))
 }
 
@@ -226,7 +225,7 @@ fn of(count: u64, most: Option<u64>) -> Cell {
     }
 }
 
-fn starts(window: &WindowView) -> Cell {
+fn starts(window: &Window) -> Cell {
     of(window.count, Some(window.max))
 }
 
@@ -240,7 +239,7 @@ fn gate(gate: &Gate) -> Cell {
     Cell::new(Tone::Busy, text)
 }
 
-fn details(pool: &ExtendedPool, printer: Printer) -> String {
+fn details(pool: &Pool, printer: Printer) -> String {
     let LimitsInForce {
         amount,
         queue,

@@ -7,8 +7,8 @@ use fermata_api::quotas::Throttled;
 use fermata_client::Report;
 
 use crate::config::arguments::pool;
+use crate::config::cost::actual_cost;
 use crate::config::duration::seconds;
-use crate::config::quota::actual_cost;
 use crate::error::CommandError;
 use crate::process::report_file::{self, REPORT_VARIABLE};
 

@@ -1,7 +1,7 @@
 //! `fermata settings`: shows and changes the replicated cluster settings.
 
 use clap::Subcommand;
-use fermata_api::decode::decode;
+use fermata_api::decode;
 use fermata_api::problem::ErrorCode;
 use fermata_api::settings::Settings;
 use fermata_client::Client;
@@ -98,12 +98,13 @@ async fn update(client: &Client, changes: &[Assignment]) -> Result<Settings, Com
                 .split('.')
                 .fold(&mut settings, |json, key| &mut json[key]) = value.clone();
         }
-        let settings: Settings = decode(settings.to_string().as_bytes()).map_err(|problem| {
-            CommandError::InvalidInput {
-                place: "the arguments".to_owned(),
-                problem: Box::new(without_line(problem)),
-            }
-        })?;
+        let settings: Settings =
+            decode::parse(settings.to_string().as_bytes()).map_err(|problem| {
+                CommandError::InvalidInput {
+                    place: "the arguments".to_owned(),
+                    problem: Box::new(without_line(problem)),
+                }
+            })?;
         match client.put_settings(&settings).await {
             Err(error)
                 if error.code() == Some(ErrorCode::RevisionConflict)

@@ -69,28 +69,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_and_ids_are_those_of_the_rules() {
+    fn keys_and_ids_are_validated() {
         let long = |length| "x".repeat(length);
         for allowed in ["k", "crm: é", &long(128)] {
             assert_eq!(key(allowed).as_deref(), Ok(allowed));
         }
-        for refused in ["", "a\nb", "\u{7f}", "\u{85}", &long(129)] {
-            assert!(key(refused).is_err(), "{refused:?}");
+        for invalid in ["", "a\nb", "\u{7f}", "\u{85}", &long(129)] {
+            assert!(key(invalid).is_err(), "{invalid:?}");
         }
         for allowed in ["w1", "A.b_c:d-9", &long(64)] {
             assert_eq!(id(allowed).as_deref(), Ok(allowed));
         }
-        for refused in ["", "a b", "a/b", "é", "..?", &long(65)] {
-            assert!(id(refused).is_err(), "{refused:?}");
+        for invalid in ["", "a b", "a/b", "é", "..?", &long(65)] {
+            assert!(id(invalid).is_err(), "{invalid:?}");
         }
     }
 
     #[test]
-    fn pools_are_named_with_their_kind() {
+    fn pool_ids_need_a_known_prefix() {
         for allowed in ["cap:a b: é", "rate:k", "event:e", "job:j", "node:n@j"] {
             assert_eq!(pool(allowed).as_deref(), Ok(allowed));
         }
-        for refused in [
+        for invalid in [
             "",
             "k",
             "cap:",
@@ -100,17 +100,17 @@ mod tests {
             "node:@j",
             "x:y",
         ] {
-            assert!(pool(refused).is_err(), "{refused:?}");
+            assert!(pool(invalid).is_err(), "{invalid:?}");
         }
     }
 
     #[test]
-    fn numbers_are_whole_and_of_their_range() {
+    fn numbers_must_be_integers_in_range() {
         let read = number(3..=60_u64);
         assert_eq!((read("3"), read("60")), (Ok(3), Ok(60)));
-        for refused in ["", "x", "1.5", "-3", "2", "61", "99999999999999999999"] {
-            let said = read(refused).expect_err(refused);
-            assert_eq!(said, "expected an integer from 3 to 60");
+        for invalid in ["", "x", "1.5", "-3", "2", "61", "99999999999999999999"] {
+            let error = read(invalid).expect_err(invalid);
+            assert_eq!(error, "expected an integer from 3 to 60");
         }
     }
 }

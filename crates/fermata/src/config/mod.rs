@@ -1,10 +1,11 @@
 //! Input from flags, environment variables and files.
 
 pub(crate) mod arguments;
+pub(crate) mod cost;
 pub(crate) mod definitions;
 pub(crate) mod duration;
 pub(crate) mod grace;
-pub(crate) mod quota;
+pub(crate) mod launch;
 pub(crate) mod rate;
 pub(crate) mod remote;
 pub(crate) mod secrets;

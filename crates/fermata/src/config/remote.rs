@@ -138,7 +138,7 @@ mod tests {
     use super::complete_url;
 
     #[test]
-    fn a_missing_scheme_is_https_if_a_key_would_leave_the_machine() {
+    fn scheme_defaults_to_https_with_a_ca_or_a_key_for_a_remote_host() {
         for (given, has_key, has_ca, expected) in [
             ("n1", false, false, "http://n1:7400"),
             ("n1:80/a", true, false, "https://n1:80/a"),

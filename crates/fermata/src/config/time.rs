@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_of_day_is_the_next_one() {
+    fn time_of_day_resolves_to_its_next_occurrence() {
         // Forward on the last Sunday of March at 02:00, back on the last of October at 03:00.
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
         let cases = [
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instant_is_taken_as_it_is() {
+    fn timestamps_parse_and_malformed_times_fail() {
         let at = Timestamp::parse("2026-03-02T14:00:00+01:00");
         assert_eq!(until("2026-03-02T14:00:00+01:00").ok(), at.map(Until::At));
         for wrong in [
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_has_a_unit() {
+    fn duration_requires_a_unit() {
         let cases = [
             ("1s", 1),
             ("90s", 90),

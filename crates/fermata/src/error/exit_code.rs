@@ -2,9 +2,9 @@
 
 use std::io;
 
-use fermata_api::problem::Problem;
+use fermata_api::problem::ErrorCode;
 use fermata_client::worker::WorkerError;
-use fermata_client::{ClientError, PermitError};
+use fermata_client::{AcquireError, ClientError};
 use fermata_server::member::ReplicaError;
 use fermata_supervisor::Error as SupervisorError;
 
@@ -84,7 +84,7 @@ impl CommandError {
         let is_told_apart = match &self {
             Self::Permit(error) => !matches!(
                 **error,
-                PermitError::Refused(_) | PermitError::Client(_) | PermitError::ShutDown
+                AcquireError::Refused(_) | AcquireError::Client(_) | AcquireError::ShutDown
             ),
             Self::PermitLost { .. } | Self::Supervisor(SupervisorError::Exec { .. }) => true,
             other => other.exit_code() == 2,
@@ -100,25 +100,24 @@ impl CommandError {
 fn client_exit_code(error: &ClientError) -> u8 {
     match error {
         ClientError::InvalidUrl { .. } | ClientError::InvalidRequest(_) => 2,
-        ClientError::Refused(problem) => refusal_exit_code(problem),
         ClientError::Unauthenticated { .. } | ClientError::Forbidden { .. } => 4,
         ClientError::Unavailable { .. } => 5,
         ClientError::Unknown { .. } => 6,
-        _ => 1,
+        other => other.code().map_or(1, refusal_exit_code),
     }
 }
 
 /// Follows `sysexits.h` where it has a matching code.
-fn permit_exit_code(error: &PermitError) -> u8 {
+fn permit_exit_code(error: &AcquireError) -> u8 {
     match error {
-        PermitError::Unreachable { .. } => 69,
-        PermitError::NotPermitted(_)
-        | PermitError::Queued(_)
-        | PermitError::TimedOut { .. }
-        | PermitError::Ended(_)
-        | PermitError::GivenUp => 75,
-        PermitError::Refused(problem) => refusal_exit_code(problem),
-        PermitError::Client(error) => client_exit_code(error),
+        AcquireError::Unreachable { .. } => 69,
+        AcquireError::NotPermitted(_)
+        | AcquireError::Queued(_)
+        | AcquireError::TimedOut { .. }
+        | AcquireError::Ended(_)
+        | AcquireError::GivenUp => 75,
+        AcquireError::Refused(problem) => refusal_exit_code(problem.code),
+        AcquireError::Client(error) => client_exit_code(error),
         _ => 1,
     }
 }
@@ -142,6 +141,6 @@ fn replica_exit_code(error: &ReplicaError) -> u8 {
     }
 }
 
-pub(crate) fn refusal_exit_code(problem: &Problem) -> u8 {
-    if problem.code.status() == 404 { 3 } else { 4 }
+pub(crate) fn refusal_exit_code(code: ErrorCode) -> u8 {
+    if code.status() == 404 { 3 } else { 4 }
 }

@@ -7,11 +7,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use fermata_api::jobs::{AbortReason, JobState, JobView};
-use fermata_api::problem::Problem;
+use fermata_api::jobs::{AbortReason, Job, JobState};
+use fermata_api::problem::ProblemDetails;
 use fermata_api::servers::ServerView;
 use fermata_client::worker::WorkerError;
-use fermata_client::{ClientError, PermitError};
+use fermata_client::{AcquireError, ClientError};
 use fermata_server::ServeError;
 use fermata_server::member::ReplicaError;
 use tokio::task::JoinError;
@@ -43,13 +43,13 @@ pub(crate) enum CommandError {
     InvalidInput {
         /// The file or argument, and the position in it.
         place: String,
-        problem: Box<Problem>,
+        problem: Box<ProblemDetails>,
     },
     #[error("{}", one_line(place, problem))]
     Definition {
         /// The file and line.
         place: String,
-        problem: Box<Problem>,
+        problem: Box<ProblemDetails>,
         /// Whether the file is well-formed, but breaks a rule of the cluster.
         is_rejection: bool,
     },
@@ -118,7 +118,7 @@ pub(crate) enum CommandError {
     )]
     DrainIncomplete { stopped: usize, unreported: usize },
     #[error("job {} {}", job.id, job_status(job))]
-    JobFailed { job: Box<JobView> },
+    JobFailed { job: Box<Job> },
     #[error("job {id} is still {} after {timeout_s} s", json_name(state))]
     WaitTimedOut {
         id: String,
@@ -128,7 +128,7 @@ pub(crate) enum CommandError {
     #[error(transparent)]
     Supervisor(#[from] fermata_supervisor::Error),
     #[error(transparent)]
-    Permit(Box<PermitError>),
+    Permit(Box<AcquireError>),
     #[error("the permit was lost; the command {}", if *has_run { "was stopped" } else { "did not run" })]
     PermitLost { has_run: bool },
     /// `fermata exec` failed before it could run the command.
@@ -158,7 +158,7 @@ pub(crate) enum CommandError {
     Failed(Box<dyn Error + Send + Sync>),
 }
 
-fn one_line(place: &str, problem: &Problem) -> String {
+fn one_line(place: &str, problem: &ProblemDetails) -> String {
     const LINE_BYTES_MAX: usize = 4_096;
     let (detail, code) = (&problem.detail, problem.code.as_str());
     let line = match &problem.field {
@@ -197,13 +197,14 @@ impl CommandError {
 
     /// Makes sure that the error names the item that it is about.
     pub(crate) fn for_item(what: &str, id: &str, error: ClientError) -> Self {
-        match error {
-            ClientError::Refused(mut problem) if !problem.detail.contains(id) => {
-                problem.detail = format!("{what} {id}: {}", problem.detail);
-                ClientError::Refused(problem).into()
+        match error.into_problem() {
+            Ok(mut problem) => {
+                if !problem.detail.contains(id) {
+                    problem.detail = format!("{what} {id}: {}", problem.detail);
+                }
+                ClientError::from(problem).into()
             }
-            refused @ ClientError::Refused(_) => refused.into(),
-            error => Self::Item {
+            Err(error) => Self::Item {
                 one: format!("{what} {id}"),
                 source: Box::new(error),
             },
@@ -239,8 +240,8 @@ impl From<ClientError> for CommandError {
     }
 }
 
-impl From<PermitError> for CommandError {
-    fn from(error: PermitError) -> Self {
+impl From<AcquireError> for CommandError {
+    fn from(error: AcquireError) -> Self {
         Self::Permit(Box::new(error))
     }
 }

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 
-use fermata_api::problem::{ErrorCode, Problem, RetryWith};
+use fermata_api::problem::{ErrorCode, ProblemDetails, RetryWith};
 use fermata_client::worker::WorkerError;
-use fermata_client::{ClientError, PermitError};
+use fermata_client::{AcquireError, ClientError};
 use serde_json::json;
 
 use super::printer::{Format, Printer, Tone, stderr_is_writable};
@@ -27,7 +27,7 @@ impl CommandError {
             Format::Json => self.as_json(),
             Format::Text => match self.problem() {
                 Some(problem) if !matches!(self, Self::Definition { .. }) => {
-                    self.with_problem(problem, printer)
+                    self.with_problem(&problem, printer)
                 }
                 _ => {
                     let error = printer.paint(Tone::Bad, "error");
@@ -81,7 +81,7 @@ impl CommandError {
                 _ => None,
             },
             Self::Permit(error) => match &**error {
-                PermitError::Client(error) => Some(error),
+                AcquireError::Client(error) => Some(error),
                 _ => None,
             },
             Self::BeforeCommand(error) => error.client_error(),
@@ -89,19 +89,15 @@ impl CommandError {
         }
     }
 
-    pub(crate) fn problem(&self) -> Option<&Problem> {
+    pub(crate) fn problem(&self) -> Option<ProblemDetails> {
         match self {
-            Self::InvalidInput { problem, .. } | Self::Definition { problem, .. } => Some(problem),
-            Self::Client(error) => match &**error {
-                ClientError::Refused(problem) => Some(problem),
-                _ => None,
-            },
-            Self::Worker(error) => match &**error {
-                WorkerError::Refused(problem) | WorkerError::Superseded(problem) => Some(problem),
-                _ => None,
-            },
+            Self::InvalidInput { problem, .. } | Self::Definition { problem, .. } => {
+                Some(ProblemDetails::clone(problem))
+            }
+            Self::Client(error) => error.problem(),
+            Self::Worker(error) => error.problem(),
             Self::Permit(error) => match &**error {
-                PermitError::Refused(problem) => Some(problem),
+                AcquireError::Refused(problem) => Some(ProblemDetails::clone(problem)),
                 _ => None,
             },
             Self::BeforeCommand(error) => error.problem(),
@@ -123,7 +119,7 @@ impl CommandError {
         format!("{error}\n")
     }
 
-    fn with_problem(&self, problem: &Problem, printer: Printer) -> String {
+    fn with_problem(&self, problem: &ProblemDetails, printer: Printer) -> String {
         let title = match self {
             Self::InvalidInput { .. } => self.to_string(),
             // Its title speaks of a path, but it also covers resources without a code, such as keys.
@@ -156,7 +152,7 @@ impl CommandError {
     }
 }
 
-fn retry_advice(problem: &Problem) -> Option<String> {
+fn retry_advice(problem: &ProblemDetails) -> Option<String> {
     let wait = problem.retry_after_ms.map(|wait_ms| {
         let seconds = wait_ms.div_ceil(1_000);
         format!("in {seconds} s")

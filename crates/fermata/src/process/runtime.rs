@@ -26,17 +26,17 @@ mod tests {
 
     /// An abandoned DNS lookup can block its thread for a minute when the network is down.
     #[test]
-    fn what_blocks_a_thread_keeps_no_command_from_ending() {
+    fn blocking_task_does_not_delay_exit() {
         const BLOCKED: Duration = Duration::from_secs(30);
-        let (_held, blocks) = mpsc::sync_channel::<()>(1);
-        let (begins, begun) = tokio::sync::oneshot::channel();
+        let (_sender, receiver) = mpsc::sync_channel::<()>(1);
+        let (on_start, started) = tokio::sync::oneshot::channel();
         let since = Instant::now();
         let done = block_on(async {
             tokio::task::spawn_blocking(move || {
-                let _ = begins.send(());
-                let _ = blocks.recv_timeout(BLOCKED);
+                let _ = on_start.send(());
+                let _ = receiver.recv_timeout(BLOCKED);
             });
-            begun.await.expect("it blocks");
+            started.await.expect("the task starts");
             Ok(())
         });
         assert!(done.is_ok());

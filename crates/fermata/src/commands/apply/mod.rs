@@ -98,7 +98,7 @@ async fn write(client: &Client, mut change: Change) -> Result<(), ClientError> {
             .await
             .map(drop),
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
-        Definition::Event(event) => client.put_event_extended(&id, event).await.map(drop),
+        Definition::Event(event) => client.save_event(&id, event).await.map(drop),
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fermata_api::extended::ExtendedEvent;
+use fermata_api::events::EventDefinition;
 use fermata_api::limits::Limit;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{HTTPS_START_ACTIONS, QUOTAS, large_count};
@@ -67,7 +67,7 @@ pub(super) async fn plan(
             }
             Definition::Memory(_) if change.old.is_none() => {
                 let detail = "a memory budget needs format 2; see `fermata cluster status`";
-                Err(Problem::new(ErrorCode::InvalidRequest, detail))
+                Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
             }
             _ => Ok(change),
         });
@@ -81,7 +81,7 @@ fn reject_duplicates(entries: &[Entry]) -> Result<(), CommandError> {
     for Entry { definition, origin } in entries {
         if let Some(first) = places.insert(definition.name(), &origin.place) {
             let detail = format!("{} is already defined in {first}", definition.name());
-            return Err(origin.invalid(Problem::new(ErrorCode::InvalidRequest, detail)));
+            return Err(origin.invalid(ProblemDetails::new(ErrorCode::InvalidRequest, detail)));
         }
     }
     Ok(())
@@ -96,18 +96,18 @@ async fn fetch(client: &Client, name: &Name) -> Result<Option<Definition>, Clien
             budget.map(MemoryBudget::new).map(Definition::Memory)
         }
         Kind::Category => found(client.category(id).await)?.map(Definition::Category),
-        Kind::Event => found(client.event_extended(id).await)?.map(Definition::Event),
+        Kind::Event => found(client.get_event(id).await)?.map(Definition::Event),
     })
 }
 
 pub(crate) fn found<T>(read: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match read {
-        Err(ClientError::Refused(problem)) if problem.code.status() == 404 => Ok(None),
+        Err(error) if error.code().is_some_and(|code| code.status() == 404) => Ok(None),
         read => read.map(Some),
     }
 }
 
-fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, Problem> {
+fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, ProblemDetails> {
     let expected = new.replace_revision(None);
     let stored = old
         .as_mut()
@@ -127,7 +127,7 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
             "{} is at revision {stored}, not {expected}; remove `revision` to overwrite it",
             new.name()
         );
-        return Err(Problem::new(ErrorCode::RevisionConflict, detail).with_field("revision"));
+        return Err(ProblemDetails::new(ErrorCode::RevisionConflict, detail).with_field("revision"));
     }
     Ok(Change {
         old,
@@ -156,7 +156,7 @@ fn limits(definition: &Definition) -> Vec<&Limit> {
     }
 }
 
-fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Problem> {
+fn check_counts(definition: &Definition, state_format: u32) -> Result<(), ProblemDetails> {
     if state_format < QUOTAS
         && let Some((field, most)) = limits(definition).into_iter().find_map(large_count)
     {
@@ -164,19 +164,19 @@ fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Proble
             "a {field} above {most} in this style of window needs format {QUOTAS}; \
              see `fermata cluster status`"
         );
-        return Err(Problem::new(ErrorCode::InvalidRequest, detail));
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail));
     }
     Ok(())
 }
 
 fn check_event(
-    event: &ExtendedEvent,
+    event: &EventDefinition,
     categories: &BTreeSet<String>,
     params_bytes_max: u64,
     state_format: u32,
-) -> Result<(), Problem> {
+) -> Result<(), ProblemDetails> {
     let invalid = |field: &str, detail: String| {
-        Problem::new(ErrorCode::InvalidRequest, detail).with_field(field)
+        ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field)
     };
     if let Some(id) = &event.category
         && !categories.contains(id)

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fermata_api::events::Event;
-use fermata_api::jobs::{JobState, JobView, LaunchRequest, Priority, Wait};
+use fermata_api::events::EventDefinition;
+use fermata_api::jobs::{Job, JobState, Launch, Priority, Wait};
 use fermata_api::limits::{Align, JobLimit, QueueLimit};
 use fermata_api::params::Params;
-use fermata_audit::{Ended, Expectation, Launch, LaunchPlace, Rate, Record, Windows};
+use fermata_audit::{Ended, Expectation, LaunchPlace, Rate, Record, Windows};
 use fermata_client::{Client, ClientError};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -34,13 +34,13 @@ const URGENT: i64 = 10;
 
 pub(super) struct Load {
     client: Client,
-    jobs: Vec<LaunchRequest>,
+    jobs: Vec<Launch>,
     record: Mutex<Ledger>,
 }
 
 #[derive(Default)]
 struct Ledger {
-    launches: BTreeMap<String, Launch>,
+    launches: BTreeMap<String, fermata_audit::Launch>,
     ends: Vec<Ended>,
     /// Request and response time of the most recently sent launch that succeeded.
     last_answered: Option<(Instant, Instant)>,
@@ -60,7 +60,7 @@ impl Load {
 
     pub(super) async fn define(&self) -> Result<(), DemoError> {
         for id in EVENTS {
-            self.client.put_event(id, &event()).await?;
+            self.client.save_event(id, &event(id)).await?;
         }
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Load {
     /// Retries until the outcome is known. The job id makes retries idempotent.
     async fn launch(self: Arc<Self>, number: usize) {
         let request = self.jobs[number].clone();
-        let mut launch = Launch {
+        let mut launch = fermata_audit::Launch {
             job: request.id.clone().unwrap_or_default(),
             pool: POOL.to_owned(),
             priority: request.priority.unwrap_or_default().get(),
@@ -95,7 +95,7 @@ impl Load {
             .launches
             .insert(launch.job.clone(), launch.clone());
         let response = loop {
-            match self.client.launch(request.clone()).await {
+            match self.client.submit_launch(request.clone()).send().await {
                 Err(ClientError::Unavailable { .. } | ClientError::Unknown { .. }) => {}
                 response => break response,
             }
@@ -142,7 +142,8 @@ impl Load {
         for id in jobs {
             let hold = Duration::from_secs(STEP_S_MAX);
             let job = until("all jobs to finish", async || {
-                let job = self.client.job_and_wait(&id, Wait::End, hold).await.ok()?;
+                let wait = self.client.wait_for_job(&id, Wait::End).timeout(hold);
+                let job = wait.send().await.ok()?;
                 job.state.is_final().then_some(job)
             })
             .await?;
@@ -182,7 +183,7 @@ fn write_error(path: &Path, source: std::io::Error) -> DemoError {
     }
 }
 
-fn ended(job: &JobView) -> Ended {
+fn ended(job: &Job) -> Ended {
     let is_aborted = job.state == JobState::Aborted;
     Ended {
         job: job.id.clone(),
@@ -204,28 +205,25 @@ fn expectation() -> Expectation {
     }
 }
 
-fn event() -> Event {
+fn event(id: &str) -> EventDefinition {
     let job = JobLimit {
         align: Some(Align::Utc),
         ..JobLimit::new(AMOUNT)
             .with_rate(RATE, WINDOW_S.into())
             .with_cap_key("salesforce")
     };
-    Event {
-        enabled: true,
-        limits: vec![job.into(), QueueLimit::new(QUEUE).into()],
-        ..Event::default()
-    }
+    let mut event = EventDefinition::new(id);
+    event.limits = vec![job.into(), QueueLimit::new(QUEUE).into()];
+    event
 }
 
-fn job(number: usize, random: &mut StdRng) -> LaunchRequest {
+fn job(number: usize, random: &mut StdRng) -> Launch {
     let ms = random.random_range(JOB_MS);
     let is_urgent = random.random_ratio(1, URGENT_ONE_OF);
-    LaunchRequest {
-        id: Some(format!("job-{number:03}")),
-        event: Some(EVENTS[number % EVENTS.len()].to_owned()),
-        priority: is_urgent.then(|| Priority::new(URGENT)).flatten(),
-        params: Params::from_json(&format!("{}.{:03}", ms / 1_000, ms % 1_000)).ok(),
-        ..LaunchRequest::default()
-    }
+    let mut launch = Launch::default();
+    launch.id = Some(format!("job-{number:03}"));
+    launch.event = Some(EVENTS[number % EVENTS.len()].to_owned());
+    launch.priority = is_urgent.then(|| Priority::new(URGENT)).flatten();
+    launch.params = Params::from_json(&format!("{}.{:03}", ms / 1_000, ms % 1_000)).ok();
+    launch
 }

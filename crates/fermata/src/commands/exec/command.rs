@@ -5,7 +5,7 @@ use std::future::pending;
 use std::io::{IsTerminal, stdin};
 use std::time::Duration;
 
-use fermata_api::jobs::JobView;
+use fermata_api::jobs::Job;
 use fermata_client::permit::PermitLease;
 use fermata_client::{Permit, PermitStop};
 use fermata_supervisor::{
@@ -67,7 +67,7 @@ impl Running {
                 false => ProcessGroup::New,
             };
             let mut command = fermata_supervisor::command(argv, place, grace);
-            set_environment(&mut command, permit.map(Permit::job), variables);
+            set_environment(&mut command, permit.map(Permit::started_job), variables);
             ProcessTree::start(command, place, &watchdog)
         };
         let (child, tree) = spawn().map_err(CommandError::cannot("start the command"))?;
@@ -204,7 +204,7 @@ async fn renewed(lease: Option<&mut PermitLease>) -> Instant {
 /// may come from an outer `fermata exec`.
 fn set_environment(
     command: &mut tokio::process::Command,
-    job: Option<&JobView>,
+    job: Option<&Job>,
     variables: &[(&str, Option<&str>)],
 ) {
     let place = job.and_then(|job| job.start_index);

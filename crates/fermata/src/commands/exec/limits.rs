@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn each_prefix_is_these_limits() {
+    fn flags_convert_to_limits() {
         let queue = json!({"enabled": true, "type": "queue", "amount": 1_000});
         let cases = [
             (
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_has_starts_and_a_window() {
+    fn rate_parses_count_and_window() {
         let is = |count, window_s| Ok(Rate { count, window_s });
         assert_eq!(rate("100/60"), is(100, 60));
         assert_eq!(rate("5/2h"), is(5, 7_200));

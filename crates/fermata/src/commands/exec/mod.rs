@@ -14,13 +14,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, PARAMS_BYTES_MAX};
-use fermata_api::extended::ExtendedLaunch;
-use fermata_api::jobs::{JobState, JobView, Priority};
+use fermata_api::jobs::{Job, JobState, Launch};
 use fermata_api::params::Params;
 use fermata_api::quotas::CODE_THROTTLED;
 use fermata_client::{
-    Client, LaunchRequest, Permit, PermitError, PermitOptions, PermitOutcome, Report,
-    RequeuedPermit,
+    AcquireError, Client, Finished, Permit, PermitOptions, Report, RequeuedPermit,
 };
 use fermata_supervisor::{CODE_NOT_RUN, ForwardedSignals, check_executable, shell_code};
 use rustix::process::Signal;
@@ -28,10 +26,9 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::config::arguments::priority;
 use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
-use crate::config::quota::QuotaArgs;
+use crate::config::launch::LaunchArgs;
 use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
@@ -124,12 +121,13 @@ Examples:
 #[command(
     after_help = HELP,
     group(clap::ArgGroup::new("limit").args(["max", "rate"]).required(true).multiple(true)),
+    mut_arg("priority", |arg| arg.help("Queue priority from -100 to 100; higher starts first")),
 )]
 pub(crate) struct ExecArgs {
     #[command(flatten)]
     limits: LimitArgs,
     #[command(flatten)]
-    quota: QuotaArgs,
+    launch: LaunchArgs,
     /// Maximum time to wait for a permit, such as 90s, 10m or 2h [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]
     wait: Option<u64>,
@@ -140,9 +138,6 @@ pub(crate) struct ExecArgs {
     /// run (exit code 69), or run without a permit. --skip disables retrying
     #[arg(long, value_enum, value_name = "ACTION", default_value_t)]
     if_unreachable: IfUnreachable,
-    /// Queue priority from -100 to 100; higher starts first
-    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = priority)]
-    priority: Option<Priority>,
     /// Lease duration of the permit, renewed three times per period. If renewal fails, the command
     /// has --grace-s to stop, but at most a third of the lease
     #[arg(
@@ -194,7 +189,7 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
 }
 
 impl ExecArgs {
-    async fn run(&self, client: Client, launch: ExtendedLaunch) -> Result<u8, CommandError> {
+    async fn run(&self, client: Client, launch: Launch) -> Result<u8, CommandError> {
         let mut signals = ForwardedSignals::new()?;
         let mut requeued: Option<RequeuedPermit> = None;
         loop {
@@ -203,10 +198,13 @@ impl ExecArgs {
             let given_up = async { interrupt = Some(signals.interruption().await) };
             let options = self.permit_options(&client);
             let permit = match requeued.take() {
-                Some(requeued) => requeued.wait_until(given_up).await,
+                Some(requeued) => requeued.acquire_until(given_up).await,
                 None => {
                     client
-                        .permit_until_extended(launch.clone(), options, given_up)
+                        .submit_launch(launch.clone())
+                        .permit()
+                        .options(options)
+                        .acquire_until(given_up)
                         .await
                 }
             };
@@ -214,7 +212,7 @@ impl ExecArgs {
                 (Ok(permit), None) => Some(permit),
                 (Ok(permit), Some(signal)) => {
                     // The permit was granted just as the signal arrived.
-                    let ended = permit.complete(signal_exit_code(signal).into());
+                    let ended = permit.finish(signal_exit_code(signal).into()).send();
                     if let Ok(ended) = timeout(INTERRUPTED_REPORT_TIMEOUT, ended).await {
                         log_completion(ended);
                     }
@@ -223,7 +221,7 @@ impl ExecArgs {
                 // Never run the command after a signal, whatever the error.
                 (Err(_), Some(signal)) => return Ok(signal_exit_code(signal)),
                 // After a throttle, a run without a permit would ignore the backoff.
-                (Err(error @ PermitError::Unreachable { .. }), None)
+                (Err(error @ AcquireError::Unreachable { .. }), None)
                     if is_first && self.if_unreachable == IfUnreachable::Run =>
                 {
                     warn!(%error, "running without a permit");
@@ -253,7 +251,7 @@ impl ExecArgs {
             let is_throttled = report_file.into_report("-").throttled.is_some();
             return Ok(Next::Exit(exit_code(code, is_throttled)));
         };
-        let report = report_file.into_report(&permit.job().id);
+        let report = report_file.into_report(&permit.started_job().id);
         match ended {
             Ok(exit) if !exit.was_lost => Ok(complete(permit, exit, report, signals).await),
             Ok(exit) => {
@@ -265,7 +263,7 @@ impl ExecArgs {
                 Err(error)
             }
             Err(error) => {
-                log_completion(permit.complete(CODE_NOT_RUN.into()).await);
+                log_completion(permit.finish(CODE_NOT_RUN.into()).send().await);
                 Err(error)
             }
         }
@@ -280,7 +278,7 @@ impl ExecArgs {
         let margin = command::kill_margin(Duration::from_secs(self.lease_s));
         let permitted = permit.as_deref();
         let variables = [
-            ("FERMATA_TENANT", self.quota.tenant.as_deref()),
+            ("FERMATA_TENANT", self.launch.tenant.as_deref()),
             (REPORT_VARIABLE, Some(report_file.path())),
         ];
         let running = Running::start(
@@ -293,13 +291,11 @@ impl ExecArgs {
         running.supervise(permit, signals).await
     }
 
-    fn launch(&self) -> Result<ExtendedLaunch, CommandError> {
-        self.quota.extend(LaunchRequest {
-            limits: self.limits.limits(self.skip),
-            priority: self.priority,
-            params: Some(self.holder()?),
-            ..LaunchRequest::default()
-        })
+    fn launch(&self) -> Result<Launch, CommandError> {
+        let mut launch = Launch::default();
+        launch.limits = self.limits.limits(self.skip);
+        launch.params = Some(self.holder()?);
+        self.launch.apply(launch)
     }
 
     /// Identifies the permit holder. Arguments are omitted because they may contain secrets.
@@ -354,8 +350,12 @@ fn signal_exit_code(signal: Signal) -> u8 {
 /// Best effort: the slot may have been reassigned, and the cluster may be unreachable.
 async fn report_lost(permit: Permit, code: u8, report: Report) {
     let completed = async {
-        let outcome = permit.complete_with_report(code.into(), None, report).await;
-        if let Ok(PermitOutcome::Requeued(requeued)) = outcome {
+        let outcome = permit
+            .finish(code.into())
+            .report(report)
+            .send_or_requeue()
+            .await;
+        if let Ok(Finished::Requeued(requeued)) = outcome {
             requeued.cancel().await;
         }
     };
@@ -381,10 +381,15 @@ async fn complete(
         sleep(INTERRUPTED_REPORT_TIMEOUT).await;
     };
     let completed = async {
-        match permit.complete_with_report(code.into(), None, report).await {
-            Ok(PermitOutcome::Requeued(requeued)) if is_signalled.get() => requeued.cancel().await,
-            Ok(PermitOutcome::Requeued(requeued)) => return Next::Wait(requeued),
-            Ok(PermitOutcome::Ended(job)) => {
+        match permit
+            .finish(code.into())
+            .report(report)
+            .send_or_requeue()
+            .await
+        {
+            Ok(Finished::Requeued(requeued)) if is_signalled.get() => requeued.cancel().await,
+            Ok(Finished::Requeued(requeued)) => return Next::Wait(requeued),
+            Ok(Finished::Ended(job)) => {
                 if is_throttled {
                     warn!(
                         job = job.id,
@@ -407,7 +412,7 @@ async fn complete(
 }
 
 /// Only logs the response, since the command has already run.
-fn log_completion(ended: Result<JobView, fermata_client::ClientError>) {
+fn log_completion(ended: Result<Job, fermata_client::ClientError>) {
     match ended {
         Ok(job) if job.state == JobState::Aborted => {
             info!(job = job.id, reason = ?job.reason, "the cluster aborted the job");

@@ -6,7 +6,7 @@
 use fermata_api::events::Algorithm;
 use fermata_api::excerpt::excerpt;
 use fermata_api::limits::Limit;
-use fermata_api::problem::Problem;
+use fermata_api::problem::ProblemDetails;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ impl Converter {
         self.warnings
     }
 
-    pub(super) fn category(&mut self, mut source: Object) -> Result<Object, Problem> {
+    pub(super) fn category(&mut self, mut source: Object) -> Result<Object, ProblemDetails> {
         let mut category = take(&mut source, &["id", "title"]);
         category.insert(
             "limits".into(),
@@ -41,7 +41,11 @@ impl Converter {
         Ok(category)
     }
 
-    pub(super) fn event(&mut self, mut source: Object, input: &Input) -> Result<Object, Problem> {
+    pub(super) fn event(
+        &mut self,
+        mut source: Object,
+        input: &Input,
+    ) -> Result<Object, ProblemDetails> {
         let mut event = take(
             &mut source,
             &["id", "title", "targets", "priority", "params"],
@@ -88,7 +92,7 @@ impl Converter {
     }
 
     /// Keeps the nodes that launch jobs, with the limit nodes that are connected to them.
-    fn nodes(&mut self, mut graph: Object, input: &Input) -> Result<Value, Problem> {
+    fn nodes(&mut self, mut graph: Object, input: &Input) -> Result<Value, ProblemDetails> {
         let connections = objects(&mut graph, "connections")?;
         let all = objects(&mut graph, "nodes")?;
         let is_step = |node: &Object| matches!(text(node, "type"), "event" | "job");
@@ -124,7 +128,7 @@ impl Converter {
         source: &Object,
         limits: Vec<Object>,
         input: &Input,
-    ) -> Result<Object, Problem> {
+    ) -> Result<Object, ProblemDetails> {
         let (id, mut data) = (text(source, "id"), data(source)?);
         let prefix = format!("nodes.{}.", excerpt(id));
         let mut node = take(&mut data, &["event"]);
@@ -241,11 +245,11 @@ fn name(value: &Value) -> String {
         .map_or_else(|| excerpt(&value.to_string()), excerpt)
 }
 
-fn data(node: &Object) -> Result<Object, Problem> {
+fn data(node: &Object) -> Result<Object, ProblemDetails> {
     object(node.get("data").cloned(), "workflow.nodes.data")
 }
 
-fn object(value: Option<Value>, field: &str) -> Result<Object, Problem> {
+fn object(value: Option<Value>, field: &str) -> Result<Object, ProblemDetails> {
     match value {
         None | Some(Value::Null) => Ok(Object::new()),
         Some(Value::Object(object)) => Ok(object),
@@ -256,7 +260,7 @@ fn object(value: Option<Value>, field: &str) -> Result<Object, Problem> {
     }
 }
 
-fn objects(source: &mut Object, field: &str) -> Result<Vec<Object>, Problem> {
+fn objects(source: &mut Object, field: &str) -> Result<Vec<Object>, ProblemDetails> {
     serde_json::from_value(source.remove(field).unwrap_or_default())
         .map(Option::<Vec<Object>>::unwrap_or_default)
         .map_err(|_| problem(field, format!("expected `{field}` to be a list of objects")))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use serde_json::{Deserializer, Map, Value};
 
 use crate::config::arguments;
@@ -164,11 +164,11 @@ fn contents(document: &Value) -> Vec<(&str, &Value)> {
     }
 }
 
-pub(super) fn problem(field: &str, detail: String) -> Problem {
-    Problem::new(ErrorCode::InvalidRequest, detail).with_field(field)
+pub(super) fn problem(field: &str, detail: String) -> ProblemDetails {
+    ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field)
 }
 
-pub(super) fn invalid(place: &str, problem: Problem) -> CommandError {
+pub(super) fn invalid(place: &str, problem: ProblemDetails) -> CommandError {
     CommandError::InvalidInput {
         place: place.to_owned(),
         problem: Box::new(problem),

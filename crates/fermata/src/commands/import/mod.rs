@@ -5,9 +5,9 @@ mod input;
 
 use std::path::PathBuf;
 
-use fermata_api::decode::decode;
-use fermata_api::events::{Category, Event};
-use fermata_api::problem::Problem;
+use fermata_api::decode;
+use fermata_api::events::{Category, EventDefinition};
+use fermata_api::problem::ProblemDetails;
 use fermata_server::normalize;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,7 +50,7 @@ enum System {
 #[derive(Serialize)]
 struct Definitions {
     categories: Vec<Category>,
-    events: Vec<Event>,
+    events: Vec<EventDefinition>,
 }
 
 pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandError> {
@@ -61,12 +61,18 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
     let categories = input.categories.values().map(|item| {
         let mut converter = Converter::default();
         let category = converter.category(item.fields.clone());
-        finish(item, converter, category, normalize::category, format)
+        finish(
+            item,
+            converter,
+            category,
+            normalize::category_definition,
+            format,
+        )
     });
     let events = input.events.values().map(|item| {
         let mut converter = Converter::default();
         let event = converter.event(item.fields.clone(), &input);
-        finish(item, converter, event, normalize::event, format)
+        finish(item, converter, event, normalize::event_definition, format)
     });
     let definitions = Definitions {
         categories: all_valid(categories.collect(), format)?,
@@ -79,15 +85,15 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
 fn finish<T: DeserializeOwned>(
     item: &Item,
     converter: Converter,
-    converted: Result<Object, Problem>,
-    validate: fn(T) -> Result<T, Problem>,
+    converted: Result<Object, ProblemDetails>,
+    validate: fn(T) -> Result<T, ProblemDetails>,
     format: Format,
 ) -> Result<T, CommandError> {
     for warning in converter.into_warnings() {
         warn(format, &format!("{}: {warning}", item.place));
     }
     converted
-        .and_then(|fields| decode(Value::Object(fields).to_string().as_bytes()))
+        .and_then(|fields| decode::parse(Value::Object(fields).to_string().as_bytes()))
         .and_then(validate)
         .map_err(|problem| input::invalid(&item.place, without_line(problem)))
 }

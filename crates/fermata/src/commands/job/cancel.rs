@@ -53,7 +53,7 @@ pub(super) async fn run(
         return cancel_matching(client, args, printer).await;
     }
     for_each(&args.id, printer.format, async |id| {
-        let job = client.cancel(id).await;
+        let job = client.cancel_job(id).await;
         let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
         printer.show_next(&job, |printer| view::line(&job, printer))
     })
@@ -91,7 +91,7 @@ async fn cancel_matching(
         Impact::read(client, pool).await?.warn(printer);
     }
     if let (0, Some(event)) = (cancelled, &args.event)
-        && unless_refused(client.event(event).await)?.is_none()
+        && unless_refused(client.get_event(event).await)?.is_none()
     {
         printer.aside(&format!(
             "warning: event {event:?} not found; see `fermata event list`\n"

@@ -32,7 +32,7 @@ pub(super) async fn run(
     args: &LogsArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let mut job = client.job_extended(&args.id).await?;
+    let mut job = client.get_job(&args.id).await?;
     if args.follow {
         wait(client, &mut job, Wait::End, args.wait_timeout).await?;
     }

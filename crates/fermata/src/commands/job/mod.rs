@@ -123,12 +123,12 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
             JobAction::Submit(submit) => submit::run(&client, submit, printer).await,
             JobAction::List(list) => show_list(&client, list, printer).await,
             JobAction::Show { id } => {
-                let job = client.job_extended(id).await?;
+                let job = client.get_job(id).await?;
                 printer.show(&job, |printer| view::details(&job, printer))
             }
             JobAction::Logs(logs) => logs::run(&client, logs, printer).await,
             JobAction::Why { id } => {
-                let why = client.why_extended(id).await?;
+                let why = client.explain_job(id).await?;
                 printer.show(&why, |printer| why::details(&why, printer))
             }
             JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
@@ -154,7 +154,7 @@ async fn show_list(
                 after,
                 ..JobsQuery::default()
             };
-            client.jobs_extended(&query).await
+            client.list_jobs().query(query).send().await
         })
         .await?;
     show_page(printer, &page, |printer| {

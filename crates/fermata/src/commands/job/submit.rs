@@ -5,21 +5,20 @@ use std::path::Path;
 
 use clap::ValueEnum;
 use fermata_api::bounds::DURATION_S_MAX;
-use fermata_api::decode::decode;
-use fermata_api::extended::{ExtendedJob, ExtendedLaunch};
-use fermata_api::jobs::{Executor, JobState, LaunchRequest, Priority, Wait};
+use fermata_api::decode;
+use fermata_api::jobs::{Executor, Job, JobState, Launch, Wait};
 use fermata_api::params::Params;
-use fermata_api::problem::Problem;
-use fermata_client::{Client, ClientError, batches_extended};
+use fermata_api::problem::ProblemDetails;
+use fermata_client::{Client, ClientError, split_batches};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::watch::{WaitTimeout, succeeded, wait};
 use super::{view, why};
-use crate::config::arguments::{id, number, priority};
+use crate::config::arguments::{id, number};
 use crate::config::definitions::{invalid_json, read_text, without_line};
 use crate::config::duration::seconds;
-use crate::config::quota::QuotaArgs;
+use crate::config::launch::LaunchArgs;
 use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
 use crate::output::printer::{Format, Printer, Tone};
@@ -49,15 +48,12 @@ pub(super) struct SubmitArgs {
     /// Job parameters; `@FILE` reads them from a file, `-` from stdin
     #[arg(long, value_name = "JSON")]
     params: Option<String>,
-    /// Priority from -100 to 100; higher starts first [default: the event's priority]
-    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = priority)]
-    priority: Option<Priority>,
     /// Limits as a JSON list. Each replaces the event's limit of the same type (and key, for
     /// `rate`)
     #[arg(long, value_name = "JSON")]
     limits: Option<String>,
     #[command(flatten)]
-    quota: QuotaArgs,
+    launch: LaunchArgs,
     /// Server or group that may run the job, replacing the event's targets; may be repeated
     #[arg(long = "target", value_name = "SERVER|GROUP", value_parser = id)]
     targets: Vec<String>,
@@ -103,23 +99,26 @@ pub(super) async fn run(
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let launch = args.quota.extend(launch(args)?)?;
+    let launch = launch(args)?;
     match args.count {
         None if args.dry_run => dry_run(client, launch, args, printer).await,
-        Some(count) => launch_many(client, &launch, args.id.as_deref(), count, printer).await,
+        Some(count) => launch_many(client, &launch, count, printer).await,
         None => launch_one(client, launch, args, printer).await,
     }
 }
 
 async fn launch_one(
     client: &Client,
-    mut launch: ExtendedLaunch,
+    launch: Launch,
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    launch.id = args.id.clone();
-    let mut job = client.launch_extended(launch).await.map_err(not_launched)?;
-    let show = |job: &ExtendedJob| printer.show(job, |printer| view::line(job, printer));
+    let mut job = client
+        .submit_launch(launch)
+        .send()
+        .await
+        .map_err(not_launched)?;
+    let show = |job: &Job| printer.show(job, |printer| view::line(job, printer));
     let Some(until) = args.wait else {
         return show(&job);
     };
@@ -135,19 +134,18 @@ async fn launch_one(
     // Print the job even if the wait failed, so that the user has its id.
     show(&job)?;
     waited?;
-    succeeded(job.base)
+    succeeded(job)
 }
 
 async fn dry_run(
     client: &Client,
-    mut launch: ExtendedLaunch,
+    launch: Launch,
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    launch.id = args.id.clone();
-    let why = client.dry_run_extended(launch).await?;
+    let why = client.submit_launch(launch).dry_run().await?;
     // Repeating a launch returns the existing job, whose state is no prediction.
-    if args.id.is_some() && client.job(&why.id).await.is_ok() {
+    if args.id.is_some() && client.get_job(&why.id).await.is_ok() {
         printer.aside("This job already exists, so nothing would be launched.\n");
         printer.show(&why, |printer| why::details(&why, printer))?;
     } else {
@@ -161,12 +159,14 @@ async fn dry_run(
 
 async fn launch_many(
     client: &Client,
-    launch: &ExtendedLaunch,
-    given: Option<&str>,
+    launch: &Launch,
     count: u32,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let name = given.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
+    let name = launch
+        .id
+        .clone()
+        .unwrap_or_else(|| Uuid::now_v7().to_string());
     let name_of = |number: u32| format!("{name}-{number}");
     id(&name_of(count)).map_err(|allowed| CommandError::Setting {
         name: "--id",
@@ -180,8 +180,8 @@ async fn launch_many(
     });
     let mut exit_codes = Vec::new();
     let mut is_begun = false;
-    for batch in batches_extended(launches) {
-        let response = client.launch_batch_extended(batch).await.map_err(|error| {
+    for batch in split_batches(launches) {
+        let response = client.submit_batch(batch).send().await.map_err(|error| {
             if !is_begun && !matches!(error, ClientError::Unknown { .. }) {
                 return error.into();
             }
@@ -194,7 +194,7 @@ async fn launch_many(
         is_begun = true;
         for result in response.results {
             if let Some(problem) = &result.problem {
-                exit_codes.push(refusal_exit_code(problem));
+                exit_codes.push(refusal_exit_code(problem.code));
             }
             printer.show_next(&result, |printer| match (&result.job, &result.problem) {
                 (_, Some(problem)) => refusal(problem, printer),
@@ -206,25 +206,25 @@ async fn launch_many(
     CommandError::some_failed(&exit_codes, usize::try_from(count).unwrap_or(usize::MAX))
 }
 
-fn refusal(problem: &Problem, printer: Printer) -> String {
+fn refusal(problem: &ProblemDetails, printer: Printer) -> String {
     let text = printable(&problem.to_string()).into_owned();
     let id = problem.job.as_ref().map_or("-", |job| &job.id);
     format!("{id}  {}  {text}\n", printer.paint(Tone::Bad, "refused"))
 }
 
-fn launch(args: &SubmitArgs) -> Result<LaunchRequest, CommandError> {
-    Ok(LaunchRequest {
-        event: args.event.clone(),
-        priority: args.priority,
-        params: args.params.as_deref().map(params).transpose()?,
-        targets: args.targets.clone(),
-        delay_s: args.delay_s,
-        executor: args.executor.map(|executor| match executor {
-            ExecutorArg::Server => Executor::Server,
-            ExecutorArg::Caller => Executor::Caller,
-        }),
-        ..limits(args.limits.as_deref())?
-    })
+fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
+    let params = args.params.as_deref().map(params).transpose()?;
+    let mut launch = limits(args.limits.as_deref())?;
+    launch.id.clone_from(&args.id);
+    launch.event.clone_from(&args.event);
+    launch.params = params;
+    launch.targets.clone_from(&args.targets);
+    launch.delay_s = args.delay_s;
+    launch.executor = args.executor.map(|executor| match executor {
+        ExecutorArg::Server => Executor::Server,
+        ExecutorArg::Caller => Executor::Caller,
+    });
+    args.launch.apply(launch)
 }
 
 fn params(given: &str) -> Result<Params, CommandError> {
@@ -237,14 +237,14 @@ fn params(given: &str) -> Result<Params, CommandError> {
 }
 
 /// Decodes the limits as part of a launch request, so that errors have the same field paths.
-fn limits(given: Option<&str>) -> Result<LaunchRequest, CommandError> {
+fn limits(given: Option<&str>) -> Result<Launch, CommandError> {
     let Some(limits) = given else {
-        return Ok(LaunchRequest::default());
+        return Ok(Launch::default());
     };
     let limits: &RawValue =
         serde_json::from_str(limits).map_err(|error| invalid_json("--limits", &error))?;
     let body = format!("{{\"limits\": {limits}}}");
-    decode(body.as_bytes()).map_err(|problem| CommandError::InvalidInput {
+    decode::parse(body.as_bytes()).map_err(|problem| CommandError::InvalidInput {
         place: "--limits".to_owned(),
         problem: Box::new(without_line(problem)),
     })

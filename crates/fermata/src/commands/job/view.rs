@@ -1,7 +1,6 @@
 //! Formats a job as a status line, a table row or a detailed view.
 
-use fermata_api::extended::ExtendedJob;
-use fermata_api::jobs::{JobState, JobView};
+use fermata_api::jobs::{Job, JobState};
 
 use crate::output::limits::limit;
 use crate::output::printer::{Printer, Tone};
@@ -12,7 +11,7 @@ pub(super) const HEADING: [&str; 9] = [
     "JOB", "STATE", "RESULT", "POOL", "PRIORITY", "ATTEMPT", "SERVER", "LAUNCHED", "TENANT",
 ];
 
-pub(super) fn row(job: &ExtendedJob) -> [Cell; 9] {
+pub(super) fn row(job: &Job) -> [Cell; 9] {
     [
         cell(&job.id),
         state(job),
@@ -26,7 +25,7 @@ pub(super) fn row(job: &ExtendedJob) -> [Cell; 9] {
     ]
 }
 
-pub(super) fn line(job: &JobView, printer: Printer) -> String {
+pub(super) fn line(job: &Job, printer: Printer) -> String {
     let state_word = json_name(&job.state);
     let more = match job.state {
         JobState::Delayed => job.due_at.map(|due_at| format!("due at {due_at}")),
@@ -46,7 +45,7 @@ pub(super) fn line(job: &JobView, printer: Printer) -> String {
     format!("{}  {state_word}{more}\n", job.id)
 }
 
-pub(super) fn details(job: &ExtendedJob, printer: Printer) -> String {
+pub(super) fn details(job: &Job, printer: Printer) -> String {
     let node = job.workflow.as_ref();
     let lines = |text: &str| cell(printable(text));
     let one = [
@@ -98,7 +97,7 @@ pub(super) fn details(job: &ExtendedJob, printer: Printer) -> String {
 }
 
 /// The job's meta log, one entry per line.
-pub(super) fn history(job: &JobView, printer: Printer) -> String {
+pub(super) fn history(job: &Job, printer: Printer) -> String {
     let mut text = String::new();
     for meta in &job.meta {
         let at = printer.paint(Tone::Faint, &meta.at.to_string());
@@ -112,11 +111,11 @@ pub(super) fn history(job: &JobView, printer: Printer) -> String {
     text
 }
 
-fn state(job: &JobView) -> Cell {
+fn state(job: &Job) -> Cell {
     Cell::new(tone(job), json_name(&job.state))
 }
 
-fn result(job: &JobView) -> Option<String> {
+fn result(job: &Job) -> Option<String> {
     let reason = job.reason.map(|reason| json_name(&reason));
     match (reason, job.code) {
         (Some(reason), Some(code)) => Some(format!("{reason}, code {code}")),
@@ -125,7 +124,7 @@ fn result(job: &JobView) -> Option<String> {
     }
 }
 
-fn tone(job: &JobView) -> Tone {
+fn tone(job: &Job) -> Tone {
     match job.state {
         JobState::Delayed | JobState::Queued => Tone::Plain,
         JobState::Starting | JobState::Active => Tone::Busy,

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use fermata_api::bounds::DURATION_S_MAX;
-use fermata_api::extended::ExtendedJob;
-use fermata_api::jobs::{JobState, JobView, Wait};
+use fermata_api::jobs::{Job, JobState, Wait};
 use fermata_client::Client;
 use tokio::time::Instant;
 
@@ -40,7 +39,7 @@ impl WaitTimeout {
         })
     }
 
-    fn timed_out(self, job: &JobView) -> CommandError {
+    fn timed_out(self, job: &Job) -> CommandError {
         CommandError::WaitTimedOut {
             id: job.id.clone(),
             state: job.state,
@@ -55,11 +54,11 @@ pub(super) async fn run(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let since = Instant::now();
-    let mut job = client.job_extended(&args.id).await?;
+    let mut job = client.get_job(&args.id).await?;
     loop {
         printer.show_next(&job, |printer| view::line(&job, printer))?;
         if job.state.is_final() {
-            return succeeded(job.base);
+            return succeeded(job);
         }
         job = loop {
             let left = args.wait_timeout.left(since);
@@ -68,7 +67,9 @@ pub(super) async fn run(
             }
             let hold = left.min(POLL_INTERVAL);
             let now = client
-                .job_and_wait_extended(&args.id, Wait::End, hold)
+                .wait_for_job(&args.id, Wait::End)
+                .timeout(hold)
+                .send()
                 .await?;
             if status_key(&now) != status_key(&job) {
                 break now;
@@ -80,13 +81,17 @@ pub(super) async fn run(
 /// Waits for the job to start or finish, and leaves its last known state in `job`.
 pub(super) async fn wait(
     client: &Client,
-    job: &mut ExtendedJob,
+    job: &mut Job,
     wait: Wait,
     wait_timeout: WaitTimeout,
 ) -> Result<(), CommandError> {
     if !job.state.has_come(wait) {
         let hold = wait_timeout.left(Instant::now());
-        *job = client.job_and_wait_extended(&job.id, wait, hold).await?;
+        *job = client
+            .wait_for_job(&job.id, wait)
+            .timeout(hold)
+            .send()
+            .await?;
     }
     match job.state.has_come(wait) {
         true => Ok(()),
@@ -95,7 +100,7 @@ pub(super) async fn wait(
 }
 
 /// Fails if the job has finished unsuccessfully.
-pub(super) fn succeeded(job: JobView) -> Result<(), CommandError> {
+pub(super) fn succeeded(job: Job) -> Result<(), CommandError> {
     if job.state.is_final() && !job.has_succeeded() {
         return Err(CommandError::JobFailed { job: Box::new(job) });
     }
@@ -103,7 +108,7 @@ pub(super) fn succeeded(job: JobView) -> Result<(), CommandError> {
 }
 
 /// The fields whose change triggers a new status line.
-fn status_key(job: &JobView) -> (JobState, u32, Option<u64>, Option<&str>, bool) {
+fn status_key(job: &Job) -> (JobState, u32, Option<u64>, Option<&str>, bool) {
     let server = job.server.as_deref();
     (job.state, job.attempt, job.position, server, job.cancel)
 }

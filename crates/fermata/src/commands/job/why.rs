@@ -1,21 +1,20 @@
 //! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
 
-use fermata_api::extended::{ExtendedGate, ExtendedWhy};
 use fermata_api::jobs::{AbortReason, JobState};
-use fermata_api::pools::{Override, WindowView};
-use fermata_api::why::{GateKind, ServerRoom};
+use fermata_api::pools::{Override, Window};
+use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 
 use crate::output::limits;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::text::{json_name, printable};
 
-pub(super) fn details(why: &ExtendedWhy, printer: Printer) -> String {
+pub(super) fn details(why: &Explanation, printer: Printer) -> String {
     with_gates(status_line(why, printer), why, printer)
 }
 
 /// Like [`details`], for a job that does not exist.
-pub(super) fn prediction(why: &ExtendedWhy, printer: Printer) -> String {
+pub(super) fn prediction(why: &Explanation, printer: Printer) -> String {
     let (tone, verdict, more) = match why.state {
         JobState::Delayed => (Tone::Plain, "would be delayed", None),
         JobState::Queued => (Tone::Plain, "would be queued", Some(queue_position(why))),
@@ -32,7 +31,7 @@ pub(super) fn prediction(why: &ExtendedWhy, printer: Printer) -> String {
     with_gates(line(why, &printer.paint(tone, verdict), more), why, printer)
 }
 
-fn with_gates(mut text: String, why: &ExtendedWhy, printer: Printer) -> String {
+fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
     if why.gates.is_empty() {
         return text;
     }
@@ -48,7 +47,7 @@ fn with_gates(mut text: String, why: &ExtendedWhy, printer: Printer) -> String {
     text
 }
 
-fn earliest(why: &ExtendedWhy) -> String {
+fn earliest(why: &Explanation) -> String {
     match (why.earliest_at, why.aborts_at) {
         (Some(at), _) if why.earliest_is_exact == Some(true) => at.to_string(),
         (Some(at), _) => format!("not before {at}"),
@@ -70,7 +69,7 @@ fn earliest(why: &ExtendedWhy) -> String {
     }
 }
 
-fn status_line(why: &ExtendedWhy, printer: Printer) -> String {
+fn status_line(why: &Explanation, printer: Printer) -> String {
     let (tone, more) = match why.state {
         JobState::Delayed => (Tone::Plain, None),
         JobState::Queued => (Tone::Plain, Some(queue_position(why))),
@@ -89,7 +88,7 @@ fn status_line(why: &ExtendedWhy, printer: Printer) -> String {
     line(why, &printer.paint(tone, &json_name(&why.state)), more)
 }
 
-fn line(why: &ExtendedWhy, state: &str, more: Option<String>) -> String {
+fn line(why: &Explanation, state: &str, more: Option<String>) -> String {
     let pool = why.pool.as_ref().map(|pool| format!("pool {pool}"));
     let tenant = why.tenant.as_ref().map(|it| format!("tenant {it}"));
     let parts = [more, pool, tenant].into_iter().flatten();
@@ -97,16 +96,16 @@ fn line(why: &ExtendedWhy, state: &str, more: Option<String>) -> String {
     format!("{}  {state}{}\n", why.id, printable(&more))
 }
 
-fn queue_position(why: &ExtendedWhy) -> String {
+fn queue_position(why: &Explanation) -> String {
     match (why.position, &why.behind) {
         (Some(ahead), Some(head)) => format!("{ahead} ahead, queue head is {head}"),
         _ => "next in queue".to_owned(),
     }
 }
 
-fn row(gate: &ExtendedGate) -> [Cell; 4] {
+fn row(gate: &GateStatus) -> [Cell; 4] {
     let (name, details) = match &gate.what {
-        GateKind::Slot {
+        GateDetail::Slot {
             running,
             amount,
             holders,
@@ -120,7 +119,7 @@ fn row(gate: &ExtendedGate) -> [Cell; 4] {
             details.push_str(&overridden(r#override.as_ref()));
             ("slot".to_owned(), details)
         }
-        GateKind::Rate {
+        GateDetail::Rate {
             id,
             mode,
             max,
@@ -144,7 +143,7 @@ fn row(gate: &ExtendedGate) -> [Cell; 4] {
             }
             (format!("rate {id}"), details)
         }
-        GateKind::Server { weight, servers } => {
+        GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();
             let details = if rooms.is_empty() {
                 "no server matches the job's targets".to_owned()
@@ -153,6 +152,7 @@ fn row(gate: &ExtendedGate) -> [Cell; 4] {
             };
             ("server".to_owned(), details)
         }
+        _ => ("unknown".to_owned(), String::new()),
     };
     [
         cell(name),
@@ -163,7 +163,7 @@ fn row(gate: &ExtendedGate) -> [Cell; 4] {
 }
 
 /// The cost, backoff and reservation of a rate gate.
-fn quota(gate: &ExtendedGate) -> String {
+fn quota(gate: &GateStatus) -> String {
     let parts = [
         gate.cost.map(|cost| format!("; needs {cost}")),
         gate.backoff_until.map(|at| format!("; backoff until {at}")),
@@ -178,7 +178,7 @@ fn overridden(it: Option<&Override>) -> String {
     it.map_or_else(String::new, |it| format!("; overridden {}", it.standing()))
 }
 
-fn gate_status(gate: &ExtendedGate) -> Cell {
+fn gate_status(gate: &GateStatus) -> Cell {
     match (gate.open, gate.waited_for) {
         (true, _) => Cell::new(Tone::Good, "open"),
         (false, true) => Cell::new(Tone::Bad, "blocked (waiting)"),
@@ -200,8 +200,8 @@ fn list_ids(ids: &[String], all: u64) -> String {
     format!(": {}{more}", ids.join(", "))
 }
 
-fn counted(window: &WindowView) -> String {
-    let WindowView {
+fn counted(window: &Window) -> String {
+    let Window {
         count,
         max,
         window_s,

@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
-use fermata_api::servers::Offer;
+use fermata_api::servers::JobOffer;
 use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal};
 use fermata_supervisor::{
     CODE_NOT_RUN, ExecRequest, LEFTOVER_WARNING, Process, ProcessTree, SPAWN_FAILED, Spawner,
@@ -63,8 +63,8 @@ impl Execution {
             return self.give_up(&run, error);
         }
         info!(
-            job = run.offer.job,
-            attempt = run.offer.attempt,
+            job = run.assignment.job,
+            attempt = run.assignment.attempt,
             "job started"
         );
         let ending = match self.process().await {
@@ -90,12 +90,12 @@ impl Execution {
             // The job has run, so report its result anyway.
             error!(
                 error = error_chain(&error),
-                job = run.offer.job,
+                job = run.assignment.job,
                 "cannot write the job's result to the journal"
             );
             self.fatal_error.send_replace(Some(error));
         }
-        let (job, attempt) = (&run.offer.job, run.offer.attempt);
+        let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
         info!(job, attempt, code = ending.code, "job finished");
         ending
     }
@@ -131,7 +131,7 @@ impl Execution {
         let mut tail = Tail::new(output);
         let report_file = ReportFile::new();
         let request = request(&self.server, run, &report_file);
-        let input = feed(input, &request, &run.offer);
+        let input = feed(input, &request, &run.assignment);
         let mut stopping = Stopping::default();
         let waited = {
             let mut input = std::pin::pin!(input);
@@ -150,7 +150,7 @@ impl Execution {
             }
         };
         tree.finish(&waited).await;
-        run.report(report_file.into_report(&run.offer.job));
+        run.report(report_file.into_report(&run.assignment.job));
         // The writers have exited. Read what remains in the pipe.
         let _ = timeout(OUTPUT_WAIT_MAX, tail.read()).await;
         match waited {
@@ -173,7 +173,7 @@ impl Execution {
                 let output = tail.into_text();
                 let last_line = output.as_deref().and_then(|text| text.lines().next_back());
                 if last_line.is_some_and(|line| line.contains(LEFTOVER_WARNING)) {
-                    let (job, attempt) = (&run.offer.job, run.offer.attempt);
+                    let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
                     warn!(job, attempt, "killed processes that outlived the command");
                 }
                 let lines = [output, killed.or(drained).map(str::to_owned)];
@@ -237,7 +237,7 @@ fn kill_reason(stop: Stop) -> &'static str {
 
 /// Builds the job's environment variables.
 fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
-    let offer = &run.offer;
+    let offer = &run.assignment;
     let place = offer.start_index;
     let mut request = ExecRequest::default();
     let attempt = offer.attempt.to_string();
@@ -256,7 +256,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
         ("FERMATA_START_INDEX", Some(&*start_index)),
         (REPORT_VARIABLE, Some(report_file.path())),
         // `None` removes values that the worker inherited from an outer job.
-        ("FERMATA_TENANT", run.tenant.as_deref()),
+        ("FERMATA_TENANT", offer.tenant.as_deref()),
         (TRACEPARENT, run.traceparent()),
         ("TRACESTATE", None),
         ("FERMATA_EVENT", offer.event.as_deref()),
@@ -272,7 +272,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
 
 /// Sends the exec request, then any parameters. The future writes what did not fit into the pipe,
 /// and ignores errors because a command need not read its input.
-fn feed(mut input: Sender, request: &ExecRequest, offer: &Offer) -> impl Future<Output = ()> {
+fn feed(mut input: Sender, request: &ExecRequest, offer: &JobOffer) -> impl Future<Output = ()> {
     let params = offer.params.as_ref().map(|params| params.as_json());
     let params = params.unwrap_or_default().as_bytes();
     let bytes = [&request.to_bytes(), params].concat();
@@ -286,7 +286,7 @@ fn feed(mut input: Sender, request: &ExecRequest, offer: &Offer) -> impl Future<
 
 /// The result of a confirmed attempt that could not run.
 fn not_started(run: &Run, why: &str) -> Ending {
-    let (job, attempt) = (&run.offer.job, run.offer.attempt);
+    let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
     error!(job, attempt, why, "cannot execute attempt");
     Ending {
         code: CODE_NOT_RUN.into(),

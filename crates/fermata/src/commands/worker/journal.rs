@@ -48,7 +48,7 @@ impl Journal {
     }
 
     pub(super) async fn record_begin(&self, server: &str, run: &Run) -> Result<(), CommandError> {
-        let offer = &run.offer;
+        let offer = &run.assignment;
         self.append(Record::Begin(Begin {
             job: offer.job.clone(),
             attempt: offer.attempt,
@@ -72,8 +72,8 @@ impl Journal {
         code: i32,
     ) -> Result<(), CommandError> {
         self.append(Record::End(End {
-            job: run.offer.job.clone(),
-            attempt: run.offer.attempt,
+            job: run.assignment.job.clone(),
+            attempt: run.assignment.attempt,
             worker: server.to_owned(),
             incarnation: run.incarnation,
             at_us: now_us(),

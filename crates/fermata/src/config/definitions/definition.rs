@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use fermata_api::decode::decode;
-use fermata_api::events::Category;
-use fermata_api::extended::ExtendedEvent;
+use fermata_api::decode;
+use fermata_api::events::{Category, EventDefinition};
 use fermata_api::params::Params;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::settings::{MemoryBudget, Settings};
 use fermata_server::normalize;
 use serde::Serialize;
@@ -48,11 +47,11 @@ pub(crate) enum Definition {
     Settings(Settings),
     Memory(MemoryBudget),
     Category(Category),
-    Event(ExtendedEvent),
+    Event(EventDefinition),
 }
 
 impl Definition {
-    pub(super) fn decode(kind: Kind, tree: &mut Tree) -> Result<Self, Problem> {
+    pub(super) fn decode(kind: Kind, tree: &mut Tree) -> Result<Self, ProblemDetails> {
         tree.normalize_integers();
         unquote_params(tree)?;
         let definition = match kind {
@@ -68,22 +67,22 @@ impl Definition {
                 Err(allowed) => format!("invalid id: got {id:?}, {allowed}"),
             },
         };
-        Err(Problem::new(ErrorCode::InvalidRequest, detail).with_field("id"))
+        Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id"))
     }
 
     /// Applies the server's own validation and defaults.
-    pub(super) fn normalize(self) -> Result<Self, Problem> {
+    pub(super) fn normalize(self) -> Result<Self, ProblemDetails> {
         match self {
-            Self::Settings(settings) => normalize::settings(settings).map(Self::Settings),
+            Self::Settings(settings) => normalize::cluster_settings(settings).map(Self::Settings),
             Self::Memory(budget) => Ok(Self::Memory(budget)),
-            Self::Category(category) => normalize::category(category).map(Self::Category),
+            Self::Category(category) => {
+                normalize::category_definition(category).map(Self::Category)
+            }
             Self::Event(mut event) => {
                 // Their limit is a cluster setting, so they are checked later.
                 let params = event.params.take();
-                event.base = normalize::event(event.base)?;
+                event = normalize::event_definition(event)?;
                 event.params = params;
-                // Responses omit the default.
-                event.inherit_rates.take_if(|inherits| *inherits);
                 Ok(Self::Event(event))
             }
         }
@@ -118,8 +117,8 @@ impl Definition {
     }
 }
 
-fn decode_tree<T: DeserializeOwned>(tree: &Tree) -> Result<T, Problem> {
-    decode(tree.to_json().as_bytes()).map_err(|problem| {
+fn decode_tree<T: DeserializeOwned>(tree: &Tree) -> Result<T, ProblemDetails> {
+    decode::parse(tree.to_json().as_bytes()).map_err(|problem| {
         let fields = lint::unsupported::<T>(tree);
         // For a single field, the decoder's message lists the alternatives.
         let [first, _, ..] = &fields[..] else {
@@ -129,11 +128,11 @@ fn decode_tree<T: DeserializeOwned>(tree: &Tree) -> Result<T, Problem> {
         if tree.get("plugin").or(tree.get("triggers")).is_some() {
             detail += "; convert xyOps files with `fermata event import --from xyops`";
         }
-        Problem::new(ErrorCode::UnknownField, detail).with_field(first.as_str())
+        ProblemDetails::new(ErrorCode::UnknownField, detail).with_field(first.as_str())
     })
 }
 
-fn unquote_params(tree: &mut Tree) -> Result<(), Problem> {
+fn unquote_params(tree: &mut Tree) -> Result<(), ProblemDetails> {
     let Content::Map(fields) = &mut tree.content else {
         return Ok(());
     };
@@ -142,7 +141,8 @@ fn unquote_params(tree: &mut Tree) -> Result<(), Problem> {
             .string()
             .filter(|json| Params::from_json(json).is_ok())
         else {
-            let problem = Problem::new(ErrorCode::InvalidJson, "expected JSON text in a string");
+            let problem =
+                ProblemDetails::new(ErrorCode::InvalidJson, "expected JSON text in a string");
             return Err(problem.with_field(PARAMS_JSON));
         };
         PARAMS.clone_into(key);

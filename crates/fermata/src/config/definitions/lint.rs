@@ -1,6 +1,6 @@
 //! Finds what the API decoder does not report: unsupported fields after the first, and risky nulls.
 
-use fermata_api::decode::decode;
+use fermata_api::decode;
 use fermata_api::events::{Node, StartAction};
 use fermata_api::excerpt::excerpt;
 use fermata_api::limits::Limit;
@@ -50,7 +50,7 @@ fn unknown_fields<T: DeserializeOwned>(path: &str, tree: &Tree) -> Vec<String> {
     let is_unknown = |key: &str, value: &Tree| {
         let kind = kind.clone().map(|json| ("type", json));
         let json = object([(key, value.to_json())].into_iter().chain(kind));
-        decode::<T>(json.as_bytes()).is_err_and(|problem| {
+        decode::parse::<T>(json.as_bytes()).is_err_and(|problem| {
             let start = format!("unknown field `{}`", excerpt(key));
             problem.code == ErrorCode::UnknownField && problem.detail.starts_with(&start)
         })

@@ -13,7 +13,7 @@ mod tree;
 use std::path::{Path, PathBuf};
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::{ErrorCode, Problem};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 
 pub(crate) use self::definition::{Definition, Kind, Name};
 pub(crate) use self::files::read_text;
@@ -40,16 +40,16 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// An error in the file itself.
-    pub(crate) fn invalid(&self, problem: Problem) -> CommandError {
+    pub(crate) fn invalid(&self, problem: ProblemDetails) -> CommandError {
         self.error(problem, false)
     }
 
     /// An error with which the cluster would reject the definition.
-    pub(crate) fn rejected(&self, problem: Problem) -> CommandError {
+    pub(crate) fn rejected(&self, problem: ProblemDetails) -> CommandError {
         self.error(problem, true)
     }
 
-    fn error(&self, problem: Problem, is_rejection: bool) -> CommandError {
+    fn error(&self, problem: ProblemDetails, is_rejection: bool) -> CommandError {
         CommandError::Definition {
             place: self.place_of(problem.field.as_deref().unwrap_or_default()),
             problem: Box::new(problem),
@@ -103,7 +103,7 @@ fn read(path: &Path, format: Format) -> Result<Vec<(Kind, Origin)>, CommandError
     let file = path.display().to_string();
     let error = |code, detail| CommandError::Definition {
         place: file.clone(),
-        problem: Box::new(Problem::new(code, detail)),
+        problem: Box::new(ProblemDetails::new(code, detail)),
         is_rejection: false,
     };
     let syntax = Syntax::of_path(path).unwrap_or_else(|| Syntax::of_text(&text));
@@ -190,12 +190,15 @@ fn validate((kind, mut origin): (Kind, Origin), format: Format) -> Result<Entry,
 pub(crate) fn invalid_json(place: &str, error: &impl ToString) -> CommandError {
     CommandError::InvalidInput {
         place: place.to_owned(),
-        problem: Box::new(Problem::new(ErrorCode::InvalidJson, error.to_string())),
+        problem: Box::new(ProblemDetails::new(
+            ErrorCode::InvalidJson,
+            error.to_string(),
+        )),
     }
 }
 
 /// Strips the line and column from an error in generated JSON, where they would mislead.
-pub(crate) fn without_line(mut problem: Problem) -> Problem {
+pub(crate) fn without_line(mut problem: ProblemDetails) -> ProblemDetails {
     if let Some(at) = problem.detail.rfind(" at line ") {
         problem.detail.truncate(at);
     }

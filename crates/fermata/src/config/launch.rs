@@ -1,15 +1,18 @@
-//! The flags for a launch's costs and tenant (S62, S69, S73).
+//! The launch flags that `job submit` and `exec` share. A flag for a new launch field goes here.
 
-use fermata_api::bounds::{COSTS_MAX, COUNT_MAX};
-use fermata_api::extended::ExtendedLaunch;
-use fermata_api::jobs::LaunchRequest;
+use fermata_api::bounds::COSTS_MAX;
+use fermata_api::jobs::{Launch, Priority};
 use fermata_api::limits::Limit;
 
-use super::arguments::{key, number, pool};
+use super::arguments::{key, priority};
+use super::cost::launch_cost;
 use crate::error::CommandError;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct QuotaArgs {
+pub(crate) struct LaunchArgs {
+    /// Priority from -100 to 100; higher starts first [default: the event's priority]
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = priority)]
+    priority: Option<Priority>,
     /// Units that a start takes from a window, such as rate:tokens=1200; may be repeated. WINDOW
     /// is optional if the other flags set exactly one rate [default: 1]
     #[arg(long, value_name = "[WINDOW=]N", value_parser = launch_cost)]
@@ -22,10 +25,17 @@ pub(crate) struct QuotaArgs {
     no_inherit_rates: bool,
 }
 
-impl QuotaArgs {
-    /// Adds the flags to a launch that already has its limits.
-    pub(crate) fn extend(&self, launch: LaunchRequest) -> Result<ExtendedLaunch, CommandError> {
-        let mut launch = ExtendedLaunch::from(launch);
+impl LaunchArgs {
+    /// Adds the flags to a launch that already has its event and limits.
+    pub(crate) fn apply(&self, mut launch: Launch) -> Result<Launch, CommandError> {
+        launch.priority = self.priority;
+        launch.tenant.clone_from(&self.tenant);
+        launch.inherit_rates = self.no_inherit_rates.then_some(false);
+        self.add_costs(&mut launch)?;
+        Ok(launch)
+    }
+
+    fn add_costs(&self, launch: &mut Launch) -> Result<(), CommandError> {
         for (window, amount) in &self.cost {
             let invalid = |allowed: String| CommandError::Setting {
                 name: "--cost",
@@ -35,7 +45,7 @@ impl QuotaArgs {
                 },
                 allowed,
             };
-            let Some(window) = window.clone().or_else(|| only_window(&launch)) else {
+            let Some(window) = window.clone().or_else(|| only_window(launch)) else {
                 return Err(invalid(format!(
                     "but the flags do not set exactly one rate; name the window, as in \
                      rate:KEY={amount}"
@@ -49,14 +59,12 @@ impl QuotaArgs {
             }
             launch.cost.insert(window, *amount);
         }
-        launch.tenant.clone_from(&self.tenant);
-        launch.inherit_rates = self.no_inherit_rates.then_some(false);
-        Ok(launch)
+        Ok(())
     }
 }
 
 /// The window of the only rate in the launch's own limits.
-fn only_window(launch: &LaunchRequest) -> Option<String> {
+fn only_window(launch: &Launch) -> Option<String> {
     let mut windows = launch.limits.iter().filter_map(|limit| match limit {
         Limit::Rate(limit) if limit.enabled => Some(Some(format!("rate:{}", limit.key))),
         Limit::Job(limit) if limit.enabled && limit.rate > 0 => {
@@ -67,24 +75,4 @@ fn only_window(launch: &LaunchRequest) -> Option<String> {
         _ => None,
     });
     windows.next()?.filter(|_| windows.next().is_none())
-}
-
-fn launch_cost(text: &str) -> Result<(Option<String>, u64), String> {
-    cost(text, 1)
-}
-
-/// Parses `WINDOW=N`, where N may be 0.
-pub(crate) fn actual_cost(text: &str) -> Result<(String, u64), String> {
-    let (window, amount) = cost(text, 0)?;
-    let window = window.ok_or("expected WINDOW=N, such as rate:tokens=900")?;
-    Ok((window, amount))
-}
-
-fn cost(text: &str, least: u64) -> Result<(Option<String>, u64), String> {
-    // A key may contain `=`.
-    let (window, amount) = match text.rsplit_once('=') {
-        Some((window, amount)) => (Some(pool(window)?), amount),
-        None => (None, text),
-    };
-    Ok((window, number(least..=COUNT_MAX)(amount)?))
 }
