@@ -1,0 +1,192 @@
+//! Key files, `fermata key`, and what workers and `exec` do with their keys.
+
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::harness::{
+    Cluster, Node, Outcome, Process, capture, fermata, wait_for, wait_for_exit, wait_for_line,
+};
+
+const ADMIN: &str = "s3cr3t-bootstrap-key-for-the-cli-tests";
+const EXEC: &str = "exec --key k --max 1 --lease-s 9 --if-unreachable run --";
+/// Queues the job until a worker is online.
+const SUBMIT: &str =
+    r#"job submit --limits [{"type":"job","amount":1},{"type":"queue","amount":1}]"#;
+
+fn start() -> Cluster {
+    let directory = TempDir::new().expect("a directory");
+    let mut command = fermata();
+    command.env("FERMATA_BOOTSTRAP_KEY", ADMIN);
+    let node = Node::start_from(command, directory.path(), 1, &["--bootstrap"]);
+    Cluster { directory, node }
+}
+
+fn command(cluster: &Cluster, key: &str, line: &str) -> Command {
+    let mut command = cluster.client();
+    command.current_dir(cluster.directory.path());
+    command.env("FERMATA_API_KEY", key).args(line.split(' '));
+    command
+}
+
+fn run(cluster: &Cluster, key: &str, line: &str) -> Outcome {
+    let outcome = capture(&mut command(cluster, key, line));
+    assert!(!format!("{outcome:?}").contains("s3cr3t"), "{outcome:?}");
+    outcome
+}
+
+fn create(cluster: &Cluster, arguments: &str) -> String {
+    let created = run(cluster, ADMIN, &format!("key create {arguments}"));
+    created
+        .assert_exit(0, "only once")
+        .stdout
+        .trim_end()
+        .to_owned()
+}
+
+#[test]
+fn keys_are_created_listed_and_revoked() {
+    let cluster = start();
+    run(&cluster, "", "job list").assert_exit(4, "FERMATA_API_KEY");
+    let key = create(&cluster, "app --role submitter --event sync --for 1d");
+    run(&cluster, ADMIN, "key create app --role viewer").assert_exit(4, "id_conflict");
+    run(&cluster, ADMIN, "key create x --role root").assert_exit(2, "viewer, submitter");
+    let list = run(&cluster, ADMIN, "key list").assert_exit(0, "event:sync");
+    assert!(!list.stdout.contains(&key));
+    run(&cluster, &key, "job list").assert_exit(0, "");
+    run(&cluster, &key, "pool reset --all").assert_exit(4, "permission denied");
+    run(&cluster, &key, "key list --output json").assert_exit(4, r#""reason":"forbidden""#);
+    run(&cluster, &key, &format!("{EXEC} true")).assert_exit(125, "permission denied");
+    run(&cluster, &key, "worker --server w -- true").assert_exit(4, "permission denied");
+    for mistake in ["key revoke", "job list --api-key-file"] {
+        let outcome = run(&cluster, ADMIN, &format!("{mistake} {key}")).assert_exit(2, "but got");
+        assert!(!outcome.stderr.contains(&key));
+    }
+    run(&cluster, ADMIN, "key revoke app").assert_exit(0, "app revoked");
+    run(&cluster, ADMIN, "key revoke app")
+        .assert_exit(3, "error: Not found")
+        .assert_exit(3, "app");
+    run(&cluster, &key, "job list").assert_exit(4, "authentication failed");
+}
+
+#[test]
+fn key_files_are_trimmed_checked_and_preferred() {
+    let cluster = start();
+    let list = || run(&cluster, "wrong", "job list --api-key-file key");
+    list().assert_exit(2, "cannot read key");
+    for (before, after) in [("", ""), ("", "\n"), ("\u{feff}", "\r\n")] {
+        cluster.file("key", &format!("{before}{ADMIN}{after}"));
+        list().assert_exit(0, "");
+    }
+    for text in ["", "\n", "s3cr3t\ns3cr3t", &ADMIN.repeat(100)] {
+        cluster.file("key", text);
+        list().assert_exit(2, "invalid key file");
+    }
+    run(&cluster, "s3cr3t x", "job list").assert_exit(2, "invalid FERMATA_API_KEY");
+}
+
+#[test]
+fn help_shows_no_key() {
+    for name in ["serve", "dev", "worker", "exec", "job", "key", "backup"] {
+        let keys = ["FERMATA_API_KEY", "FERMATA_BOOTSTRAP_KEY"].map(|name| (name, ADMIN));
+        let outcome = capture(fermata().envs(keys).args([name, "--help"])).assert_exit(0, "Usage");
+        assert!(!outcome.stdout.contains(ADMIN), "{name}");
+    }
+}
+
+#[test]
+fn revocation_stops_a_worker_and_its_job() {
+    let cluster = start();
+    let key = create(&cluster, "w --role worker --server w");
+    let mut worker = command(&cluster, &key, "worker --server w -- sh -c");
+    worker.arg("echo $$ > pid; exec sleep 600");
+    let mut worker = Process::start(&mut worker, cluster.path("worker.log"));
+    run(&cluster, ADMIN, SUBMIT).assert_exit(0, "");
+    let pid = wait_for_line(&cluster.path("pid"));
+    run(&cluster, ADMIN, "key revoke w").assert_exit(0, "");
+    worker.assert_exit(4);
+    worker.wait_for_log("authentication failed");
+    wait_for_exit(&pid);
+}
+
+#[test]
+fn revocation_stops_held_and_waiting_permits() {
+    let cluster = start();
+    let key = create(&cluster, "cron --role submitter --limits --capacity-key k");
+    let exec = |log, script| {
+        let mut exec = command(&cluster, &key, EXEC);
+        Process::start(exec.args(["sh", "-c", script]), cluster.path(log))
+    };
+    let script = "trap 'echo > terminated; exit' TERM; echo > started; sleep 600 & wait";
+    let mut holder = exec("holder.log", script);
+    wait_for_line(&cluster.path("started"));
+    let mut waiter = exec("waiter.log", "echo > ran");
+    wait_for("a queued job", || {
+        run(&cluster, ADMIN, "job list")
+            .stdout
+            .contains("queued")
+            .then_some(())
+    });
+    run(&cluster, ADMIN, "key revoke cron").assert_exit(0, "");
+    waiter.assert_exit(125);
+    waiter.wait_for_log("authentication failed");
+    holder.assert_exit(76);
+    holder.wait_for_log("authentication failed");
+    assert!(cluster.path("terminated").exists());
+    assert!(!cluster.path("ran").exists());
+}
+
+#[test]
+fn commands_and_helpers_inherit_no_credentials() {
+    let cluster = start();
+    let file = cluster.file("s3cr3t.key", ADMIN);
+    let variables = [
+        ("FERMATA_API_KEY_FILE", file.as_str()),
+        ("FERMATA_BOOTSTRAP_KEY", ADMIN),
+        ("FERMATA_BOOTSTRAP_KEY_FILE", &file),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "token=s3cr3t"),
+        ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "token=s3cr3t"),
+        ("ORDINARY", "inherited"),
+    ];
+    run(&cluster, ADMIN, SUBMIT).assert_exit(0, "");
+    for (name, line) in [("exec", EXEC), ("worker", "worker --server w --")] {
+        let script = format!("echo $$ $PPID > {name}.pids; sleep 600; true");
+        let mut command = command(&cluster, ADMIN, line);
+        command.envs(variables).args(["sh", "-c", &script]);
+        let process = Process::start(&mut command, cluster.path(name));
+        let pids = wait_for_line(&cluster.path(&format!("{name}.pids")))
+            + &process.oldest_child("watch-commands");
+        for pid in pids.split_whitespace() {
+            let environment = std::fs::read_to_string(format!("/proc/{pid}/environ")).unwrap();
+            assert!(environment.contains("ORDINARY=inherited"), "{name}");
+            assert!(!environment.contains("s3cr3t"), "{name}: {environment}");
+        }
+    }
+}
+
+#[test]
+fn dev_jobs_inherit_no_credentials() {
+    let directory = TempDir::new().unwrap();
+    let mut dev = fermata();
+    dev.env("FERMATA_API_KEY", ADMIN)
+        .env("FERMATA_BOOTSTRAP_KEY", ADMIN);
+    dev.current_dir(directory.path());
+    let line =
+        "dev --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --data d --ready-file ready -- env";
+    let _dev = Process::start(dev.args(line.split(' ')), directory.path().join("log"));
+    let ready: serde_json::Value = wait_for("the ready file", || {
+        serde_json::from_slice(&std::fs::read(directory.path().join("ready")).ok()?).ok()
+    });
+    let line = format!("{SUBMIT} --wait end --timeout 30 --output json");
+    let mut submit = fermata();
+    submit.env("FERMATA_URL", ready["client_url"].as_str().unwrap());
+    let job = capture(submit.args(line.split(' '))).assert_exit(0, "FERMATA_JOB=");
+    assert!(!job.stdout.contains(ADMIN), "{job:?}");
+}
+
+#[test]
+fn a_syntax_error_does_not_quote_a_start_action_header() {
+    let cluster = start();
+    cluster.file("e.toml", "[on_start.headers]\ntoken = \"s3cr3t\n");
+    run(&cluster, ADMIN, "event apply -f e.toml").assert_exit(2, "line 2");
+}

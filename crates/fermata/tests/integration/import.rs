@@ -1,0 +1,153 @@
+//! `fermata event import --from xyops`.
+
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::harness::{Cluster, Outcome, capture, fermata};
+
+fn import(input: &impl ToString) -> Outcome {
+    let file = NamedTempFile::new().expect("a file");
+    std::fs::write(&file, input.to_string()).expect("a write");
+    capture(
+        fermata()
+            .args(["event", "import", "--from", "xyops", "-f"])
+            .arg(file.path()),
+    )
+}
+
+fn nightly() -> Value {
+    json!({"id": "nightly", "title": "Nightly export", "enabled": true, "plugin": "shell",
+        "triggers": [], "actions": [], "notes": "", "limits": [
+        {"type": "job", "enabled": true, "amount": 3, "rate": 20, "window": 60},
+        {"type": "time", "enabled": true, "duration": 45, "abort": true},
+        {"type": "mem", "enabled": false, "amount": 1_000_000}]})
+}
+
+#[test]
+fn imported_event_applies_and_dropped_fields_are_listed() {
+    let outcome = import(&nightly()).assert_exit(0, "dropped limits[2] (mem)");
+    for field in ["actions", "notes", "plugin", "triggers"] {
+        assert!(outcome.stderr.contains(field), "{outcome:?}");
+    }
+    let cluster = Cluster::start();
+    let file = cluster.file("events.json", &outcome.stdout);
+    cluster
+        .run(&["apply", "-f", &file])
+        .assert_exit(0, "nightly");
+    let limits = &cluster.json(&["event", "show", "nightly"])["limits"];
+    assert_eq!(
+        ["amount", "rate", "window"].map(|it| limits[0][it].clone()),
+        [3, 20, 60]
+    );
+    assert_eq!(limits[1]["duration"], 45);
+    assert_eq!(limits[2], Value::Null);
+}
+
+#[test]
+fn every_file_type_gives_the_same_result() {
+    let expected = import(&nightly()).json();
+    for input in [
+        json!([nightly()]),
+        json!({"code": 0, "event": nightly()}),
+        json!({"code": 0, "rows": [nightly()]}),
+    ] {
+        assert_eq!(import(&input).json(), expected);
+    }
+    let portable = json!({"type": "xypdf", "items": [
+        {"type": "web_hook", "data": {"id": "w"}}, {"type": "event", "data": nightly()}]});
+    assert_eq!(
+        import(&portable).assert_exit(0, "web_hook").json(),
+        expected
+    );
+    let records = [
+        json!({"cmd": "listDelete", "args": ["global/events", false]}),
+        json!({"key": "global/events", "value": {"type": "list"}}),
+        json!({"key": "global/events/0", "value": {"items": [nightly()]}}),
+        json!({"key": "global/tags/0", "value": {"items": [{"id": "t"}]}}),
+        json!({"index": "jobs", "id": "j", "record": {}}),
+    ];
+    let backup = records
+        .map(|record| format!("# Comment\n\n{record}\n"))
+        .concat();
+    assert_eq!(import(&backup).assert_exit(0, "tags").json(), expected);
+}
+
+#[test]
+fn only_limits_that_xyops_enforces_are_kept() {
+    let outcome = import(&json!({"id": "e", "limits": [
+        {"type": "time", "enabled": true, "duration": 5},
+        {"type": "time", "enabled": true, "duration": 0, "abort": true},
+        {"type": "time", "enabled": true, "duration": 90, "abort": true},
+        {"type": "time", "enabled": true, "duration": 60, "abort": true, "email": "ops"},
+        {"type": "job", "enabled": false, "amount": 9},
+        {"type": "job", "enabled": true, "amount": 4, "weight": 0, "rate": 0, "window": 0},
+        {"type": "job", "enabled": true, "amount": 2}]}));
+    let result = outcome
+        .assert_exit(0, "limits[0] (time)")
+        .assert_exit(0, "limits[3].email")
+        .json();
+    let limits = &result["events"][0]["limits"];
+    assert_eq!(limits[0]["duration"], 60);
+    assert_eq!(limits[1]["amount"], 4);
+    assert_eq!(limits[2], Value::Null);
+}
+
+#[test]
+fn workflow_steps_get_their_connected_limits() {
+    let outcome = import(&json!({"id": "w", "type": "workflow", "workflow": {
+        "nodes": [
+            {"id": "t", "type": "trigger"},
+            {"id": "a", "type": "event", "data": {"event": "other"}},
+            {"id": "b", "type": "job", "data": {"label": "Load", "targets": ["db"]}},
+            {"id": "l", "type": "limit", "data": {"type": "job", "enabled": true, "amount": 7}}],
+        "connections": [{"source": "a", "dest": "b"}, {"source": "b", "dest": "l"}]}}));
+    for warning in [
+        "trigger node t",
+        "nodes.b.targets",
+        "connections",
+        "other is not",
+    ] {
+        assert!(outcome.stderr.contains(warning), "{outcome:?}");
+    }
+    let nodes = &outcome.json()["events"][0]["nodes"];
+    assert_eq!(nodes[0], json!({"id": "a", "event": "other", "limits": []}));
+    assert_eq!(nodes[1]["title"], "Load");
+    assert_eq!(nodes[1]["limits"][0]["amount"], 7);
+}
+
+#[test]
+fn category_is_kept_only_if_it_is_in_the_input() {
+    let event = json!({"id": "e", "category": "c", "algo": "least_cpu", "revision": 4});
+    let alone = import(&event)
+        .assert_exit(0, "dropped category c")
+        .assert_exit(0, "least_cpu")
+        .json();
+    assert_eq!(alone["events"][0]["category"], Value::Null);
+    assert_eq!(alone["events"][0]["revision"], Value::Null);
+    let both = import(&json!([event, {"id": "c", "enabled": false, "sort_order": 0}])).json();
+    assert_eq!(both["categories"][0]["id"], "c");
+    assert_eq!(both["events"][0]["category"], "c");
+    assert_eq!(both["events"][0]["enabled"], false);
+}
+
+#[test]
+fn missing_id_is_derived_from_the_title() {
+    let outcome =
+        import(&json!({"id": "", "title": "Sync (EU) 2"})).assert_exit(0, "derived the id");
+    assert_eq!(outcome.json()["events"][0]["id"], "sync-eu-2");
+}
+
+#[test]
+fn invalid_input_prints_no_definitions() {
+    let negative = json!({"id": "e", "limits": [{"type": "job", "enabled": true, "amount": -1}]});
+    for (input, error) in [
+        (json!([]), "no xyOps events"),
+        (json!({"title": ""}), "with an id"),
+        (json!({"id": "e", "limits": 3}), "list of objects"),
+        (json!([nightly(), {"id": "nightly"}]), "differs from"),
+        (json!([nightly(), negative]), "amount"),
+    ] {
+        assert_eq!(import(&input).assert_exit(2, error).stdout, "");
+    }
+    import(&"# Comment\n{]").assert_exit(2, "line 2");
+}

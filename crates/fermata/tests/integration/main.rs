@@ -1,0 +1,31 @@
+//! Tests of the built binary: its subcommands, output and exit codes.
+
+#![expect(clippy::expect_used, reason = "test helpers fail by panicking")]
+
+mod administration;
+mod arguments;
+mod certificates;
+mod compatibility;
+mod credentials;
+mod definitions;
+mod exec;
+mod failover;
+mod getting_started;
+mod harness;
+mod help;
+mod import;
+mod incidents;
+mod jobs;
+mod leftover_processes;
+mod multiple_items;
+mod node_settings;
+mod nodes;
+mod packaging;
+mod pool_metrics;
+mod quotas;
+mod recovery;
+mod shutdown;
+mod timers;
+mod traces;
+mod why;
+mod workers;

@@ -1,0 +1,423 @@
+//! Graceful and forced shutdown of nodes and workers, and its effect on running commands.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use fermata_api::settings::Settings;
+use rustix::process::Signal;
+
+use crate::harness::{
+    Cluster, Node, Process, is_alive, kill, wait_for, wait_for_exit, wait_for_line,
+};
+
+/// A command that writes its pid and runs until the file `go` exists.
+fn until_go(pids: &Path, go: &Path) -> String {
+    format!(
+        "echo $$ > {}; while [ ! -e {} ]; do sleep 0.05; done",
+        pids.display(),
+        go.display()
+    )
+}
+
+#[test]
+fn second_signal_forces_node_shutdown() {
+    let mut cluster = Cluster::start();
+    let join = ["--join", &cluster.node.peer];
+    let second = Node::start(cluster.directory.path(), 2, &join);
+    let third = Node::start(cluster.directory.path(), 3, &join);
+    wait_for("three voters", || {
+        let status = cluster.json(&["cluster", "status"]);
+        let nodes = status["nodes"].as_array().expect("nodes");
+        (nodes.iter().filter(|node| node["voter"] == true).count() == 3).then_some(())
+    });
+    // There is no node to transfer leadership to.
+    second.process.signal(Signal::STOP);
+    third.process.signal(Signal::STOP);
+    cluster.node.process.signal(Signal::TERM);
+    cluster
+        .node
+        .process
+        .wait_for_log("signal again to exit immediately");
+    cluster.node.process.signal(Signal::TERM);
+    cluster.node.process.assert_exit(1);
+    assert!(cluster.node.process.log().contains("by another signal"));
+}
+
+#[test]
+fn draining_worker_finishes_its_jobs_and_takes_no_more() {
+    let cluster = Cluster::start();
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let script = until_go(&pids, &go);
+    let mut worker = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    let limits = r#"[{"type": "job", "amount": 9}, {"type": "queue", "amount": 9}]"#;
+    let submit = |id| cluster.run(&["job", "submit", "--id", id, "--limits", limits]);
+    submit("j").assert_exit(0, "j");
+    wait_for_line(&pids);
+    worker.signal(Signal::INT);
+    worker.wait_for_log("draining");
+    wait_for("the draining state", || {
+        let server = &cluster.json(&["server", "list"])["items"][0];
+        (server["draining"] == true).then_some(())
+    });
+    submit("k").assert_exit(0, "k");
+    let _other = cluster.worker("w2", &[], "true");
+    cluster.run(&["job", "watch", "k"]).assert_exit(0, "code 0");
+    assert_eq!(cluster.json(&["job", "show", "k"])["server"], "w2");
+    std::fs::write(&go, "").expect("a file");
+    worker.assert_exit(0);
+    worker.wait_for_log("left the cluster");
+    cluster.run(&["job", "watch", "j"]).assert_exit(0, "code 0");
+    // The worker deregistered, so the cluster did not have to wait for its lease.
+    let server = &cluster.json(&["server", "list"])["items"][0];
+    assert_eq!(
+        (&server["id"], &server["online"]),
+        (&"w1".into(), &false.into())
+    );
+}
+
+#[test]
+fn second_signal_kills_and_reports_running_jobs() {
+    let cluster = Cluster::start();
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let script = format!("trap '' TERM; {}", until_go(&pids, &go));
+    let mut worker = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    let command = wait_for_line(&pids);
+    cluster.wait_for_state("j", "active");
+    worker.signal(Signal::TERM);
+    worker.wait_for_log("draining");
+    assert!(is_alive(&command));
+    worker.signal(Signal::TERM);
+    worker.assert_exit(1);
+    worker.wait_for_log("jobs stopped: 1, results not reported: 0");
+    wait_for_exit(&command);
+    let shown = cluster.json(&["job", "show", "j"]);
+    assert_eq!(
+        (&shown["state"], &shown["code"]),
+        (&"complete".into(), &137.into())
+    );
+    let description = shown["description"].as_str().expect("a description");
+    assert!(description.contains("forced shutdown"), "{description}");
+}
+
+#[test]
+fn drain_timeout_stops_running_jobs() {
+    let cluster = Cluster::start();
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let script = format!("trap 'echo bye; exit 9' TERM; {}", until_go(&pids, &go));
+    let options = ["--max-jobs", "1", "--drain-timeout-s", "1"];
+    let mut worker = cluster.worker("w1", &options, &script);
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    wait_for_line(&pids);
+    cluster.wait_for_state("j", "active");
+    worker.signal(Signal::TERM);
+    worker.assert_exit(1);
+    worker.wait_for_log("the drain timeout expired");
+    let shown = cluster.json(&["job", "show", "j"]);
+    assert_eq!(
+        (&shown["state"], &shown["code"]),
+        (&"complete".into(), &9.into())
+    );
+    let description = shown["description"].as_str().expect("a description");
+    let why = "bye\nstopped by the worker: drain timeout expired";
+    assert!(description.ends_with(why), "{description}");
+}
+
+#[test]
+fn worker_exits_while_the_cluster_is_down() {
+    let mut cluster = Cluster::start();
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let mut worker = cluster.worker("w1", &["--max-jobs", "1"], &until_go(&pids, &go));
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    let command = wait_for_line(&pids);
+    cluster.wait_for_state("j", "active");
+    cluster.node.process.signal(Signal::KILL);
+    cluster.node.process.wait();
+    for _ in 0..2 {
+        worker.signal(Signal::TERM);
+        worker.wait_for_log("draining");
+    }
+    worker.assert_exit(1);
+    worker.wait_for_log("jobs stopped: 1, results not reported: 1");
+    assert!(!is_alive(&command));
+}
+
+#[test]
+fn server_drain_stops_a_remote_worker() {
+    let cluster = Cluster::start();
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let script = until_go(&pids, &go);
+    let mut worker = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    wait_for_line(&pids);
+    cluster
+        .run(&["server", "drain", "w1"])
+        .assert_exit(0, "w1 draining, unfinished jobs: 1");
+    worker.wait_for_log("the cluster requested a drain");
+    cluster
+        .run(&["server", "drain", "w1", "--wait", "--timeout", "1"])
+        .assert_exit(
+            7,
+            "server w1 is not drained after 1 s (unfinished jobs: 1, worker online)",
+        )
+        .assert_exit(7, "w1 draining, unfinished jobs: 1");
+    cluster.run(&["server", "list"]).assert_exit(0, "draining");
+    std::fs::write(&go, "").expect("a file");
+    cluster
+        .run(&["server", "drain", "w1", "--wait"])
+        .assert_exit(0, "w1 drained");
+    worker.assert_exit(0);
+    cluster.run(&["job", "watch", "j"]).assert_exit(0, "code 0");
+
+    // A restarted worker gets no jobs until its server is enabled.
+    let again = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    again.wait_for_log("the server is disabled");
+    let limits = r#"[{"type": "job", "amount": 9}, {"type": "queue", "amount": 9}]"#;
+    cluster
+        .run(&["job", "submit", "--id", "k", "--limits", limits])
+        .assert_exit(0, "queued");
+    cluster
+        .run(&["server", "enable", "w1"])
+        .assert_exit(0, "w1 enabled");
+    cluster.run(&["job", "watch", "k"]).assert_exit(0, "code 0");
+    cluster
+        .run(&["server", "drain", "w9"])
+        .assert_exit(3, "server \"w9\" not found");
+    cluster
+        .run(&["job", "cancel", "j9"])
+        .assert_exit(3, "job \"j9\" not found");
+}
+
+/// S50: the whole group is stopped.
+#[test]
+fn time_limit_stops_the_command() {
+    let cluster = Cluster::start();
+    let pids = cluster.path("pids");
+    let script = format!(
+        "trap 'echo late; exit 9' TERM; sleep 600 & echo $! > {}; wait",
+        pids.display()
+    );
+    let _worker = cluster.worker("w1", &[], &script);
+    let limits = r#"[{"type": "time", "duration": 1}]"#;
+    cluster
+        .run(&["job", "submit", "--id", "j", "--limits", limits])
+        .assert_exit(0, "j");
+    let child = wait_for_line(&pids);
+    let shown = cluster.wait_for_state("j", "aborted");
+    assert_eq!(shown["reason"], "time_limit");
+    let description = shown["description"].as_str().expect("a description");
+    assert!(description.ends_with("late"), "{description}");
+    wait_for_exit(&child);
+}
+
+/// S41: jobs stop before their slots can be reassigned, and the worker resumes when the cluster
+/// returns.
+#[test]
+fn worker_kills_its_jobs_when_its_lease_expires() {
+    let cluster = Cluster::start();
+    shorten_leases(&cluster);
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let script = format!("trap '' TERM; {}", until_go(&pids, &go));
+    let worker = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    let command = wait_for_line(&pids);
+    cluster.wait_for_state("j", "active");
+    cluster.node.process.signal(Signal::STOP);
+    worker.wait_for_log("lease expiring; killing running jobs");
+    wait_for_exit(&command);
+    std::fs::write(&go, "").expect("a file");
+    cluster.node.process.signal(Signal::CONT);
+    assert_job_lost_and_worker_recovers(&cluster);
+}
+
+/// Shortens worker leases to two seconds.
+fn shorten_leases(cluster: &Cluster) {
+    let settings = Settings {
+        server_timeout_s: 1,
+        job_timeout_s: 1,
+        ..Settings::default()
+    };
+    cluster.put_settings(&settings);
+}
+
+/// Asserts the job's result and that its worker still runs.
+fn assert_job_lost_and_worker_recovers(cluster: &Cluster) {
+    wait_for("the job to finish", || {
+        let shown = cluster.json(&["job", "show", "j"]);
+        if shown["code"] == 137 {
+            let description = shown["description"].as_str().expect("a description");
+            assert!(description.contains("its lease expired"), "{description}");
+        }
+        (shown["reason"] == "server_lost" || shown["code"] == 137).then_some(())
+    });
+    assert_worker_recovers(cluster);
+}
+
+/// Asserts that the worker reconnects and runs another job.
+fn assert_worker_recovers(cluster: &Cluster) {
+    wait_for("the worker to reconnect", || {
+        let server = &cluster.json(&["server", "list"])["items"][0];
+        (server["online"] == true).then_some(())
+    });
+    cluster
+        .run(&["job", "submit", "--id", "k", "--wait", "end"])
+        .assert_exit(0, "code 0");
+}
+
+/// S41: the watchdog kills jobs while the worker is suspended.
+#[test]
+fn watchdog_kills_the_jobs_of_a_suspended_worker() {
+    assert_suspended_worker_loses_its_job(|_| {});
+}
+
+#[test]
+fn killed_watchdog_is_replaced() {
+    assert_suspended_worker_loses_its_job(|worker| {
+        let watchdog = worker.oldest_child("watch-commands");
+        kill("-KILL", &watchdog);
+        wait_for("another watchdog", || {
+            (worker.oldest_child("watch-commands") != watchdog).then_some(())
+        });
+    });
+}
+
+/// Starts a worker and its job `j`. Also returns the command's pid and the file that ends it.
+fn start_blocked_job(cluster: &Cluster) -> (Process, String, PathBuf) {
+    let (pids, go) = (cluster.path("pids"), cluster.path("go"));
+    let worker = cluster.worker("w1", &["--max-jobs", "1"], &until_go(&pids, &go));
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    let command = wait_for_line(&pids);
+    (worker, command, go)
+}
+
+fn assert_suspended_worker_loses_its_job(before: impl Fn(&Process)) {
+    let cluster = Cluster::start();
+    shorten_leases(&cluster);
+    let (worker, command, go) = start_blocked_job(&cluster);
+    cluster.wait_for_state("j", "active");
+    before(&worker);
+    worker.signal(Signal::STOP);
+    wait_for_exit(&command);
+    std::fs::write(&go, "").expect("a file");
+    worker.signal(Signal::CONT);
+    assert_job_lost_and_worker_recovers(&cluster);
+}
+
+/// Suspends a watchdog and fills its pipe.
+fn suspend_and_fill_pipe(watchdog: &str) {
+    kill("-STOP", watchdog);
+    let mut pipe = OpenOptions::new();
+    pipe.write(true).custom_flags(libc::O_NONBLOCK);
+    let mut pipe = pipe
+        .open(format!("/proc/{watchdog}/fd/0"))
+        .expect("its stdin");
+    while pipe.write(&[0; 12]).is_ok() {}
+}
+
+/// A full watchdog pipe must not block the worker.
+#[test]
+fn suspended_watchdog_does_not_block_the_worker() {
+    let cluster = Cluster::start();
+    let worker = cluster.worker("w1", &[], "true");
+    let watchdog = worker.oldest_child("watch-commands");
+    suspend_and_fill_pipe(&watchdog);
+    cluster
+        .run(&["job", "submit", "--id", "j"])
+        .assert_exit(0, "j");
+    assert_eq!(cluster.wait_for_state("j", "complete")["code"], 0);
+    assert_ne!(worker.oldest_child("watch-commands"), watchdog);
+}
+
+/// A watchdog that cannot be replaced must not mistake a closed pipe for the worker's death.
+#[test]
+fn jobs_survive_a_failed_watchdog_restart() {
+    let cluster = Cluster::start();
+    shorten_leases(&cluster);
+    let (worker, command, go) = start_blocked_job(&cluster);
+    let given = worker.set_open_file_limit(Some(0));
+    let watchdog = worker.oldest_child("watch-commands");
+    suspend_and_fill_pipe(&watchdog);
+    worker.wait_for_log("cannot restart the watchdog");
+    wait_for_exit(&watchdog);
+    assert!(is_alive(&command));
+    worker.set_open_file_limit(given);
+    worker.wait_for_log("watchdog restarted");
+    std::fs::write(&go, "").expect("a file");
+    assert_eq!(cluster.wait_for_state("j", "complete")["code"], 0);
+}
+
+/// Unread messages may extend the command's deadline.
+#[test]
+fn resumed_watchdog_reads_new_deadlines_before_killing() {
+    let cluster = Cluster::start();
+    shorten_leases(&cluster);
+    let (worker, command, go) = start_blocked_job(&cluster);
+    let watchdog = worker.oldest_child("watch-commands");
+    kill("-STOP", &watchdog);
+    let_time_pass(Duration::from_secs(3));
+    kill("-CONT", &watchdog);
+    let_time_pass(Duration::from_millis(300));
+    assert!(is_alive(&command));
+    std::fs::write(&go, "").expect("a file");
+    assert_eq!(cluster.wait_for_state("j", "complete")["code"], 0);
+}
+
+/// Lets time pass for another process to notice.
+fn let_time_pass(time: Duration) {
+    let since = Instant::now();
+    wait_for("time to pass", || (since.elapsed() > time).then_some(()));
+}
+
+/// A worker suspended between confirmation and start may resume after its slot was reassigned.
+#[test]
+fn resumed_worker_does_not_start_an_expired_job() {
+    let cluster = Cluster::start();
+    shorten_leases(&cluster);
+    let started = cluster.path("begun");
+    let script = format!("echo $FERMATA_JOB >> {}", started.display());
+    let worker = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    let has_started = |id: &str| {
+        let ids = std::fs::read_to_string(&started).unwrap_or_default();
+        ids.lines().any(|started| started == id)
+    };
+    let mut tries = (0..).map(|number| format!("j{number}"));
+    wait_for("a suspension before the command starts", || {
+        let id = tries.next()?;
+        // With no spare process and an unresponsive fork server, the next job waits a second for
+        // its process.
+        let fork_server = worker.oldest_child("in-copies");
+        wait_for("a spare process", || {
+            (worker.newest_child("in-copies") != fork_server).then_some(())
+        });
+        kill("-STOP", &fork_server);
+        kill("-KILL", &worker.newest_child("in-copies"));
+        cluster
+            .run(&["job", "submit", "--id", &id])
+            .assert_exit(0, &id);
+        cluster.wait_for_state(&id, "active");
+        worker.signal(Signal::STOP);
+        let is_late = has_started(&id);
+        if !is_late {
+            cluster.wait_for_state(&id, "aborted");
+        }
+        worker.signal(Signal::CONT);
+        assert_worker_recovers(&cluster);
+        assert!(has_started("k") && has_started(&id) == is_late);
+        (!is_late).then_some(())
+    });
+}
