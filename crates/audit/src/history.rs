@@ -1,4 +1,4 @@
-//! All records of one run, sorted by what they are about.
+//! The records of one run, indexed by subject.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,50 +6,50 @@ use std::io::BufRead;
 
 use thiserror::Error;
 
-use crate::ration::{Operation, Ration};
+use crate::rate_model::{Operation, Ration};
 use crate::record::{
     Begin, Disturbed, End, Ended, Expectation, Launch, Lost, LostReason, Record, Windows,
 };
 
-/// Why a file is no history.
+/// Why a history could not be read.
 #[derive(Debug, Error)]
 pub enum HistoryError {
-    /// It cannot be read.
+    /// Reading failed.
     #[error("line {line}: {source}")]
     Read {
-        /// The line, from 1.
+        /// The line number, from 1.
         line: u64,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A line is no record.
+    /// A line is not a valid record.
     #[error("line {line} is not a valid record: {source}")]
     Malformed {
-        /// The line, from 1.
+        /// The line number, from 1.
         line: u64,
-        /// Why.
+        /// The underlying error.
         source: serde_json::Error,
     },
     /// A line contradicts itself or an earlier one.
     #[error("line {line}: {source}")]
     Contradiction {
-        /// The line, from 1.
+        /// The line number, from 1.
         line: u64,
-        /// What is wrong.
+        /// The contradiction.
         source: Contradiction,
     },
 }
 
-/// What makes a record useless.
+/// Why a record was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Contradiction {
-    /// A window of no length.
+    /// A window has zero length.
     #[error("a window must be at least 1 second long")]
     NoLength,
-    /// Boundaries that bound nothing.
+    /// The boundaries are too few or not increasing.
     #[error("expected at least two increasing boundaries")]
     NoBoundaries,
-    /// Two different expectations of one pool.
+    /// A pool has two different expectations.
     #[error("the pool already has a different expectation")]
     OtherExpectation,
 }
@@ -61,39 +61,39 @@ pub(crate) struct Attempt {
     pub(crate) number: u32,
 }
 
-/// One execution: a begin, and its end if there was one.
+/// The begin record of an execution, and its end record if there is one.
 #[derive(Clone, Debug)]
 pub(crate) struct Execution {
     pub(crate) begin: Begin,
     pub(crate) end: Option<End>,
 }
 
-/// What was recorded.
+/// The records of one run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     pub(crate) expectations: BTreeMap<String, Expectation>,
     pub(crate) launches: BTreeMap<String, Launch>,
     pub(crate) executions: BTreeMap<Attempt, Vec<Execution>>,
-    /// Ends of which no begin is recorded.
-    pub(crate) loose_ends: Vec<End>,
+    /// End records without a matching begin record.
+    pub(crate) unmatched_ends: Vec<End>,
     lost: BTreeMap<Attempt, Lost>,
     pub(crate) ended: BTreeMap<String, Ended>,
-    /// Worker and incarnation, and when it was killed, if it was.
+    /// The kill time, if any, by worker and incarnation.
     pub(crate) disturbed: BTreeMap<(String, u64), Option<i64>>,
-    pub(crate) rations: BTreeMap<String, Ration>,
+    pub(crate) rate_pools: BTreeMap<String, Ration>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) torn_lines: u64,
 }
 
 impl History {
-    /// Adds the records of one file, in its order. Files of different writers may be added in any
-    /// order; the end of an execution stands in the same file as its begin, after it.
+    /// Adds the records of one file. Files may be added in any order, but an execution's end record
+    /// must follow its begin record in the same file.
     ///
-    /// A last line without a newline was torn when its writer was killed: it is counted, and not
-    /// read.
+    /// A last line without a newline was truncated when its writer was killed. It is counted and
+    /// skipped.
     ///
     /// # Errors
-    /// The file cannot be read, or a line is no record; the lines before it are added.
+    /// The file is unreadable or a line is invalid. The earlier lines are still added.
     pub fn read(&mut self, mut file: impl BufRead) -> Result<(), HistoryError> {
         let mut text = String::new();
         for line in 1.. {
@@ -119,7 +119,7 @@ impl History {
     /// Adds one record.
     ///
     /// # Errors
-    /// What is wrong with it: no windows to judge by, or another expectation of the same pool.
+    /// The record has invalid windows, or conflicts with the pool's earlier expectation.
     pub fn add(&mut self, record: Record) -> Result<(), Contradiction> {
         match record {
             Record::Expect(expectation) => return self.expect(expectation),
@@ -143,8 +143,8 @@ impl History {
             Record::Ended(ended) => {
                 self.ended.insert(ended.job.clone(), ended);
             }
-            Record::Ration(ration) => {
-                self.rations.insert(ration.pool.clone(), ration);
+            Record::Ration(rate_pool) => {
+                self.rate_pools.insert(rate_pool.pool.clone(), rate_pool);
             }
             Record::Operation(operation) => self.operations.push(operation),
             Record::Disturbed(Disturbed {
@@ -159,7 +159,7 @@ impl History {
         Ok(())
     }
 
-    /// The committed end of an attempt, where its executor was silent.
+    /// The committed end of an attempt whose executor reported no result.
     pub(crate) fn lost(&self, attempt: &Attempt) -> Option<&Lost> {
         let has_ended = || {
             let executions = self.executions.get(attempt);
@@ -170,7 +170,7 @@ impl History {
         (lost.reason != LostReason::Stopped || !has_ended()).then_some(lost)
     }
 
-    /// How many attempts ended while their executor was silent.
+    /// The number of attempts that ended without a report from their executor.
     pub(crate) fn lost_count(&self) -> u64 {
         let lost = self.lost.keys().filter(|it| self.lost(it).is_some());
         lost.count() as u64
@@ -196,7 +196,7 @@ impl History {
         Ok(())
     }
 
-    /// A launch may be recorded again when it was repeated; what was answered stands.
+    /// A retried launch may be recorded twice. The first record with a response is kept.
     fn launch(&mut self, launch: Launch) {
         let known = self.launches.get(&launch.job);
         if known.is_none_or(|known| known.answered_us.is_none()) {
@@ -218,7 +218,7 @@ impl History {
         });
         match begun {
             Some(execution) => execution.end = Some(end),
-            None => self.loose_ends.push(end),
+            None => self.unmatched_ends.push(end),
         }
     }
 }

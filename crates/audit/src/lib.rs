@@ -1,45 +1,44 @@
-//! One checker of what a cluster did, judged by what those who used it saw.
+//! Checks a cluster's behaviour against the history that its clients and workers observed.
 //!
-//! Clients record what they asked and what was answered; workers record when they really began and
-//! ended, with the committed start that came with each attempt. No counter of the cluster is
-//! believed. The records are JSON lines ([`Record`]), so that processes can write them on their own
-//! and be killed at any moment; a [`History`] is read from all of their files, and [`check`] holds
-//! it against the invariants, one file each in `invariants/`, with the rule that it keeps quoted
-//! there.
+//! Clients record their requests and responses. Workers record when each attempt began and ended,
+//! along with its committed start. The checker trusts none of the cluster's counters. Records are
+//! JSON lines ([`Record`]), so each process can write its own file and be killed at any time. A
+//! [`History`] is read from all the files, and [`check`] tests it against the invariants. Each
+//! invariant has a file in `invariants/` that quotes its rule.
 //!
-//! Answers about one kind of pool, a [`Ration`], are put to a further test: one order of all that was
-//! asked must explain them (`linear.rs`), as if one node had answered everybody, one after the other.
+//! Operations on a pool with only a rate limit, a [`Ration`], are also checked for linearizability.
 //!
 //! Costs, settlement, backoff and tenants have their own records and invariants, in [`quota`].
 //!
-//! The checker knows neither the pool nor the clock: the same history gives the same report.
+//! The checker depends on neither the pool crate nor a clock, so a history always gives the same
+//! report.
 //!
 //! # Caveats
 //!
-//! - Begins and ends of different workers are compared as recorded: their clocks must agree, as
-//!   those of one machine do. Committed starts come from the cluster and need no such care.
-//! - An execution that seems to end before it began (its worker's clock was set back) is taken to
-//!   have no length.
-//! - Windows are judged as expected for the whole history: a reset or an override in the middle of
-//!   it must be told as boundaries.
-//! - Fixed windows only; [`quota`] checks the other styles and shared `rate` buckets.
-//! - Attempts that were never confirmed were never executed, and no worker recorded them. So the
-//!   order is judged by first attempts, and a job whose first attempt was put back is not judged.
+//! - Begin and end times are compared across workers, so their clocks must agree, as they do on one
+//!   machine. Committed start times come from the cluster and are not affected.
+//! - An execution that ends before it begins, because its worker's clock was set back, has zero
+//!   length.
+//! - A pool's expected windows apply to the whole history. A reset or an override must be expressed
+//!   as window boundaries.
+//! - Only fixed windows are checked. [`quota`] checks the other styles and shared `rate` buckets.
+//! - Workers record only confirmed attempts. Queue order is therefore checked by first attempts,
+//!   and a job whose first attempt was requeued is skipped.
 
 #![forbid(unsafe_code)]
 
 mod history;
 mod invariants;
-mod linear;
+mod linearizability;
 pub mod quota;
-mod ration;
+mod rate_model;
 mod record;
 mod report;
 
 pub use history::{Contradiction, History, HistoryError};
 pub use invariants::check;
-pub use linear::STEPS_MAX;
-pub use ration::{Answer, Answered, Ask, Operation, Ration};
+pub use linearizability::STEPS_MAX;
+pub use rate_model::{Answer, Answered, Ask, Operation, Ration};
 pub use record::{
     Begin, Disturbed, End, Ended, Expectation, Launch, LaunchPlace, LogPlace, Lost, LostReason,
     Rate, Record, Windows,

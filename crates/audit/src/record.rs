@@ -1,41 +1,40 @@
-//! What is recorded, by whom, as JSON lines.
+//! The records of a history, stored as JSON lines.
 //!
-//! Instants are microseconds of Unix time.
+//! Times are Unix microseconds.
 
 use serde::{Deserialize, Serialize};
 
-use crate::ration::{Operation, Ration};
+use crate::rate_model::{Operation, Ration};
 
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "record", rename_all = "snake_case")]
 pub enum Record {
-    /// What a pool must keep; by whoever set the stage.
+    /// A pool's limits. Recorded by the test setup.
     Expect(Expectation),
-    /// A launch; by the client, after the answer or when it gave up.
+    /// A launch. Recorded by the client once it has the response or gives up.
     Launch(Launch),
-    /// The begin of an execution; by the worker process, before the command begins.
+    /// The start of an execution. Recorded by the worker before the command runs.
     Begin(Begin),
-    /// The end of an execution; by the worker process, after the command ended and before the end
-    /// is reported.
+    /// The end of an execution. Recorded by the worker before it reports the result.
     End(End),
-    /// The committed end of an attempt whose executor did not report it; by a client that read it.
+    /// The committed end of an attempt that its executor did not report. Recorded by a client.
     Lost(Lost),
-    /// How a job ended; by a client that read it afterwards.
+    /// A job's final status. Recorded by a client.
     Ended(Ended),
-    /// A worker that was paused, cut off or killed on purpose; by whoever did it.
+    /// A worker that was paused, partitioned or killed. Recorded by the fault injector.
     Disturbed(Disturbed),
-    /// A pool whose answers are searched for an order; by whoever set the stage.
+    /// A pool to check for linearizability. Recorded by the test setup.
     Ration(Ration),
-    /// An operation on such a pool; by the client, after the answer or when it gave up.
+    /// An operation on such a pool. Recorded by the client once it has the response or gives up.
     Operation(Operation),
 }
 
 impl Record {
-    /// The record as one line with its newline, to be written in one call.
+    /// Encodes the record as one line, including the newline, so that it takes a single write.
     ///
     /// # Errors
-    /// None that a record can cause; serde_json's signature has one.
+    /// Serialization failed, which no record can cause.
     pub fn to_line(&self) -> Result<String, serde_json::Error> {
         let mut line = serde_json::to_string(self)?;
         line.push('\n');
@@ -43,25 +42,25 @@ impl Record {
     }
 }
 
-/// What a pool must keep.
+/// The limits that a pool must respect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expectation {
     /// The pool.
     pub pool: String,
-    /// Most jobs at once; absent = not judged.
+    /// Maximum concurrent jobs. Not checked if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amount: Option<u64>,
-    /// Most starts per window; absent = not judged.
+    /// Maximum starts per window. Not checked if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
 }
 
-/// Most starts per window.
+/// A rate limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rate {
-    /// The most.
+    /// Maximum starts per window.
     pub count: u64,
     /// The windows.
     pub windows: Windows,
@@ -71,31 +70,31 @@ pub struct Rate {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Windows {
-    /// `[k·W, (k+1)·W)` of Unix time (S25); the length in seconds, at least 1.
+    /// `[k·W, (k+1)·W)` in Unix time (S25). The length W is in seconds, at least 1.
     UtcS(u32),
-    /// From each of these instants to the next, for local windows (S24). They rise strictly and
-    /// span every start of the pool.
+    /// The boundaries of local windows (S24). They must increase strictly and cover every start of
+    /// the pool.
     BoundariesUs(Vec<i64>),
 }
 
-/// The place of a start in the replicated log.
+/// The position of a start in the replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogPlace {
     /// Index of the log entry.
     pub index: u64,
-    /// Which of the starts of that entry, from 0.
+    /// The start's position within that entry, from 0.
     pub ordinal: u32,
 }
 
-/// The place of a launch among all launches. How it lies to a start, the committed instants tell:
-/// they rise with the log, and those of one entry are equal.
+/// The position of a launch among all launches. Its timestamp orders it relative to starts, because
+/// timestamps increase with the log and are equal within an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LaunchPlace {
     /// Its number, higher than that of every earlier launch.
     pub number: u64,
-    /// Its committed instant as it was answered, which may be rounded up.
+    /// Its committed timestamp from the response, which may be rounded up.
     pub at_us: i64,
 }
 
@@ -111,24 +110,24 @@ pub struct Launch {
     pub priority: i8,
     /// When the client first sent it.
     pub sent_us: i64,
-    /// When the answer came; absent where none came and the outcome is unknown.
+    /// When the response arrived. Absent if the outcome is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answered_us: Option<i64>,
-    /// Whether the answer said that the job was aborted at once: then it must not run.
+    /// Whether the response reported the job as aborted, in which case it must not run.
     #[serde(default)]
     pub was_aborted: bool,
-    /// The place of the launch among all launches, where it was answered.
+    /// The position of the launch, if there was a response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<LaunchPlace>,
-    /// When a delayed job falls due.
+    /// When a delayed job is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_us: Option<i64>,
-    /// How often it may be tried again after an end with another code than 0 (S49).
+    /// The number of retries allowed after a non-zero exit code (S49).
     #[serde(default)]
     pub retries: u64,
 }
 
-/// The begin of an execution.
+/// The start of an execution on a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Begin {
@@ -140,13 +139,13 @@ pub struct Begin {
     pub pool: String,
     /// The worker that executes it.
     pub worker: String,
-    /// Which start of that worker.
+    /// The worker's incarnation.
     pub incarnation: u64,
-    /// The committed instant of the start, as it came with the attempt.
+    /// The committed timestamp of the start, as sent to the worker.
     pub start_us: i64,
-    /// The committed place of the start in the log, as it came with the attempt.
+    /// The log position of the start, as sent to the worker.
     pub start_index: LogPlace,
-    /// When the execution really began.
+    /// When the execution began, by the worker's clock.
     pub at_us: i64,
 }
 
@@ -160,15 +159,15 @@ pub struct End {
     pub attempt: u32,
     /// The worker that executed it.
     pub worker: String,
-    /// Which start of that worker.
+    /// The worker's incarnation.
     pub incarnation: u64,
-    /// When the execution really ended.
+    /// When the execution ended, by the worker's clock.
     pub at_us: i64,
     /// The exit code.
     pub code: i32,
 }
 
-/// The committed end of an attempt whose executor was silent.
+/// The committed end of an attempt whose executor reported no result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lost {
@@ -178,7 +177,7 @@ pub struct Lost {
     pub attempt: u32,
     /// Why it ended.
     pub reason: LostReason,
-    /// When it ended, as committed.
+    /// The committed timestamp of its end.
     pub at_us: i64,
 }
 
@@ -186,12 +185,12 @@ pub struct Lost {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LostReason {
-    /// Its worker was silent for the whole lease, or restarted (S42).
+    /// Its worker's lease expired, or the worker restarted (S42).
     ServerLost,
-    /// Its caller's lease lapsed (S46).
+    /// Its caller's lease expired (S46).
     LeaseExpired,
-    /// It was to stop (cancelled, S48), and its end does not tell whether its executor said so or was
-    /// silent: this counts only where no end of it was recorded.
+    /// It was cancelled (S48), and its status does not show whether the executor reported. This
+    /// counts only if the attempt has no end record.
     Stopped,
 }
 
@@ -201,7 +200,7 @@ pub enum LostReason {
 pub struct Ended {
     /// The job.
     pub job: String,
-    /// The attempt with which it ended; 0 where it never started.
+    /// Its last attempt, or 0 if it never started.
     pub attempt: u32,
     /// The exit code of a job that was completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -211,15 +210,15 @@ pub struct Ended {
     pub aborted: Option<String>,
 }
 
-/// A worker that was paused, cut off or killed on purpose.
+/// A worker that was deliberately paused, partitioned or killed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Disturbed {
     /// The worker.
     pub worker: String,
-    /// Which start of it.
+    /// The worker's incarnation.
     pub incarnation: u64,
-    /// When it was gone, if it was killed, and with it what it ran; absent = it was not.
+    /// When the worker and its commands were gone, if it was killed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub killed_us: Option<i64>,
 }

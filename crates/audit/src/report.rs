@@ -1,14 +1,14 @@
-//! What an audit found, for programs and for people.
+//! The result of an audit, and its text form.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::record::LostReason;
 
-/// Most violations that are kept with their text; all are counted.
+/// Maximum violations kept with their description. All are counted.
 pub(crate) const VIOLATIONS_KEPT_MAX: usize = 100;
 
-/// An invariant that a history is held against.
+/// An invariant that a history is checked against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Invariant {
     /// See `invariants/window_rate.rs`.
@@ -23,22 +23,22 @@ pub enum Invariant {
     QueueOrder,
     /// See `invariants/launches_exist.rs`.
     LaunchesExist,
-    /// See `invariants/stamps_rise.rs`.
+    /// See `invariants/monotonic_timestamps.rs`.
     StampsRise,
     /// See `invariants/linearizable.rs`.
     Linearizable,
 }
 
-/// One breach of an invariant.
+/// One violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which.
+    /// The invariant.
     pub invariant: Invariant,
     /// What happened.
     pub what: String,
 }
 
-/// An execution that went on after its attempt's committed end, while its slot was in other hands.
+/// An execution that continued after its attempt's committed end, while another job held its slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlap {
     /// The job.
@@ -49,9 +49,9 @@ pub struct Overlap {
     pub pool: String,
     /// Why the attempt had ended.
     pub reason: LostReason,
-    /// For how long more than the pool's `amount` ran because of it, in microseconds.
+    /// How long it kept the pool above its concurrency limit, in microseconds.
     pub length_us: i64,
-    /// Whether its worker was paused or cut off on purpose. If not, it is a violation as well.
+    /// Whether its worker had an injected fault. If not, the overlap is also a violation.
     pub was_disturbed: bool,
 }
 
@@ -60,7 +60,7 @@ pub struct Overlap {
 pub struct Counts {
     /// Launches that were recorded.
     pub launches: u64,
-    /// Those that were answered, and not aborted at once.
+    /// Launches that were acknowledged and not aborted immediately.
     pub accepted: u64,
     /// Executions that began.
     pub begins: u64,
@@ -68,30 +68,30 @@ pub struct Counts {
     pub ends: u64,
     /// Attempts that ended without their executor.
     pub lost: u64,
-    /// Jobs whose place in the queue's order could be judged.
+    /// Jobs whose queue order was checked.
     pub ordered: u64,
-    /// Operations that were put in one order.
+    /// Operations checked for linearizability.
     pub operations: u64,
-    /// Pools of which it would take too long to say whether there is an order.
+    /// Pools whose linearizability search reached its limit.
     pub undecided: u64,
-    /// Lines that were torn when their writer was killed.
+    /// Lines that were truncated when their writer was killed.
     pub torn_lines: u64,
 }
 
-/// What a pool came to.
+/// The observed usage of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolCounts {
     /// Committed starts that were executed.
     pub starts: u64,
-    /// Most executions at once.
+    /// Peak concurrency.
     pub at_once_max: u64,
-    /// The `amount` that it must keep.
+    /// The concurrency limit.
     pub amount: Option<u64>,
-    /// Windows in which something started.
+    /// Windows with at least one start.
     pub windows: u64,
-    /// Most starts in one window.
+    /// The highest number of starts in one window.
     pub in_window_max: u64,
-    /// The rate that it must keep.
+    /// The rate limit.
     pub rate: Option<u64>,
 }
 
@@ -100,13 +100,13 @@ pub struct PoolCounts {
 pub struct Report {
     /// How much was checked.
     pub counts: Counts,
-    /// What each pool with an expectation came to.
+    /// The usage of each pool that has an expectation.
     pub pools: BTreeMap<String, PoolCounts>,
     /// Executions after their committed end, longest first.
     pub overlaps: Vec<Overlap>,
-    /// How often each invariant was breached; none where it held.
+    /// The number of violations of each invariant. Invariants that held are absent.
     pub violations_by_invariant: BTreeMap<Invariant, u64>,
-    /// The first breaches.
+    /// The first violations.
     pub violations: Vec<Violation>,
 }
 
@@ -131,7 +131,7 @@ impl Report {
         self.violations_by_invariant.is_empty()
     }
 
-    pub(crate) fn breach(&mut self, invariant: Invariant, what: String) {
+    pub(crate) fn violate(&mut self, invariant: Invariant, what: String) {
         *self.violations_by_invariant.entry(invariant).or_default() += 1;
         if self.violations.len() < VIOLATIONS_KEPT_MAX {
             self.violations.push(Violation { invariant, what });
@@ -201,14 +201,14 @@ impl fmt::Display for Report {
             }
         }
         for overlap in &self.overlaps {
-            let excuse = if overlap.was_disturbed {
+            let cause = if overlap.was_disturbed {
                 "its worker was paused or partitioned"
             } else {
                 "its worker had no injected fault"
             };
             writeln!(
                 formatter,
-                "overlap {} attempt {} kept running in {} for {} ms; {excuse}",
+                "overlap {} attempt {} kept running in {} for {} ms; {cause}",
                 overlap.job,
                 overlap.attempt,
                 overlap.pool,
@@ -222,10 +222,10 @@ impl fmt::Display for Report {
                 violation.invariant, violation.what
             )?;
         }
-        let breaches: u64 = self.violations_by_invariant.values().sum();
-        match breaches {
+        let violations: u64 = self.violations_by_invariant.values().sum();
+        match violations {
             0 => formatter.write_str("the audit passed"),
-            _ => write!(formatter, "the audit FAILED: {breaches} violations"),
+            _ => write!(formatter, "the audit FAILED: {violations} violations"),
         }
     }
 }

@@ -47,7 +47,7 @@ fn offsets(zone: Tz) -> Offsets {
         let probe_s = before_s + PROBE_EVERY_S;
         let probed = offset_at(zone, probe_s);
         if probed != before {
-            offsets.push(first_with_other_offset(zone, before_s, probe_s), probed);
+            offsets.push(find_transition(zone, before_s, probe_s), probed);
         }
         (before_s, before) = (probe_s, probed);
     }
@@ -55,7 +55,7 @@ fn offsets(zone: Tz) -> Offsets {
 }
 
 /// Bisects for the transition in `(before_s, after_s]`.
-fn first_with_other_offset(zone: Tz, mut before_s: i64, mut after_s: i64) -> i64 {
+fn find_transition(zone: Tz, mut before_s: i64, mut after_s: i64) -> i64 {
     let before = offset_at(zone, before_s);
     while after_s - before_s > 1 {
         let middle_s = before_s + (after_s - before_s) / 2;

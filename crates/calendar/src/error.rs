@@ -20,7 +20,7 @@ pub enum CalendarError {
         name: String,
     },
     /// The zone was not found.
-    #[error("time zone {name:?} not found {}", looked_in(.directory.as_ref()))]
+    #[error("time zone {name:?} not found {}", search_locations(.directory.as_ref()))]
     Unknown {
         /// The requested name.
         name: String,
@@ -53,7 +53,7 @@ pub enum CalendarError {
     },
 }
 
-fn looked_in(directory: Option<&PathBuf>) -> String {
+fn search_locations(directory: Option<&PathBuf>) -> String {
     match directory {
         Some(directory) => {
             format!("in {} or the built-in zones", directory.display())

@@ -120,7 +120,7 @@ impl Zone {
     ///
     /// As [`Zone::system`].
     pub fn system_under(root: &Path) -> Result<Zone, CalendarError> {
-        system::own(root)
+        system::configured(root)
     }
 
     /// Opens the zone that a value of `TZ` selects: an IANA name, an absolute path or a POSIX rule,
@@ -147,7 +147,7 @@ impl Zone {
         &self.rules.name
     }
 
-    /// Where its rules came from.
+    /// The database that its rules came from.
     pub fn source(&self) -> &TzdbSource {
         &self.rules.source
     }

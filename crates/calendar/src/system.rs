@@ -49,7 +49,7 @@ pub(crate) fn named(root: &Path, name: &str) -> Result<Zone, CalendarError> {
     })
 }
 
-pub(crate) fn own(root: &Path) -> Result<Zone, CalendarError> {
+pub(crate) fn configured(root: &Path) -> Result<Zone, CalendarError> {
     let local_time = root.join("etc/localtime");
     if let Ok(target) = fs::read_link(&local_time)
         && let Some((_, name)) = target.to_string_lossy().rsplit_once("zoneinfo/")
@@ -80,7 +80,7 @@ pub(crate) fn from_tz(root: &Path, value: &str) -> Result<Zone, CalendarError> {
     let value = value.strip_prefix(':').unwrap_or(value);
     match value {
         "" => named(root, "UTC"),
-        "/etc/localtime" => own(root),
+        "/etc/localtime" => configured(root),
         _ if value.starts_with('/') => from_path(root, value),
         // A name such as `EST5EDT` is also a valid rule. libc prefers the file.
         _ => named(root, value).or_else(|error| from_rule(value).ok_or(error)),

@@ -1,13 +1,12 @@
-//! Never more than `amount` at once, by real begins and ends.
+//! No pool exceeds its concurrency limit, measured by the workers' clocks.
 //!
-//! > S2: `amount` = most jobs of the pool in `starting` + `active`. S41: the holder has stopped
-//! > what it runs before the conductor may free the slot.
+//! > S2: `amount` is the maximum number of the pool's jobs in `starting` or `active`. S41: A holder
+//! > stops its work before the leader may free the slot.
 //!
-//! An execution counts from its real begin to its real end, or to its attempt's committed end where
-//! the executor was silent (`server_lost`, `lease_expired`). What ran on after that is an overlap,
-//! if the slot was in other hands by then: it is listed apart with its length, and is a violation
-//! unless its worker was paused or cut off on purpose. An execution without an end ends with its
-//! worker, where that was killed: whoever did it recorded when. Else it counts for ever.
+//! An execution holds a slot from its begin to its end, or to its attempt's committed end if the
+//! executor did not report (`server_lost`, `lease_expired`). If it runs past that while the pool is
+//! full, it is listed as an overlap. An overlap is a violation unless its worker had an injected
+//! fault. An execution without an end record ends when its worker was killed, or else never.
 
 use super::executions;
 use crate::history::{Attempt, Execution, History};
@@ -25,10 +24,10 @@ pub(super) fn check(history: &History, report: &mut Report) {
         .sort_by_key(|overlap| std::cmp::Reverse(overlap.length_us));
 }
 
-/// How many hold a slot from `at_us` on, until the next step.
+/// The number of slots in use from `at_us` until the next step.
 struct Step {
     at_us: i64,
-    holding: u64,
+    in_use: u64,
 }
 
 fn check_pool(history: &History, pool: &str, amount: u64, report: &mut Report) {
@@ -50,30 +49,27 @@ fn check_pool(history: &History, pool: &str, amount: u64, report: &mut Report) {
             late.push((execution, lost, lost.at_us.max(begin.at_us), ended_us));
         }
     }
-    // At one instant the ends come first: who ends as another begins does not run beside it.
+    // Ends sort before begins at the same instant, so back-to-back executions do not overlap.
     changes.sort_unstable();
-    let (mut holding, mut holding_max, mut steps) = (0_i64, 0, Vec::<Step>::new());
+    let (mut in_use, mut in_use_max, mut steps) = (0_i64, 0, Vec::<Step>::new());
     for (at_us, change, job) in changes {
-        holding += change;
-        // Every end has its begin before it.
-        let now = u64::try_from(holding).unwrap_or(0);
-        holding_max = holding_max.max(now);
+        in_use += change;
+        // Each end follows its begin, so the count is not negative.
+        let now = u64::try_from(in_use).unwrap_or(0);
+        in_use_max = in_use_max.max(now);
         if change > 0 && now > amount {
-            report.breach(
+            report.violate(
                 Invariant::Amount,
                 format!(
                     "{pool}: {now} at once when {job} began at {at_us} µs, {amount} are allowed"
                 ),
             );
         }
-        steps.push(Step {
-            at_us,
-            holding: now,
-        });
+        steps.push(Step { at_us, in_use: now });
     }
-    report.pools.entry(pool.to_owned()).or_default().at_once_max = holding_max;
+    report.pools.entry(pool.to_owned()).or_default().at_once_max = in_use_max;
     for (execution, lost, from_us, to_us) in late {
-        let length_us = full_for(&steps, amount, from_us, to_us);
+        let length_us = time_at_capacity(&steps, amount, from_us, to_us);
         if length_us > 0 {
             overlap(history, execution, lost, length_us, report);
         }
@@ -92,7 +88,7 @@ fn overlap(
         .disturbed
         .contains_key(&(begin.worker.clone(), begin.incarnation));
     if !was_disturbed {
-        report.breach(
+        report.violate(
             Invariant::Amount,
             format!(
                 "{}: {} attempt {} kept running for {length_us} µs after its slot was reassigned, \
@@ -111,14 +107,14 @@ fn overlap(
     });
 }
 
-/// For how long of `[from_us, to_us)` every slot is held by others.
-fn full_for(steps: &[Step], amount: u64, from_us: i64, to_us: i64) -> i64 {
+/// How long the pool is full within `[from_us, to_us)`.
+fn time_at_capacity(steps: &[Step], amount: u64, from_us: i64, to_us: i64) -> i64 {
     let mut length_us = 0;
-    for (place, step) in steps.iter().enumerate() {
-        if step.holding < amount {
+    for (position, step) in steps.iter().enumerate() {
+        if step.in_use < amount {
             continue;
         }
-        let until_us = steps.get(place + 1).map_or(i64::MAX, |next| next.at_us);
+        let until_us = steps.get(position + 1).map_or(i64::MAX, |next| next.at_us);
         let (first_us, last_us) = (step.at_us.max(from_us), until_us.min(to_us));
         length_us += last_us.saturating_sub(first_us).max(0);
     }

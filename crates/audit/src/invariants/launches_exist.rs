@@ -1,10 +1,10 @@
-//! Every answered launch exists, and nothing else runs.
+//! Every acknowledged launch exists, and nothing else runs.
 //!
-//! > S38: what was answered to a client is never lost while a majority of disks survives.
-//! > S40: a retried request has the effect of one.
+//! > S38: An acknowledged write is never lost while a majority of disks survives. S40: A retried
+//! > request takes effect once.
 //!
-//! A launch that was accepted has been executed, or was read by a client afterwards. What was
-//! executed, somebody launched.
+//! An accepted launch must have been executed, or read by a client later. Every execution must have
+//! a launch.
 
 use crate::history::History;
 use crate::report::{Invariant, Report};
@@ -19,7 +19,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 .next()
                 .is_some_and(|(attempt, _)| attempt.job == *job);
         if must_exist && !was_seen {
-            report.breach(
+            report.violate(
                 Invariant::LaunchesExist,
                 format!("{job} was acknowledged but does not exist"),
             );
@@ -28,7 +28,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
     let mut last = None;
     for attempt in history.executions.keys() {
         if last != Some(&attempt.job) && !history.launches.contains_key(&attempt.job) {
-            report.breach(
+            report.violate(
                 Invariant::LaunchesExist,
                 format!("{} ran without a recorded launch", attempt.job),
             );

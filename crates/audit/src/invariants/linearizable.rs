@@ -1,13 +1,13 @@
-//! The answers about a ration can be explained by one order of what was asked.
+//! The operations on a pool with only a rate limit are linearizable.
 //!
-//! > S38: what was answered to a client is never lost while a majority of disks survives. S39: a
-//! > start is never counted twice. S40: a retried request has the effect of one.
+//! > S38: An acknowledged write is never lost while a majority of disks survives. S39: A start is
+//! > never counted twice. S40: A retried request takes effect once.
 
 use std::collections::BTreeMap;
 
 use crate::history::History;
-use crate::linear::{self, Verdict};
-use crate::ration::Operation;
+use crate::linearizability::{self, Verdict};
+use crate::rate_model::Operation;
 use crate::report::{Invariant, Report};
 
 pub(super) fn check(history: &History, report: &mut Report) {
@@ -15,24 +15,24 @@ pub(super) fn check(history: &History, report: &mut Report) {
     for operation in &history.operations {
         by_pool.entry(&operation.pool).or_default().push(operation);
     }
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     for (pool, operations) in by_pool {
         report.counts.operations += operations.len() as u64;
-        for (operation, highest) in linear::index_goes_back(&operations) {
-            breaches.push(format!(
+        for (operation, highest) in linearizability::stale_responses(&operations) {
+            violations.push(format!(
                 "{pool}: {:?} at {} saw a state older than entry {highest}, which \
                  was seen before",
                 operation.ask, operation.sent_us
             ));
         }
-        let Some(ration) = history.rations.get(pool) else {
-            breaches.push(format!("{pool}: no rate was recorded"));
+        let Some(rate_pool) = history.rate_pools.get(pool) else {
+            violations.push(format!("{pool}: no rate was recorded"));
             continue;
         };
-        match linear::search(ration.rate, &operations) {
-            Verdict::Explained => {}
+        match linearizability::search(rate_pool.rate, &operations) {
+            Verdict::Linearizable => {}
             Verdict::Undecided => report.counts.undecided += 1,
-            Verdict::Unexplained { ordered, stuck } => breaches.push(format!(
+            Verdict::NotLinearizable { ordered, stuck } => violations.push(format!(
                 "{pool}: {} operations are not linearizable: after {ordered} of them, \
                  no order fits {:?} of {} with response {:?}",
                 operations.len(),
@@ -42,7 +42,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
             )),
         }
     }
-    for breach in breaches {
-        report.breach(Invariant::Linearizable, breach);
+    for violation in violations {
+        report.violate(Invariant::Linearizable, violation);
     }
 }

@@ -1,33 +1,33 @@
-//! The invariants, one file each, and the counting of what they are held against.
+//! The invariants, one file each.
 
 mod amount;
 mod launches_exist;
 mod linearizable;
+mod monotonic_timestamps;
 mod one_execution;
 mod queue_order;
 mod run_once;
-mod stamps_rise;
 mod window_rate;
 
 use crate::history::{Execution, History};
 use crate::report::{PoolCounts, Report};
 
-/// Holds the history against every invariant.
+/// Checks the history against every invariant.
 #[must_use]
 pub fn check(history: &History) -> Report {
-    let mut report = counted(history);
+    let mut report = initial_report(history);
     window_rate::check(history, &mut report);
     amount::check(history, &mut report);
     run_once::check(history, &mut report);
     one_execution::check(history, &mut report);
     queue_order::check(history, &mut report);
     launches_exist::check(history, &mut report);
-    stamps_rise::check(history, &mut report);
+    monotonic_timestamps::check(history, &mut report);
     linearizable::check(history, &mut report);
     report
 }
 
-fn counted(history: &History) -> Report {
+fn initial_report(history: &History) -> Report {
     let mut report = Report::default();
     let counts = &mut report.counts;
     for launch in history.launches.values() {

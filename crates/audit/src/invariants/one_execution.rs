@@ -1,10 +1,10 @@
 //! At most one execution per committed attempt.
 //!
-//! > S13: a start gives a job a new `attempt`, an instant, a place in the log, and a server.
-//! > S39: no attempt is executed by two executors.
+//! > S13: A start gives a job a new `attempt`, a timestamp, a log position and a server. S39: No
+//! > attempt is executed by two executors.
 //!
-//! So no attempt begins twice, no two attempts share a place in the log, and nothing ends that did
-//! not begin.
+//! No attempt may begin twice, no two attempts may share a log position, and every end needs a
+//! begin.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 .iter()
                 .map(|run| format!("{}#{}", run.begin.worker, run.begin.incarnation))
                 .collect();
-            report.breach(
+            report.violate(
                 Invariant::OneExecution,
                 format!(
                     "{} attempt {} was executed {} times, by {}",
@@ -37,7 +37,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
         let attempt = (&begin.job, begin.attempt);
         let first = *places.entry(begin.start_index).or_insert(attempt);
         if first != attempt {
-            report.breach(
+            report.violate(
                 Invariant::OneExecution,
                 format!(
                     "{} attempt {} and {} attempt {} share the start {:?}",
@@ -46,8 +46,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
             );
         }
     }
-    for end in &history.loose_ends {
-        report.breach(
+    for end in &history.unmatched_ends {
+        report.violate(
             Invariant::OneExecution,
             format!(
                 "{} attempt {} ended on {} without starting",

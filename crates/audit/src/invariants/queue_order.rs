@@ -1,13 +1,12 @@
-//! Starts in the queue's order, within each pool.
+//! Jobs start in queue order within each pool.
 //!
-//! > S19: priority (higher first), then launch order, oldest first. S17: a new job never overtakes.
-//! > S20, S21: only the head of a queue is considered; everything behind it waits.
+//! > S19: The order is by priority, highest first, then by launch order. S17: A new job never
+//! > overtakes. S20, S21: Only the head of a queue is considered.
 //!
-//! The starts are replayed in the log's order: whenever a job starts, nobody who waits comes before
-//! it. A job waits from its launch on: surely so if that was committed at an earlier instant than the
-//! start, or before the launch of the job that starts. A delayed job waits from when it fell due. A job
-//! whose first recorded attempt is not its first one was put back meanwhile; from when it waited
-//! again, nobody recorded, so it is not asked to have started before others.
+//! The starts are replayed in log order, and no waiting job may rank ahead of the one that starts.
+//! A job is known to be waiting if its launch has an earlier timestamp than the start, or precedes
+//! the starting job's launch. A delayed job waits from its due time. A job without a record of its
+//! first attempt was requeued at an unknown time, so it may be overtaken.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,94 +16,105 @@ use crate::history::{Attempt, Execution, History};
 use crate::record::{Launch, LaunchPlace};
 use crate::report::{Invariant, Report};
 
-/// A place in a queue: the least comes first.
-type Place = (Reverse<i8>, u64);
+/// The sort key in a queue, lowest first.
+type Rank = (Reverse<i8>, u64);
 
 #[derive(Default)]
 struct Queue<'a> {
-    waiting: BTreeMap<Place, &'a str>,
-    /// Delayed jobs, by when they fall due.
-    delayed: BTreeSet<(i64, Place, &'a str)>,
+    waiting: BTreeMap<Rank, &'a str>,
+    /// Delayed jobs, by due time.
+    delayed: BTreeSet<(i64, Rank, &'a str)>,
 }
 
-/// A launch whose place among all launches is known.
+/// A launch whose position is known.
 #[derive(Clone, Copy)]
-struct Placed<'a> {
+struct OrderedLaunch<'a> {
     at: LaunchPlace,
     launch: &'a Launch,
 }
 
-impl Placed<'_> {
-    fn place(&self) -> Place {
+impl OrderedLaunch<'_> {
+    fn rank(&self) -> Rank {
         (Reverse(self.launch.priority), self.at.number)
     }
 }
 
 pub(super) fn check(history: &History, report: &mut Report) {
-    let mut launches: Vec<Placed<'_>> = history.launches.values().filter_map(placed).collect();
-    launches.sort_by_key(|placed| placed.at.number);
+    let mut launches: Vec<OrderedLaunch<'_>> =
+        history.launches.values().filter_map(ordered).collect();
+    launches.sort_by_key(|ordered| ordered.at.number);
     let mut launches = launches.into_iter().peekable();
 
-    let mut starts: Vec<(&Execution, Placed<'_>)> = executions(history)
-        .filter_map(|run| Some((run, placed(history.launches.get(&run.begin.job)?)?)))
+    let mut starts: Vec<(&Execution, OrderedLaunch<'_>)> = executions(history)
+        .filter_map(|run| Some((run, ordered(history.launches.get(&run.begin.job)?)?)))
         .collect();
     starts.sort_by_key(|(run, _)| run.begin.start_index);
 
     let mut queues: BTreeMap<&str, Queue<'_>> = BTreeMap::new();
     for (run, starting) in starts {
         let (start_us, number) = (run.begin.start_us, starting.at.number);
-        let waits = |placed: &Placed<'_>| placed.at.at_us < start_us || placed.at.number <= number;
-        while let Some(placed) = launches.next_if(waits) {
-            if has_first_attempt(history, placed.launch) {
+        let waits = |ordered: &OrderedLaunch<'_>| {
+            ordered.at.at_us < start_us || ordered.at.number <= number
+        };
+        while let Some(ordered) = launches.next_if(waits) {
+            if has_first_attempt(history, ordered.launch) {
                 report.counts.ordered += 1;
-                queues.entry(&placed.launch.pool).or_default().join(placed);
+                queues
+                    .entry(&ordered.launch.pool)
+                    .or_default()
+                    .join(ordered);
             }
         }
         let queue = queues.entry(&starting.launch.pool).or_default();
-        started(queue, run, starting, report);
+        check_start(queue, run, starting, report);
     }
 }
 
 impl<'a> Queue<'a> {
-    fn join(&mut self, placed: Placed<'a>) {
-        let (place, job) = (placed.place(), placed.launch.job.as_str());
-        match placed.launch.due_us {
+    fn join(&mut self, ordered: OrderedLaunch<'a>) {
+        let (rank, job) = (ordered.rank(), ordered.launch.job.as_str());
+        match ordered.launch.due_us {
             Some(due_us) => {
-                self.delayed.insert((due_us, place, job));
+                self.delayed.insert((due_us, rank, job));
             }
             None => {
-                self.waiting.insert(place, job);
+                self.waiting.insert(rank, job);
             }
         }
     }
 
-    fn leave(&mut self, placed: Placed<'a>) {
-        let place = placed.place();
-        if let Some(due_us) = placed.launch.due_us {
-            self.delayed.remove(&(due_us, place, &placed.launch.job));
+    fn leave(&mut self, ordered: OrderedLaunch<'a>) {
+        let rank = ordered.rank();
+        if let Some(due_us) = ordered.launch.due_us {
+            self.delayed.remove(&(due_us, rank, &ordered.launch.job));
         }
-        self.waiting.remove(&place);
+        self.waiting.remove(&rank);
     }
 
-    /// Who falls due in this very instant may come before or after what happens in it.
-    fn fall_due_before(&mut self, at_us: i64) {
-        while let Some(&(due_us, place, job)) = self.delayed.first()
+    /// Jobs due exactly at `at_us` stay delayed, since their order within that instant is unknown.
+    fn enqueue_due_before(&mut self, at_us: i64) {
+        while let Some(&(due_us, rank, job)) = self.delayed.first()
             && due_us < at_us
         {
             self.delayed.pop_first();
-            self.waiting.insert(place, job);
+            self.waiting.insert(rank, job);
         }
     }
 }
 
-fn started<'a>(queue: &mut Queue<'a>, run: &Execution, starting: Placed<'a>, report: &mut Report) {
+fn check_start<'a>(
+    queue: &mut Queue<'a>,
+    run: &Execution,
+    starting: OrderedLaunch<'a>,
+    report: &mut Report,
+) {
     queue.leave(starting);
-    queue.fall_due_before(run.begin.start_us);
+    queue.enqueue_due_before(run.begin.start_us);
     if let Some((first, job)) = queue.waiting.first_key_value()
-        && *first < starting.place()
+        && *first < starting.rank()
     {
         let launch = starting.launch;
-        report.breach(
+        report.violate(
             Invariant::QueueOrder,
             format!(
                 "{}: {} attempt {} (priority {}) started while {job} (priority {}) waited before it",
@@ -114,9 +124,9 @@ fn started<'a>(queue: &mut Queue<'a>, run: &Execution, starting: Placed<'a>, rep
     }
 }
 
-fn placed(launch: &Launch) -> Option<Placed<'_>> {
+fn ordered(launch: &Launch) -> Option<OrderedLaunch<'_>> {
     let at = launch.place?;
-    Some(Placed { at, launch })
+    Some(OrderedLaunch { at, launch })
 }
 
 fn has_first_attempt(history: &History, launch: &Launch) -> bool {

@@ -1,12 +1,11 @@
-//! Every job run to its end exactly once.
+//! Every job runs to completion exactly once.
 //!
-//! > S38: what was answered to a client is never lost. S39: no attempt is executed by two
-//! > executors. S49: only its last end is final.
+//! > S38: An acknowledged write is never lost. S39: No attempt is executed by two executors. S49:
+//! > Only the last attempt's result is final.
 //!
-//! Of an accepted job one execution came to its end, and its attempts before that ended without
-//! their executor (`lost`), or with another code than 0 where the job could be tried again. What
-//! clients read is what the worker recorded. A job that a client read as aborted need not have run; one
-//! that was aborted at once must not have.
+//! An accepted job has exactly one completed execution. Its earlier attempts were lost, or failed
+//! with a retry left. The result that clients read must match the worker's record. A job that was
+//! later read as aborted need not have run, and one that was aborted at launch must not have.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
         let executions = by_job.get(job.as_str()).map_or(&[][..], Vec::as_slice);
         if launch.was_aborted {
             if !executions.is_empty() {
-                report.breach(
+                report.violate(
                     Invariant::RunOnce,
                     format!("{job} was reported as aborted but ran"),
                 );
@@ -35,7 +34,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
             .ended
             .get(job)
             .is_some_and(|ended| ended.aborted.is_some());
-        // An unknown launch that never ran may not exist.
+        // A launch without a response may never have been committed.
         let must_run =
             !was_read_as_aborted && (launch.answered_us.is_some() || !executions.is_empty());
         check_job(history, launch, executions, must_run, report);
@@ -55,9 +54,9 @@ fn check_job(
     for (attempt, execution) in executions {
         let is_lost = history.lost(attempt).is_some();
         match &execution.end {
-            // It ran on after its committed end, or did not come to its own.
+            // A lost attempt does not count as a completion, even if it ran on.
             _ if is_lost => {}
-            // The attempts are in their order, so the first ones use up the retries.
+            // Attempts are in order, so the earliest ones use up the retries.
             Some(end)
                 if end.code != 0 && Some(attempt.number) != last && retries < launch.retries =>
             {
@@ -69,7 +68,7 @@ fn check_job(
             }
             None if must_run => {
                 is_open = true;
-                report.breach(
+                report.violate(
                     Invariant::RunOnce,
                     format!(
                         "{job} attempt {} began on {} and never ended",
@@ -81,10 +80,10 @@ fn check_job(
         }
     }
     if ends > 1 {
-        report.breach(Invariant::RunOnce, format!("{job} completed {ends} times"));
+        report.violate(Invariant::RunOnce, format!("{job} completed {ends} times"));
     }
     if ends == 0 && must_run && !is_open {
-        report.breach(
+        report.violate(
             Invariant::RunOnce,
             format!("{job} was accepted but never completed"),
         );
@@ -99,7 +98,7 @@ fn check_result(history: &History, attempt: &Attempt, code: i32, report: &mut Re
         .filter(|ended| ended.attempt == attempt.number)
         .and_then(|ended| ended.code);
     if let Some(read) = read.filter(|read| *read != code) {
-        report.breach(
+        report.violate(
             Invariant::RunOnce,
             format!(
                 "{} attempt {} ended with {code} and was read as {read}",

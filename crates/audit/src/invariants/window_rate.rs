@@ -1,11 +1,11 @@
-//! No window over its rate, by committed starts.
+//! No window exceeds its rate, measured by committed starts.
 //!
-//! > S2: `rate` = most starts per window. S24, S25: where windows begin and end.
-//! > S31: an attempt that became active stays counted.
+//! > S2: `rate` is the maximum number of starts per window. S24 and S25 define the boundaries. S31:
+//! > An attempt that became active stays counted.
 //!
-//! A start counts in the window of its committed instant, whenever its execution really began.
-//! Attempts that were not confirmed are refunded and recorded by nobody, so what is recorded is at
-//! most what the cluster counted: a window over its rate here was over it there.
+//! A start counts in the window of its committed timestamp, whenever its execution began.
+//! Unconfirmed attempts are refunded and not recorded, so the recorded count is a lower bound on
+//! the cluster's.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ fn check_pool(history: &History, pool: &str, rate: &Rate, report: &mut Report) {
         }
         match window_of(&rate.windows, begin.start_us) {
             Some(window) => *starts.entry(window).or_default() += 1,
-            None => report.breach(
+            None => report.violate(
                 Invariant::WindowRate,
                 format!(
                     "{pool}: {} attempt {} started at {} µs, outside of every expected window",
@@ -42,7 +42,7 @@ fn check_pool(history: &History, pool: &str, rate: &Rate, report: &mut Report) {
     }
     for ((from_us, to_us), count) in &starts {
         if *count > rate.count {
-            report.breach(
+            report.violate(
                 Invariant::WindowRate,
                 format!(
                     "{pool}: {count} starts from {from_us} to {to_us} µs, {} are allowed",
@@ -56,7 +56,7 @@ fn check_pool(history: &History, pool: &str, rate: &Rate, report: &mut Report) {
     counts.in_window_max = starts.values().max().copied().unwrap_or(0);
 }
 
-/// The window `[from, to)` that holds the instant.
+/// The window `[from, to)` that contains the instant.
 fn window_of(windows: &Windows, at_us: i64) -> Option<(i64, i64)> {
     match windows {
         Windows::UtcS(length_s) => {

@@ -27,7 +27,7 @@ pub(super) fn check(history: &History, attempts: &Attempts<'_>, report: &mut Rep
             continue;
         }
         let span = Span::new(first.start.at_us, second.start.at_us);
-        for tenant in rivals(first, &later[distance + 1..]) {
+        for tenant in waiting_tenants(first, &later[distance + 1..]) {
             if needs_other_windows(history, tenant, second.job) {
                 continue;
             }
@@ -47,7 +47,7 @@ pub(super) fn check(history: &History, attempts: &Attempts<'_>, report: &mut Rep
 }
 
 /// The other tenants with a job among `later` that waited with `first`, at its priority.
-fn rivals<'a>(first: &Attempt<'_>, later: &[Attempt<'a>]) -> BTreeSet<&'a str> {
+fn waiting_tenants<'a>(first: &Attempt<'_>, later: &[Attempt<'a>]) -> BTreeSet<&'a str> {
     later
         .iter()
         .filter(|it| it.job.pool == first.job.pool && it.job.tenant != first.job.tenant)

@@ -1,8 +1,8 @@
-//! Committed instants rise with the log.
+//! Committed timestamps never decrease along the log.
 //!
-//! > S36: the leader stamps the later of its clock and the last stamp that it knows.
+//! > S36: An entry's timestamp is the later of the leader's clock and the last timestamp.
 //!
-//! Of two starts, the one that is later in the log has no earlier instant, whoever led.
+//! This must also hold across leader changes.
 
 use super::executions;
 use crate::history::History;
@@ -16,7 +16,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
     for pair in starts.windows(2) {
         let [earlier, later] = pair else { continue };
         if later.start_us < earlier.start_us {
-            report.breach(
+            report.violate(
                 Invariant::StampsRise,
                 format!(
                     "{} attempt {} at {:?} started {} µs before {} attempt {} at {:?}",

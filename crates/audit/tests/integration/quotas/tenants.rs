@@ -1,6 +1,6 @@
 //! S69 and S70: order within a tenant, and turns between tenants.
 
-use crate::builder::{Builder, at, unknown};
+use super::builder::{Builder, at, unknown};
 use fermata_audit::quota::Disposition::Requeued;
 use fermata_audit::quota::Invariant::{TenantOrder, Turns};
 use fermata_audit::quota::{Style, check};
@@ -29,7 +29,7 @@ fn a_tenant_keeps_its_order() {
 }
 
 #[test]
-fn a_job_that_may_not_have_been_queued_can_be_passed() {
+fn possibly_unqueued_job_may_be_overtaken() {
     let two = || launch(&["a1", "a2"]);
     start(two().refunded("a1", 1), &["a2", "a1"]).passes();
     start(two().unobserved("a1"), &["a2", "a1"]).passes();
@@ -54,7 +54,7 @@ fn waiting_tenants_take_turns() {
 }
 
 #[test]
-fn a_tenant_is_passed_only_for_a_reason() {
+fn skipping_a_tenant_needs_a_reason() {
     let passed = || start(launch(&["a1", "a2", "b1"]), &["a1", "a2", "b1"]);
     passed().violates(Turns);
     passed().edit("b1", |job| job.priority = -1).passes();

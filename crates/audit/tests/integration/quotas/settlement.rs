@@ -1,6 +1,6 @@
 //! S65: surpluses and overruns.
 
-use crate::builder::{BUCKET, Builder, STYLES, at, between, unknown};
+use super::builder::{BUCKET, Builder, STYLES, at, between, unknown};
 use fermata_audit::quota::Invariant::{Cost, Settlement};
 use fermata_audit::quota::Style;
 

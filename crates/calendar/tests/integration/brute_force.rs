@@ -13,39 +13,39 @@ use jiff::tz::TimeZone;
 const SECOND_US: i64 = 1_000_000;
 const HOUR_S: i64 = 3_600;
 
-/// Instants are tried this long before and after a change.
+/// Instants are sampled within this range before and after a transition.
 const AROUND_S: i64 = 2 * HOUR_S;
 /// No local day since 1970 was longer.
 const DAY_S_MAX: i64 = 26 * HOUR_S;
-const CHANGES_PER_ZONE: usize = 1;
-const INSTANTS_PER_CHANGE: usize = 50;
+const TRANSITIONS_PER_ZONE: usize = 1;
+const INSTANTS_PER_TRANSITION: usize = 50;
 
-/// What the clock on the wall shows during one second.
-struct Reading {
+/// The local time during one second.
+struct LocalTime {
     date: (i32, u32, u32),
     hour: u32,
     minute: u32,
     second: u32,
-    /// Ahead of UTC; only compared, to tell a jump forward from one back.
-    ahead_s: i32,
+    /// The UTC offset, used only to tell a forward jump from a backward one.
+    offset_s: i32,
 }
 
-impl Reading {
-    fn starts_minute(&self, before: &Reading) -> bool {
-        let jumps_to_another = self.ahead_s > before.ahead_s
+impl LocalTime {
+    fn starts_minute(&self, before: &LocalTime) -> bool {
+        let jumps_to_another = self.offset_s > before.offset_s
             && (self.date, self.hour, self.minute) != (before.date, before.hour, before.minute);
         self.second == 0 || jumps_to_another
     }
 
-    fn starts_hour(&self, before: &Reading) -> bool {
+    fn starts_hour(&self, before: &LocalTime) -> bool {
         let jumps_to_another =
-            self.ahead_s > before.ahead_s && (self.date, self.hour) != (before.date, before.hour);
+            self.offset_s > before.offset_s && (self.date, self.hour) != (before.date, before.hour);
         (self.minute == 0 && self.second == 0) || jumps_to_another
     }
 }
 
 #[test]
-fn zone_files_give_what_a_scan_gives() {
+fn zone_files_match_brute_force() {
     let root = super::root();
     scan_zones(|name| {
         let bytes = std::fs::read(root.join("usr/share/zoneinfo").join(name)).expect("zone file");
@@ -53,9 +53,9 @@ fn zone_files_give_what_a_scan_gives() {
         let zone = Zone::named_under(&root, name).expect("a zone");
         (zone, move |second_s| {
             let at = Timestamp::from_second(second_s).expect("an instant in range");
-            let ahead_s = rules.to_offset(at).seconds();
+            let offset_s = rules.to_offset(at).seconds();
             let local = rules.to_datetime(at);
-            Reading {
+            LocalTime {
                 date: (
                     local.year().into(),
                     local.month() as u32,
@@ -64,49 +64,49 @@ fn zone_files_give_what_a_scan_gives() {
                 hour: local.hour() as u32,
                 minute: local.minute() as u32,
                 second: local.second() as u32,
-                ahead_s,
+                offset_s,
             }
         })
     });
 }
 
 #[test]
-fn zones_built_in_give_what_a_scan_gives() {
+fn built_in_zones_match_brute_force() {
     scan_zones(|name| {
-        let rules: chrono_tz::Tz = name.parse().expect("a zone built in");
+        let rules: chrono_tz::Tz = name.parse().expect("a built-in zone");
         let zone = Zone::built_in(name).expect("a zone");
         (zone, move |second_s| {
             let at = DateTime::from_timestamp(second_s, 0).expect("an instant in range");
             let local = at.with_timezone(&rules);
-            Reading {
+            LocalTime {
                 date: (local.year(), local.month(), local.day()),
                 hour: local.hour(),
                 minute: local.minute(),
                 second: local.second(),
-                ahead_s: local.offset().fix().local_minus_utc(),
+                offset_s: local.offset().fix().local_minus_utc(),
             }
         })
     });
 }
 
-/// Tries instants around some changes of every zone, chosen by a seed.
-fn scan_zones<R: Fn(i64) -> Reading>(open: impl Fn(&str) -> (Zone, R)) {
+/// Samples instants around randomly chosen transitions of every zone.
+fn scan_zones<R: Fn(i64) -> LocalTime>(open: impl Fn(&str) -> (Zone, R)) {
     let seed = env::var("FERMATA_SEED").map_or(20_261_130, |text| text.parse().expect("a seed"));
     let mut random = Random { state: seed };
     let mut instants = 0;
     for name in super::zone_names() {
         let (zone, read) = open(&name);
-        let changes = changes(&name);
-        for _ in 0..CHANGES_PER_ZONE.min(changes.len()) {
-            let change_s = changes[random.below(changes.len() as u64) as usize];
-            let scan = Scan::new(change_s - AROUND_S, &read);
-            for at_us in instants_around(change_s, &mut random) {
+        let transitions = transitions(&name);
+        for _ in 0..TRANSITIONS_PER_ZONE.min(transitions.len()) {
+            let transition_s = transitions[random.below(transitions.len() as u64) as usize];
+            let scan = Scan::new(transition_s - AROUND_S, &read);
+            for at_us in instants_around(transition_s, &mut random) {
                 instants += 1;
                 assert_eq!(
                     zone.boundaries_after(at_us),
                     scan.boundaries_after(at_us),
                     "{name}, {at_us} us\nREPRODUCE WITH: \
-                     FERMATA_SEED={seed} cargo test -p fermata-calendar scan"
+                     FERMATA_SEED={seed} cargo test -p fermata-calendar brute_force"
                 );
             }
         }
@@ -114,69 +114,72 @@ fn scan_zones<R: Fn(i64) -> Reading>(open: impl Fn(&str) -> (Zone, R)) {
     assert!(instants > 2_000, "only {instants} instants were tried");
 }
 
-/// All changes of a zone's offset from 1970 to 2050.
-fn changes(name: &str) -> Vec<i64> {
+/// All transitions of a zone from 1970 to 2050.
+fn transitions(name: &str) -> Vec<i64> {
     let bytes = std::fs::read(super::root().join("usr/share/zoneinfo").join(name));
     let rules = TimeZone::tzif(name, &bytes.expect("zone file")).expect("a zone file");
     rules
         .following(Timestamp::UNIX_EPOCH)
-        .map(|change| change.timestamp().as_second())
-        .take_while(|change_s| *change_s < 80 * 366 * 86_400)
+        .map(|transition| transition.timestamp().as_second())
+        .take_while(|transition_s| *transition_s < 80 * 366 * 86_400)
         .collect()
 }
 
-fn instants_around(change_s: i64, random: &mut Random) -> Vec<i64> {
+fn instants_around(transition_s: i64, random: &mut Random) -> Vec<i64> {
     let mut instants = vec![
-        change_s * SECOND_US - 1,
-        change_s * SECOND_US,
-        change_s * SECOND_US + 1,
+        transition_s * SECOND_US - 1,
+        transition_s * SECOND_US,
+        transition_s * SECOND_US + 1,
     ];
-    while instants.len() < INSTANTS_PER_CHANGE {
+    while instants.len() < INSTANTS_PER_TRANSITION {
         let offset_us = random.below((2 * AROUND_S * SECOND_US) as u64) as i64;
-        let at_us = (change_s - AROUND_S) * SECOND_US + offset_us;
-        // Whole seconds, minutes and half hours are where an off-by-one would show.
+        let at_us = (transition_s - AROUND_S) * SECOND_US + offset_us;
+        // Off-by-one errors would show at whole seconds, minutes and half hours.
         let grid_us = [1, SECOND_US, 60 * SECOND_US, 1800 * SECOND_US][random.below(4) as usize];
         let nudge_us = random.below(3) as i64 - 1;
         instants.push((at_us.div_euclid(grid_us) * grid_us + nudge_us).max(
-            // The scan has nothing before its first second.
-            (change_s - AROUND_S) * SECOND_US,
+            // The scan starts at this instant.
+            (transition_s - AROUND_S) * SECOND_US,
         ));
     }
     instants
 }
 
-/// The readings of every second of a stretch of time.
+/// The local time at every second of an interval.
 struct Scan {
     first_s: i64,
-    readings: Vec<Reading>,
+    local_times: Vec<LocalTime>,
 }
 
 impl Scan {
-    fn new(first_s: i64, read: impl Fn(i64) -> Reading) -> Scan {
-        let readings = (first_s..first_s + 2 * AROUND_S + DAY_S_MAX)
+    fn new(first_s: i64, read: impl Fn(i64) -> LocalTime) -> Scan {
+        let local_times = (first_s..first_s + 2 * AROUND_S + DAY_S_MAX)
             .map(read)
             .collect();
-        Scan { first_s, readings }
+        Scan {
+            first_s,
+            local_times,
+        }
     }
 
     fn boundaries_after(&self, at_us: i64) -> Boundaries {
         let at = (at_us.div_euclid(SECOND_US) - self.first_s) as usize;
-        let first = |fits: &dyn Fn(&Reading, &Reading) -> bool| {
-            let found = (at + 1..self.readings.len())
-                .find(|second| fits(&self.readings[*second], &self.readings[second - 1]));
+        let first = |fits: &dyn Fn(&LocalTime, &LocalTime) -> bool| {
+            let found = (at + 1..self.local_times.len())
+                .find(|second| fits(&self.local_times[*second], &self.local_times[second - 1]));
             (self.first_s + found.expect("a boundary within the scan") as i64) * SECOND_US
         };
-        let date = self.readings[at].date;
+        let date = self.local_times[at].date;
         Boundaries {
             second_us: first(&|_, _| true),
-            minute_us: first(&|reading, before| reading.starts_minute(before)),
-            hour_us: first(&|reading, before| reading.starts_hour(before)),
-            day_us: first(&|reading, _| reading.date > date),
+            minute_us: first(&|local, before| local.starts_minute(before)),
+            hour_us: first(&|local, before| local.starts_hour(before)),
+            day_us: first(&|local, _| local.date > date),
         }
     }
 }
 
-/// SplitMix64: small, and the same everywhere.
+/// SplitMix64, which gives the same sequence on every platform.
 struct Random {
     state: u64,
 }

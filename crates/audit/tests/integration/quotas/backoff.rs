@@ -1,6 +1,6 @@
 //! S66 and S67: backoffs and throttled attempts.
 
-use crate::builder::{Builder, POOL, WINDOW, at, between, unknown};
+use super::builder::{Builder, POOL, WINDOW, at, between, unknown};
 use fermata_audit::quota::Disposition::{Complete, Requeued, Retried};
 use fermata_audit::quota::Invariant::{Backoff, Throttle};
 use fermata_audit::quota::Style;

@@ -3,19 +3,16 @@
 //! `data/boundaries_sample.csv` holds expected values. `data/root` has zone files of the same
 //! release as the built-in zones, so the tests do not depend on the host's.
 
-#![expect(
-    clippy::expect_used,
-    reason = "what a test expects and does not find is its failure"
-)]
+#![expect(clippy::expect_used, reason = "a panic fails the test")]
 
-mod sample;
-mod scanner;
+mod brute_force;
+mod reference_values;
 mod sources;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The file system of the tests.
+/// The root of a file system with the zone files.
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/root")
 }
@@ -24,15 +21,15 @@ fn root() -> PathBuf {
 fn zone_names() -> Vec<String> {
     let directory = root().join("usr/share/zoneinfo");
     let mut names = Vec::new();
-    let mut folders = vec![directory.clone()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("the folder of zone files") {
-            let path = entry.expect("an entry of the folder").path();
+    let mut pending = vec![directory.clone()];
+    while let Some(parent) = pending.pop() {
+        for entry in fs::read_dir(parent).expect("the zone directory") {
+            let path = entry.expect("a directory entry").path();
             let name = path
                 .strip_prefix(&directory)
-                .expect("a path below the folder");
+                .expect("a path in the zone directory");
             if path.is_dir() {
-                folders.push(path);
+                pending.push(path);
             } else if name != Path::new("tzdata.zi") {
                 names.push(name.to_str().expect("a name in UTF-8").to_owned());
             }

@@ -19,7 +19,7 @@ const SHORT_DAY_BEGIN_US: i64 = 1_772_946_000 * SECOND_US;
 const SHORT_DAY_END_US: i64 = 1_773_028_800 * SECOND_US;
 
 #[test]
-fn names_that_no_zone_can_have_are_refused() {
+fn malformed_names_are_rejected() {
     let too_long = "A".repeat(65);
     let names = [
         "",
@@ -55,7 +55,7 @@ fn names_that_no_zone_can_have_are_refused() {
 }
 
 #[test]
-fn unknown_names_are_refused_with_where_they_were_looked_for() {
+fn unknown_name_error_lists_searched_locations() {
     let longest = "A".repeat(64);
     for name in [
         "Europe/Atlantis",
@@ -80,7 +80,7 @@ fn unknown_names_are_refused_with_where_they_were_looked_for() {
 }
 
 #[test]
-fn zones_that_count_leap_seconds_are_refused() {
+fn leap_second_zones_are_rejected() {
     let error = Zone::named("right/Europe/Berlin").expect_err("a zone below right/");
     assert!(
         matches!(error, CalendarError::CountsLeapSeconds { .. }),
@@ -89,14 +89,14 @@ fn zones_that_count_leap_seconds_are_refused() {
 }
 
 #[test]
-fn both_sources_agree_on_every_zone_they_share() {
+fn zone_files_and_built_in_zones_agree() {
     for name in super::zone_names() {
         let from_file = Zone::named_under(&super::root(), &name).expect("a zone file");
-        let built_in = Zone::built_in(&name).expect("a zone built in");
+        let built_in = Zone::built_in(&name).expect("a built-in zone");
         assert_eq!(from_file.source().to_string(), "system 2025b", "{name}");
         assert_eq!(built_in.source().to_string(), "built-in 2025b", "{name}");
         assert_eq!((from_file.name(), built_in.name()), (&*name, &*name));
-        // Every 12 hours and a bit from 1970 to 2099: on both sides of every change.
+        // A step of just over 12 hours samples both sides of every transition up to 2099.
         let step_us = DAY_US / 2 + 1_000_003;
         for at_us in (0..)
             .map(|step| step * step_us)
@@ -112,7 +112,7 @@ fn both_sources_agree_on_every_zone_they_share() {
 }
 
 #[test]
-fn every_zone_built_in_opens_on_this_machine() {
+fn every_built_in_name_opens_on_the_host() {
     for zone in chrono_tz::TZ_VARIANTS {
         let opened = Zone::named(zone.name());
         assert_eq!(opened.expect("a known zone").name(), zone.name());
@@ -120,7 +120,7 @@ fn every_zone_built_in_opens_on_this_machine() {
 }
 
 #[test]
-fn newer_zone_files_are_preferred_and_older_ones_are_not() {
+fn zone_files_are_preferred_unless_outdated() {
     let cases = [
         (
             Some(("tzdata.zi", "# version 2026c\n# and so on\n")),
@@ -146,9 +146,9 @@ fn newer_zone_files_are_preferred_and_older_ones_are_not() {
 }
 
 #[test]
-fn zones_without_a_file_are_built_in() {
+fn missing_zone_file_falls_back_to_built_in() {
     let machine = Machine::new();
-    let zone = Zone::named_under(machine.root(), NEW_YORK).expect("a zone built in");
+    let zone = Zone::named_under(machine.root(), NEW_YORK).expect("a built-in zone");
     assert_eq!(zone.source(), &TzdbSource::BuiltIn { version: "2025b" });
     assert_eq!(zone.boundaries_after(SHORT_DAY_US).day_us, SHORT_DAY_END_US);
 }
@@ -163,20 +163,20 @@ fn old_zone_files_are_used_for_zones_that_are_not_built_in() {
 }
 
 #[test]
-fn damaged_zone_files_are_named_and_never_replaced_by_what_is_built_in() {
-    let whole = fs::read(super::root().join("usr/share/zoneinfo").join(NEW_YORK)).expect("a file");
+fn corrupt_zone_file_is_an_error() {
+    let intact = fs::read(super::root().join("usr/share/zoneinfo").join(NEW_YORK)).expect("a file");
     let machine = Machine::new();
     machine.add_zone(NEW_YORK);
     let path = machine.zone_files().join(NEW_YORK);
-    let cuts = (0..whole.len() - 1)
+    let truncated = (0..intact.len() - 1)
         .step_by(97)
-        .map(|cut| whole[..cut].to_vec());
+        .map(|length| intact[..length].to_vec());
     let others = [
         b"TZif".to_vec(),
         b"not a zone".to_vec(),
         vec![0; 1024 * 1024],
     ];
-    for damaged in cuts.chain(others) {
+    for damaged in truncated.chain(others) {
         fs::write(&path, &damaged).expect("a written file");
         let error = Zone::named_under(machine.root(), NEW_YORK).expect_err("a damaged file");
         assert!(matches!(&error, CalendarError::Damaged { .. }), "{error}");
@@ -188,7 +188,7 @@ fn damaged_zone_files_are_named_and_never_replaced_by_what_is_built_in() {
 }
 
 #[test]
-fn the_systems_own_zone_is_found() {
+fn system_zone_is_detected() {
     struct Case {
         link: Option<&'static str>,
         text: Option<&'static str>,
@@ -205,7 +205,7 @@ fn the_systems_own_zone_is_found() {
             text: None,
             expected: "UTC",
         },
-        // The link is what every program on the machine obeys; the text can be left over.
+        // libc follows the link, and `/etc/timezone` may be stale.
         Case {
             link: Some("/usr/share/zoneinfo/Asia/Kolkata"),
             text: Some("Europe/Berlin\n"),
@@ -251,7 +251,7 @@ fn the_systems_own_zone_is_found() {
 }
 
 #[test]
-fn a_local_time_file_without_a_name_is_obeyed() {
+fn unnamed_localtime_file_is_used() {
     let machine = Machine::new();
     let file = super::root().join("usr/share/zoneinfo").join(NEW_YORK);
     fs::copy(file, machine.etc().join("localtime")).expect("a copied file");
@@ -261,7 +261,7 @@ fn a_local_time_file_without_a_name_is_obeyed() {
 }
 
 #[test]
-fn the_local_time_file_overrides_a_stale_name() {
+fn localtime_file_overrides_a_stale_name() {
     let machine = Machine::new();
     let file = super::root().join("usr/share/zoneinfo").join(NEW_YORK);
     fs::copy(file, machine.etc().join("localtime")).expect("a copied file");
@@ -316,7 +316,7 @@ fn tz_takes_names_paths_and_posix_rules() {
 }
 
 #[test]
-fn a_system_zone_that_is_unknown_is_an_error() {
+fn unknown_system_zone_is_an_error() {
     let machine = Machine::new();
     for name in ["Europe/Atlantis", "../../etc/passwd"] {
         fs::write(machine.etc().join("timezone"), name).expect("a written file");
@@ -326,14 +326,14 @@ fn a_system_zone_that_is_unknown_is_an_error() {
 }
 
 #[test]
-fn this_machine_has_a_zone() {
+fn host_zone_opens() {
     let zone = Zone::system().expect("the system's zone");
     assert!(!zone.name().is_empty());
 }
 
 #[test]
-fn any_instant_has_boundaries_and_they_are_later() {
-    // The years 1 and 9999, and as far beyond as an i64 reaches.
+fn extreme_instants_have_ordered_boundaries() {
+    // The years 1 and 9999, and the limits of i64.
     let year_1_us = -62_135_596_800 * SECOND_US;
     let year_9999_us = 253_402_300_799 * SECOND_US;
     for name in super::zone_names() {
@@ -378,18 +378,18 @@ fn any_instant_has_boundaries_and_they_are_later() {
 }
 
 #[test]
-fn zone_files_have_rules_for_ever() {
+fn zone_file_rules_repeat_indefinitely() {
     let zone = Zone::named_under(&super::root(), NEW_YORK).expect("a zone");
     let cycle_us = 146_097 * DAY_US;
     for cycle in 0..=18 {
-        // 2426-03-08 is a short day as 2026-03-08 is, and so on to the year 9226.
+        // Like 2026-03-08, the same date every 400 years has 23 hours.
         let later_us = cycle * cycle_us;
         let begin = zone.boundaries_after(SHORT_DAY_US - HOUR_US + later_us);
         let end = zone.boundaries_after(SHORT_DAY_US + later_us);
         assert_eq!(begin.day_us, SHORT_DAY_BEGIN_US + later_us, "cycle {cycle}");
         assert_eq!(end.day_us, SHORT_DAY_END_US + later_us, "cycle {cycle}");
     }
-    // 2499-12-31T23:59:59.5 in New York, where one looked-up cycle ends.
+    // 2499-12-31T23:59:59.5 in New York, at the end of the stored cycle.
     let last_us = 16_725_243_600 * SECOND_US;
     assert_eq!(
         zone.boundaries_after(last_us - SECOND_US / 2).day_us,
@@ -406,10 +406,10 @@ struct Machine {
 impl Machine {
     fn new() -> Machine {
         let machine = Machine {
-            root: TempDir::new().expect("a temporary folder"),
+            root: TempDir::new().expect("a temporary directory"),
         };
-        fs::create_dir_all(machine.etc()).expect("a folder");
-        fs::create_dir_all(machine.zone_files()).expect("a folder");
+        fs::create_dir_all(machine.etc()).expect("a directory");
+        fs::create_dir_all(machine.zone_files()).expect("a directory");
         machine
     }
 
@@ -431,7 +431,7 @@ impl Machine {
 
     fn add_zone_as(&self, from: &str, name: &str) {
         let path = self.zone_files().join(name);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
         fs::copy(super::root().join("usr/share/zoneinfo").join(from), path).expect("a copied file");
     }
 }

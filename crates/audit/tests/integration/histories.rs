@@ -1,9 +1,6 @@
-//! Histories that are right, and histories that are wrong in each way: each names what must be
-//! found in it, and nothing else may be.
+//! Valid and invalid histories. Each must give exactly the violations that it declares.
 //!
-//! `data/*.jsonl`: the first line says what is expected, the others are the history.
-
-#![expect(clippy::expect_used, reason = "the files are the tests' own")]
+//! In each file of `tests/data`, the first line is the expected result and the rest is the history.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,15 +15,15 @@ use serde::Deserialize;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Expected {
-    /// Invariant → breaches.
+    /// The number of violations by invariant.
     breaches: BTreeMap<String, u64>,
     /// `JOB/ATTEMPT` → length in microseconds.
     #[serde(default)]
     overlaps: BTreeMap<String, i64>,
-    /// Pool → `[most at once, most in a window, windows]`.
+    /// Pool → `[peak concurrency, most starts in a window, windows]`.
     #[serde(default)]
     pools: BTreeMap<String, (u64, u64, u64)>,
-    /// A text that the report shows.
+    /// Substrings that the report must contain.
     #[serde(default)]
     says: Vec<String>,
 }
@@ -38,16 +35,16 @@ fn audit(history: &str) -> Report {
 }
 
 #[test]
-fn every_history_gives_what_it_says() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
-    let mut breached = BTreeMap::new();
-    let mut wrong = Vec::new();
+fn histories_give_expected_reports() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+    let mut violated = BTreeMap::new();
+    let mut failures = Vec::new();
     let mut files = 0;
-    for file in fs::read_dir(folder).expect("the folder is there") {
-        let path = file.expect("listed").path();
-        let text = fs::read_to_string(&path).expect("read");
-        let (first, history) = text.split_once('\n').expect("two lines at least");
-        let expected: Expected = serde_json::from_str(first).expect("what is expected");
+    for file in fs::read_dir(directory).expect("the data directory") {
+        let path = file.expect("a directory entry").path();
+        let text = fs::read_to_string(&path).expect("readable input");
+        let (first, history) = text.split_once('\n').expect("at least two lines");
+        let expected: Expected = serde_json::from_str(first).expect("an expected result");
         let report = audit(history);
         files += 1;
 
@@ -66,35 +63,35 @@ fn every_history_gives_what_it_says() {
                 )
             })
             .collect();
-        let pools_are_right = expected.pools.iter().all(|(pool, expected)| {
+        let pools_match = expected.pools.iter().all(|(pool, expected)| {
             let counts = report.pools[pool];
             (counts.at_once_max, counts.in_window_max, counts.windows) == *expected
         });
-        let shown = report.to_string();
+        let rendered = report.to_string();
         if breaches != expected.breaches
             || overlaps != expected.overlaps
-            || !pools_are_right
-            || !expected.says.iter().all(|text| shown.contains(text))
+            || !pools_match
+            || !expected.says.iter().all(|text| rendered.contains(text))
             || report.holds() != breaches.is_empty()
         {
-            wrong.push(format!("{}\n{shown}", path.display()));
+            failures.push(format!("{}\n{rendered}", path.display()));
         }
         for (invariant, count) in expected.breaches {
-            *breached.entry(invariant).or_insert(0) += count;
+            *violated.entry(invariant).or_insert(0) += count;
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     assert!(files >= 15, "only {files} histories");
     for invariant in Invariant::ALL {
         assert!(
-            breached.contains_key(&format!("{invariant:?}")),
-            "no history breaks {invariant}"
+            violated.contains_key(&format!("{invariant:?}")),
+            "no history violates {invariant}"
         );
     }
 }
 
 #[test]
-fn a_record_is_read_as_it_was_written() {
+fn records_round_trip() {
     for file in [
         "right.jsonl",
         "overlap_of_a_paused_holder.jsonl",
@@ -103,13 +100,13 @@ fn a_record_is_read_as_it_was_written() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/data")
             .join(file);
-        let text = fs::read_to_string(path).expect("read");
+        let text = fs::read_to_string(path).expect("readable input");
         for line in text.lines().skip(1) {
             let record: Record = serde_json::from_str(line).expect("a record");
-            let written = record.to_line().expect("written");
+            let written = record.to_line().expect("an encoded record");
             assert!(written.ends_with('\n') && written.matches('\n').count() == 1);
             assert_eq!(
-                serde_json::from_str::<Record>(&written).expect("read"),
+                serde_json::from_str::<Record>(&written).expect("readable input"),
                 record
             );
         }
@@ -117,12 +114,12 @@ fn a_record_is_read_as_it_was_written() {
 }
 
 #[test]
-fn a_torn_last_line_is_counted_and_any_other_bad_line_is_told() {
+fn only_a_truncated_last_line_is_tolerated() {
     let line = r#"{"record": "disturbed", "worker": "w", "incarnation": 1}"#;
     let mut history = History::default();
     history
         .read(format!("{line}\n{{\"record\": \"beg").as_bytes())
-        .expect("torn");
+        .expect("a truncated last line is allowed");
     assert_eq!(check(&history).counts.torn_lines, 1);
 
     let result =
@@ -144,7 +141,7 @@ fn a_torn_last_line_is_counted_and_any_other_bad_line_is_told() {
 }
 
 #[test]
-fn expectations_that_cannot_be_judged_are_refused() {
+fn invalid_expectations_are_rejected() {
     let expect = |rate: &str| {
         let line = format!(
             "{{\"record\": \"expect\", \"pool\": \"p\", \"rate\": {{\"count\": 1, \"windows\": {rate}}}}}\n"
@@ -180,10 +177,9 @@ fn expectations_that_cannot_be_judged_are_refused() {
     assert_eq!(history.add(of(6)), Err(Contradiction::OtherExpectation));
 }
 
-/// 20,000 jobs, five at once, in order: the checker takes them in a moment, and the report of as
-/// many breaches stays short.
+/// Checks 20,000 valid jobs, then adds as many violations. The report must stay short.
 #[test]
-fn a_long_history_is_checked_and_told_in_bounds() {
+fn long_history_gives_a_bounded_report() {
     const JOBS: u64 = 20_000;
     let mut history = History::default();
     let expectation = Expectation {
@@ -191,9 +187,11 @@ fn a_long_history_is_checked_and_told_in_bounds() {
         amount: Some(5),
         rate: None,
     };
-    history.add(Record::Expect(expectation)).expect("fits");
+    history
+        .add(Record::Expect(expectation))
+        .expect("a valid record");
     for number in 0..JOBS {
-        let at_us = i64::try_from(number).expect("small") * 1_000;
+        let at_us = i64::try_from(number).expect("fits in i64") * 1_000;
         let job = format!("j{number}");
         let launch = Launch {
             job: job.clone(),
@@ -227,9 +225,9 @@ fn a_long_history_is_checked_and_told_in_bounds() {
             at_us: at_us + 5_000,
             code: 0,
         };
-        history.add(Record::Launch(launch)).expect("fits");
-        history.add(Record::Begin(begin)).expect("fits");
-        history.add(Record::End(end)).expect("fits");
+        history.add(Record::Launch(launch)).expect("a valid record");
+        history.add(Record::Begin(begin)).expect("a valid record");
+        history.add(Record::End(end)).expect("a valid record");
     }
     let report = check(&history);
     assert!(report.holds(), "{report}");
@@ -238,10 +236,10 @@ fn a_long_history_is_checked_and_told_in_bounds() {
         (5, JOBS)
     );
 
-    let mut crowded = history.clone();
+    let mut invalid = history.clone();
     for number in 0..JOBS {
         let job = format!("j{number}");
-        let again = Begin {
+        let duplicate = Begin {
             job: job.clone(),
             attempt: 2,
             pool: "q".to_owned(),
@@ -254,24 +252,25 @@ fn a_long_history_is_checked_and_told_in_bounds() {
             },
             at_us: 0,
         };
-        crowded.add(Record::Begin(again)).expect("fits");
+        invalid
+            .add(Record::Begin(duplicate))
+            .expect("a valid record");
     }
-    let report = check(&crowded);
+    let report = check(&invalid);
     assert!(!report.holds());
     assert!(report.to_string().len() < 64 * 1024);
 }
 
-/// Four clients at once, each question open while others are answered: an order is found, and none
-/// where one answer is another.
+/// Overlapping requests of four clients are linearizable, until one response is changed.
 #[test]
-fn a_long_history_of_operations_is_put_in_order() {
+fn long_history_is_checked_for_linearizability() {
     const OPERATIONS: i64 = 2_000;
     const RATE: u64 = 50;
     let operation = |ask, at: i64, answer| {
         Record::Operation(Operation {
             pool: "p".to_owned(),
             ask,
-            // Taken at 10 * at; asked up to 15 before, answered up to 25 after.
+            // Takes effect at 10 * at. Sent up to 15 µs earlier, answered up to 25 µs later.
             sent_us: 10 * at - at % 4 * 5,
             answer: Some(Answered {
                 at_us: 10 * at + at % 3 * 12,
@@ -301,12 +300,12 @@ fn a_long_history_of_operations_is_put_in_order() {
     }
     let checked = |records: &[Record]| {
         let mut history = History::default();
-        let ration = Record::Ration(Ration {
+        let rate_pool = Record::Ration(Ration {
             pool: "p".to_owned(),
             rate: RATE,
         });
-        for record in std::iter::once(&ration).chain(records) {
-            history.add(record.clone()).expect("it fits");
+        for record in std::iter::once(&rate_pool).chain(records) {
+            history.add(record.clone()).expect("a valid record");
         }
         check(&history)
     };
@@ -317,9 +316,9 @@ fn a_long_history_of_operations_is_put_in_order() {
         (2_000, 0)
     );
 
-    let last = records.pop().expect("there are some");
+    let last = records.pop().expect("a record");
     let Record::Operation(mut last) = last else {
-        panic!("it is an operation");
+        panic!("expected an operation");
     };
     last.ask = Ask::Count;
     last.answer = last.answer.map(|answered| Answered {

@@ -1,6 +1,6 @@
 //! S62 and S72: no window admits more units than its rate.
 
-use crate::builder::{BUCKET, Builder, STYLES, at, between};
+use super::builder::{BUCKET, Builder, STYLES, at, between};
 use fermata_audit::quota::Invariant::Cost;
 use fermata_audit::quota::Style;
 
@@ -54,7 +54,7 @@ fn a_refund_returns_the_cost_once() {
 }
 
 #[test]
-fn a_refunded_start_had_to_fit() {
+fn refunded_start_must_fit_the_rate() {
     let used = Builder::new(Style::Fixed).run("a", 8, 1);
     used.launch("b", 3).refunded("b", 2).violates(Cost);
 }

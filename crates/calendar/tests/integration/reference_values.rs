@@ -1,4 +1,4 @@
-//! The rows of `boundaries_sample.csv`, from both sources.
+//! Checks the rows of `boundaries_sample.csv` against zone files and built-in zones.
 
 use fermata_calendar::{Boundaries, CalendarError, Zone};
 
@@ -6,17 +6,17 @@ const SAMPLE: &str = include_str!("../data/boundaries_sample.csv");
 const ROWS: usize = 150;
 
 #[test]
-fn sample_holds_for_the_zones_built_in() {
+fn built_in_zones_match_reference_values() {
     check_sample(Zone::built_in);
 }
 
 #[test]
-fn sample_holds_for_zone_files() {
+fn zone_files_match_reference_values() {
     check_sample(|name| Zone::named_under(&super::root(), name));
 }
 
 fn check_sample(open: impl Fn(&str) -> Result<Zone, CalendarError>) {
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     let rows: Vec<&str> = SAMPLE.lines().skip(1).collect();
     for row in &rows {
         let fields: Vec<&str> = row.split(',').collect();
@@ -24,21 +24,21 @@ fn check_sample(open: impl Fn(&str) -> Result<Zone, CalendarError>) {
         let at_ms: i64 = fields[1].parse().expect("t_ms");
         let expires_ms: i64 = fields[3].parse().expect("expires_ms");
         let boundaries = zone.boundaries_after(at_ms * 1000);
-        let got_us = of_window(&boundaries, fields[2]);
+        let got_us = window_end(&boundaries, fields[2]);
         if got_us != expires_ms * 1000 {
-            wrong.push(format!("{row}\n  got {} ms", got_us / 1000));
+            failures.push(format!("{row}\n  got {} ms", got_us / 1000));
         }
     }
     assert_eq!(rows.len(), ROWS, "rows of the sample");
     assert!(
-        wrong.is_empty(),
+        failures.is_empty(),
         "{} rows are wrong:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        failures.len(),
+        failures.join("\n")
     );
 }
 
-fn of_window(boundaries: &Boundaries, window_s: &str) -> i64 {
+fn window_end(boundaries: &Boundaries, window_s: &str) -> i64 {
     match window_s {
         "1" => boundaries.second_us,
         "60" => boundaries.minute_us,

@@ -1,0 +1,7 @@
+//! Small valid and invalid histories for each invariant of costs, backoff and tenants.
+
+mod backoff;
+mod builder;
+mod cost;
+mod settlement;
+mod tenants;
