@@ -1,17 +1,17 @@
-//! Times the operations of `tests/flat_cost.rs` in a small and a large cluster.
+//! Times the operations of the `complexity::backlog` test in a small and a large cluster.
 //!
 //! `scripts/bench/pool` supplies criterion's output directory. The benchmark then prints the
 //! ratios, and fails if one exceeds [`RATIO_MAX`]. The ratios include CPU cache effects, so they
 //! vary between machines.
 
-#[path = "../tests/scale/mod.rs"]
-mod scale;
+#[path = "../tests/integration/complexity/workload.rs"]
+mod workload;
 
 use criterion::Criterion;
-use scale::{Cluster, LARGE, OPERATIONS, SMALL, Size};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use workload::{Cluster, LARGE, OPERATIONS, SMALL, Size};
 
 /// Maximum slowdown in the large cluster.
 const RATIO_MAX: f64 = 4.0;
@@ -35,26 +35,26 @@ fn measure(criterion: &mut Criterion, name: &str, size: Size) {
 }
 
 /// Reads criterion's median, in nanoseconds.
-fn median(folder: &Path, size: &str, name: &str) -> Option<f64> {
-    let file = folder.join(size).join(name).join("new/estimates.json");
+fn median(directory: &Path, size: &str, name: &str) -> Option<f64> {
+    let file = directory.join(size).join(name).join("new/estimates.json");
     let text = std::fs::read_to_string(file).ok()?;
     let estimates: serde_json::Value = serde_json::from_str(&text).ok()?;
     estimates["median"]["point_estimate"].as_f64()
 }
 
 /// Prints the ratios and returns whether all are acceptable.
-fn compare(folder: &Path) -> bool {
-    let mut good = true;
+fn compare(directory: &Path) -> bool {
+    let mut passed = true;
     println!(
         "\n{:<46} {:>10} {:>10} {:>6}",
         "", "small ns", "large ns", "ratio"
     );
     for it in &OPERATIONS {
-        let small = median(folder, "small", it.name);
-        let large = median(folder, "large", it.name);
+        let small = median(directory, "small", it.name);
+        let large = median(directory, "large", it.name);
         let (Some(small), Some(large)) = (small, large) else {
             println!("{:<46} was not measured", it.name);
-            good = false;
+            passed = false;
             continue;
         };
         let ratio = large / small;
@@ -63,9 +63,9 @@ fn compare(folder: &Path) -> bool {
             "{:<46} {small:>10.0} {large:>10.0} {ratio:>6.2}{note}",
             it.name
         );
-        good &= ratio <= RATIO_MAX;
+        passed &= ratio <= RATIO_MAX;
     }
-    good
+    passed
 }
 
 fn main() -> ExitCode {
@@ -77,7 +77,7 @@ fn main() -> ExitCode {
     measure(&mut criterion, "small", SMALL);
     measure(&mut criterion, "large", LARGE);
     match std::env::var_os("CRITERION_HOME") {
-        Some(folder) if !compare(Path::new(&folder)) => ExitCode::FAILURE,
+        Some(directory) if !compare(Path::new(&directory)) => ExitCode::FAILURE,
         _ => ExitCode::SUCCESS,
     }
 }

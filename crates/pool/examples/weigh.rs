@@ -1,6 +1,6 @@
 //! Measures memory per waiting job, command throughput and snapshot pauses on one core.
 //!
-//! Run `cargo run --release -p fermata-pool --example weigh -- [JOBS]`. It first measures starts
+//! Run `cargo run --profile dist -p fermata-pool --example weigh -- [JOBS]`. It first measures starts
 //! and full lifecycles in an empty pool: launch under a concurrency and rate limit, start on one of
 //! 100 servers, confirm, complete, and evict after [`FINISHED_MAX`] later jobs. It then queues JOBS
 //! jobs (default 1,000,000) and reports bytes per job, enqueue and dequeue rates, lifecycle
@@ -26,7 +26,7 @@ const FINISHED_MAX: u32 = 100_000;
 /// Servers, each with a worker.
 const SERVERS: usize = 100;
 /// Job lifecycles per round.
-const LIVES: usize = 20_000;
+const LIFECYCLES: usize = 20_000;
 /// The best and median of these rounds are printed.
 const ROUNDS: usize = 25;
 /// Rows per snapshot step.
@@ -49,19 +49,19 @@ impl Bench {
         };
         let begun = Clock::now();
         let applied = self.pool.apply(self.index, &entry);
-        let spent = begun.elapsed();
+        let elapsed = begun.elapsed();
         assert!(applied.outcomes.is_ok(), "{applied:?}");
-        (applied, spent)
+        (applied, elapsed)
     }
 
-    /// Applies `count` commands in batches and gives how long that took.
+    /// Applies `count` commands in batches and returns the elapsed time.
     fn apply_all(&mut self, count: usize, command: impl Fn(usize) -> Command) -> Duration {
-        let mut spent = Duration::ZERO;
+        let mut elapsed = Duration::ZERO;
         for first in (0..count).step_by(BATCH) {
             let commands = (first..count.min(first + BATCH)).map(&command).collect();
-            spent += self.apply(commands).1;
+            elapsed += self.apply(commands).1;
         }
-        spent
+        elapsed
     }
 }
 
@@ -103,12 +103,12 @@ fn resident_bytes() -> u64 {
     pages.unwrap_or(0) * 4_096
 }
 
-fn per_second(count: usize, spent: Duration) -> u128 {
-    count as u128 * 1_000_000_000 / spent.as_nanos().max(1)
+fn per_second(count: usize, elapsed: Duration) -> u128 {
+    count as u128 * 1_000_000_000 / elapsed.as_nanos().max(1)
 }
 
-/// A cluster with servers, an event whose jobs wait behind one, and one whose jobs start.
-fn begin() -> Bench {
+/// A cluster with servers, an event with a concurrency of 1, and an event whose jobs start at once.
+fn setup() -> Bench {
     let mut bench = Bench {
         pool: Pool::new(),
         index: 0,
@@ -176,7 +176,7 @@ fn started(job: &str) -> Command {
     }
 }
 
-fn ended(job: &str) -> Command {
+fn completed(job: &str) -> Command {
     let description = "".into();
     Command::Completed {
         job: job.into(),
@@ -187,7 +187,7 @@ fn ended(job: &str) -> Command {
     }
 }
 
-/// Jobs that were started, each with the server that got it.
+/// The jobs that started, each with its server.
 fn starts_of(applied: &Applied) -> Vec<(Arc<str>, Arc<str>)> {
     let outcomes = applied.outcomes.as_deref().unwrap_or_default();
     let starts: Vec<_> = outcomes
@@ -205,13 +205,13 @@ fn starts_of(applied: &Applied) -> Vec<(Arc<str>, Arc<str>)> {
 }
 
 /// Runs one round. Returns the time for launches and starts, and the total time.
-fn lives(bench: &mut Bench, round: &str) -> (Duration, Duration) {
-    let (mut launching, mut living) = (Duration::ZERO, Duration::ZERO);
-    for first in (0..LIVES).step_by(BATCH) {
-        let ids = first..LIVES.min(first + BATCH);
+fn run_round(bench: &mut Bench, round: &str) -> (Duration, Duration) {
+    let (mut launching, mut total) = (Duration::ZERO, Duration::ZERO);
+    for first in (0..LIFECYCLES).step_by(BATCH) {
+        let ids = first..LIFECYCLES.min(first + BATCH);
         let launches = ids.map(|job| launch(&format!("{round}-ac96-774b-bcce-{job:012}"), "free"));
-        let (applied, spent) = bench.apply(launches.collect());
-        launching += spent;
+        let (applied, elapsed) = bench.apply(launches.collect());
+        launching += elapsed;
         let starts = starts_of(&applied);
         let confirm = |(job, server): &(Arc<str>, Arc<str>)| Command::Started {
             job: Box::from(&**job),
@@ -227,24 +227,24 @@ fn lives(bench: &mut Bench, round: &str) -> (Duration, Duration) {
             from: Some(worker(server)),
         };
         let (_, completing) = bench.apply(starts.iter().map(complete).collect());
-        living += spent + confirming + completing;
+        total += elapsed + confirming + completing;
     }
-    (launching, living)
+    (launching, total)
 }
 
 /// Runs and prints all rounds. `name` keeps the job ids unique.
-fn live(bench: &mut Bench, name: char, beside: &str) {
-    let rounds = (0..ROUNDS).map(|round| lives(bench, &format!("0189{name}a5d-{round:03}")));
-    let (mut launching, mut living): (Vec<_>, Vec<_>) = rounds.unzip();
-    for (what, spent) in [
+fn run_rounds(bench: &mut Bench, name: char, backlog: &str) {
+    let rounds = (0..ROUNDS).map(|round| run_round(bench, &format!("0189{name}a5d-{round:03}")));
+    let (mut launching, mut total): (Vec<_>, Vec<_>) = rounds.unzip();
+    for (what, elapsed) in [
         ("launches that start at once", &mut launching),
-        ("whole lives", &mut living),
+        ("full lifecycles", &mut total),
     ] {
-        spent.sort_unstable();
+        elapsed.sort_unstable();
         println!(
-            "{what}, {beside}: {} per second at best, {} in the middle of {ROUNDS} rounds",
-            per_second(LIVES, spent[0]),
-            per_second(LIVES, spent[ROUNDS / 2])
+            "{what}, {backlog}: {} per second at best, median {} over {ROUNDS} rounds",
+            per_second(LIFECYCLES, elapsed[0]),
+            per_second(LIFECYCLES, elapsed[ROUNDS / 2])
         );
     }
 }
@@ -254,40 +254,40 @@ fn main() {
         .nth(1)
         .and_then(|it| it.parse().ok())
         .unwrap_or(1_000_000);
-    let mut bench = begin();
-    live(&mut bench, '0', "nobody waiting");
+    let mut bench = setup();
+    run_rounds(&mut bench, '0', "empty queue");
     bench.apply(vec![launch("head", "held")]);
 
     let before = resident_bytes();
-    let spent = bench.apply_all(jobs, |job| launch(&waiting_id(job), "held"));
+    let elapsed = bench.apply_all(jobs, |job| launch(&waiting_id(job), "held"));
     let bytes = resident_bytes().saturating_sub(before);
     println!("{jobs} jobs wait: {} bytes each", bytes / jobs as u64);
     println!(
         "launches into a queue: {} per second",
-        per_second(jobs, spent)
+        per_second(jobs, elapsed)
     );
-    live(&mut bench, '1', &format!("{jobs} waiting"));
+    run_rounds(&mut bench, '1', &format!("{jobs} waiting"));
 
-    bench.apply(vec![started("head"), ended("head")]);
-    let releases = LIVES.min(jobs);
-    let spent = bench.apply_all(2 * releases, |step| {
+    bench.apply(vec![started("head"), completed("head")]);
+    let releases = LIFECYCLES.min(jobs);
+    let elapsed = bench.apply_all(2 * releases, |step| {
         let job = waiting_id(step / 2);
         if step % 2 == 0 {
             started(&job)
         } else {
-            ended(&job)
+            completed(&job)
         }
     });
     println!(
         "confirmed, ended, next released: {} per second",
-        per_second(releases, spent)
+        per_second(releases, elapsed)
     );
     walk(&mut bench);
 }
 
 /// Takes a snapshot while launches continue.
 fn walk(bench: &mut Bench) {
-    assert!(bench.pool.begin_walk().is_ok(), "another walk is under way");
+    assert!(bench.pool.begin_walk().is_ok(), "a snapshot is in progress");
     let (mut rows, mut steps, mut longest) = (0_u64, 0_usize, Duration::ZERO);
     let begun = Clock::now();
     loop {

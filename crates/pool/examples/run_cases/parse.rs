@@ -11,9 +11,9 @@ use fermata_pool::time::Instant;
 use serde_json::{Map, Value};
 
 /// Why a case cannot be read.
-pub(crate) type Fault = String;
+pub(crate) type Error = String;
 
-pub(crate) fn object(value: &Value) -> Result<&Map<String, Value>, Fault> {
+pub(crate) fn object(value: &Value) -> Result<&Map<String, Value>, Error> {
     value
         .as_object()
         .ok_or_else(|| format!("{value} is not a valid object"))
@@ -23,18 +23,18 @@ pub(crate) fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-pub(crate) fn text(value: &Value) -> Result<Box<str>, Fault> {
+pub(crate) fn text(value: &Value) -> Result<Box<str>, Error> {
     value
         .as_str()
         .map(Into::into)
         .ok_or_else(|| format!("{value} is not a valid text"))
 }
 
-pub(crate) fn texts(value: &Value) -> Result<Vec<Box<str>>, Fault> {
+pub(crate) fn texts(value: &Value) -> Result<Vec<Box<str>>, Error> {
     list(value).map(text).collect()
 }
 
-pub(crate) fn optional_text(value: &Value) -> Result<Option<Box<str>>, Fault> {
+pub(crate) fn optional_text(value: &Value) -> Result<Option<Box<str>>, Error> {
     if value.is_null() {
         Ok(None)
     } else {
@@ -42,7 +42,7 @@ pub(crate) fn optional_text(value: &Value) -> Result<Option<Box<str>>, Fault> {
     }
 }
 
-pub(crate) fn small(value: &Value) -> Result<Option<u32>, Fault> {
+pub(crate) fn optional_u32(value: &Value) -> Result<Option<u32>, Error> {
     match value.as_u64() {
         None => Ok(None),
         Some(number) => u32::try_from(number).map(Some).map_err(|it| it.to_string()),
@@ -50,7 +50,7 @@ pub(crate) fn small(value: &Value) -> Result<Option<u32>, Fault> {
 }
 
 /// `2026-03-02T12:00:17.000Z`
-pub(crate) fn instant(value: &Value) -> Result<Instant, Fault> {
+pub(crate) fn instant(value: &Value) -> Result<Instant, Error> {
     let text = value
         .as_str()
         .ok_or_else(|| format!("{value} is not a valid instant"))?;
@@ -77,12 +77,12 @@ pub(crate) fn instant(value: &Value) -> Result<Instant, Fault> {
         .ok_or_else(|| format!("{text:?} is not a valid instant"))
 }
 
-pub(crate) fn attempt(value: &Value) -> Result<(Box<str>, u32), Fault> {
-    let attempt = small(&value["attempt"])?.ok_or("no attempt")?;
+pub(crate) fn attempt(value: &Value) -> Result<(Box<str>, u32), Error> {
+    let attempt = optional_u32(&value["attempt"])?.ok_or("no attempt")?;
     Ok((text(&value["job"])?, attempt))
 }
 
-pub(crate) fn priority(value: &Value) -> Result<Option<i8>, Fault> {
+pub(crate) fn priority(value: &Value) -> Result<Option<i8>, Error> {
     match value {
         Value::Null => Ok(None),
         Value::Bool(high) => Ok(Some(i8::from(*high))),
@@ -95,7 +95,7 @@ pub(crate) fn priority(value: &Value) -> Result<Option<i8>, Fault> {
     }
 }
 
-pub(crate) fn launch(value: &Value) -> Result<Launch, Fault> {
+pub(crate) fn launch(value: &Value) -> Result<Launch, Error> {
     let parent = match &value["workflow"] {
         Value::Null => None,
         parent => Some(Parent {
@@ -126,7 +126,7 @@ pub(crate) fn launch(value: &Value) -> Result<Launch, Fault> {
     })
 }
 
-pub(crate) fn event(value: &Value) -> Result<Event, Fault> {
+pub(crate) fn event(value: &Value) -> Result<Event, Error> {
     let kind = match value["type"].as_str() {
         None | Some("event") => EventKind::Event,
         Some("workflow") => EventKind::Workflow,
@@ -145,7 +145,7 @@ pub(crate) fn event(value: &Value) -> Result<Event, Fault> {
         Some("first_start") => ResolveLimits::FirstStart,
         Some(other) => return Err(format!("unknown resolve_limits {other:?}")),
     };
-    let node = |value: &Value| -> Result<Node, Fault> {
+    let node = |value: &Value| -> Result<Node, Error> {
         Ok(Node {
             id: text(&value["id"])?,
             title: optional_text(&value["title"])?.unwrap_or_default(),
@@ -170,7 +170,7 @@ pub(crate) fn event(value: &Value) -> Result<Event, Fault> {
     })
 }
 
-pub(crate) fn category(value: &Value) -> Result<Category, Fault> {
+pub(crate) fn category(value: &Value) -> Result<Category, Error> {
     let title = optional_text(&value["title"])?.unwrap_or_default();
     Ok(Category {
         id: text(&value["id"])?,
@@ -179,16 +179,16 @@ pub(crate) fn category(value: &Value) -> Result<Category, Fault> {
     })
 }
 
-pub(crate) fn settings(value: &Value) -> Result<Settings, Fault> {
+pub(crate) fn settings(value: &Value) -> Result<Settings, Error> {
     let mut settings = Settings {
         // In cases, leases never expire and jobs are never evicted.
         retention_s: 366 * 86_400,
         ..Settings::default()
     };
-    if let Some(seconds) = small(&value["start_timeout_s"])? {
+    if let Some(seconds) = optional_u32(&value["start_timeout_s"])? {
         settings.start_timeout_s = seconds;
     }
-    if let Some(attempts) = small(&value["max_start_attempts"])? {
+    if let Some(attempts) = optional_u32(&value["max_start_attempts"])? {
         settings.max_start_attempts = attempts;
     }
     let universal = &value["universal_limits"];
@@ -197,25 +197,25 @@ pub(crate) fn settings(value: &Value) -> Result<Settings, Fault> {
     Ok(settings)
 }
 
-pub(crate) fn sizes(value: &Value) -> Result<Override, Fault> {
+pub(crate) fn sizes(value: &Value) -> Result<Override, Error> {
     let expires_at = match &value["expires_at"] {
         Value::Null => None,
         at => Some(instant(at)?),
     };
     Ok(Override {
-        count: small(&value["count"])?,
-        window_s: small(&value["window_s"])?,
-        amount: small(&value["amount"])?,
+        count: optional_u32(&value["count"])?,
+        window_s: optional_u32(&value["window_s"])?,
+        amount: optional_u32(&value["amount"])?,
         expires_at,
         note: "".into(),
     })
 }
 
-pub(crate) fn limits(value: &Value) -> Result<Vec<Limit>, Fault> {
+pub(crate) fn limits(value: &Value) -> Result<Vec<Limit>, Error> {
     list(value).map(limit).collect()
 }
 
-pub(crate) fn limit(value: &Value) -> Result<Limit, Fault> {
+pub(crate) fn limit(value: &Value) -> Result<Limit, Error> {
     let style = match value["style"].as_str() {
         None => None,
         Some("fixed") => Some(Style::Fixed),
@@ -236,7 +236,7 @@ pub(crate) fn limit(value: &Value) -> Result<Limit, Fault> {
         Some(other) => return Err(format!("unknown mode {other:?}")),
     };
     let number = |key: &str| value[key].as_u64();
-    let needed = |key: &str| number(key).ok_or_else(|| format!("a limit without {key}"));
+    let required = |key: &str| number(key).ok_or_else(|| format!("a limit without {key}"));
     let kind = match value["type"].as_str() {
         Some("job") => LimitKind::Job(JobLimit {
             amount: number("amount").unwrap_or(0),
@@ -254,17 +254,17 @@ pub(crate) fn limit(value: &Value) -> Result<Limit, Fault> {
         }),
         Some("rate") => LimitKind::Rate(RateLimit {
             key: text(&value["key"])?,
-            count: needed("count")?,
-            per_seconds: needed("per_seconds")?,
+            count: required("count")?,
+            per_seconds: required("per_seconds")?,
             style,
             burst: number("burst"),
             mode,
         }),
         Some("time") => LimitKind::Time(TimeLimit {
-            duration: needed("duration")?,
+            duration: required("duration")?,
         }),
         Some("retry") => LimitKind::Retry(RetryLimit {
-            amount: needed("amount")?,
+            amount: required("amount")?,
             duration: number("duration").unwrap_or(0),
             backoff: number("backoff"),
         }),

@@ -9,36 +9,66 @@ mod parse;
 use fermata_calendar::Zone;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Holder, ServerDefinition};
+use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::job::Note;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::{Outcome, Standing};
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use parse::{
-    Fault, attempt, category, event, instant, launch, list, object, settings, sizes, text, texts,
+    Error, attempt, category, event, instant, launch, list, object, optional_u32, settings, sizes,
+    text, texts,
 };
 use serde_json::{Value, json};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Replays a case and returns its log, including the setup.
+/// The formats that a case applies to: all, unless its `formats` key has a `min` or a `max`.
+///
+/// # Errors
+/// The key is malformed, or includes no supported format.
+pub(crate) fn formats(case: &Value) -> Result<RangeInclusive<u32>, Error> {
+    let (mut min, mut max) = (FORMAT_FIRST, FORMAT_LATEST);
+    let Some(declared) = case.get("formats") else {
+        return Ok(min..=max);
+    };
+    for (key, value) in object(declared)? {
+        match (key.as_str(), optional_u32(value)?) {
+            ("min", Some(format)) => min = min.max(format),
+            ("max", Some(format)) => max = max.min(format),
+            _ => {
+                return Err(format!(
+                    "invalid formats: got {declared}, expected numbers for min or max"
+                ));
+            }
+        }
+    }
+    if min > max {
+        return Err(format!(
+            "invalid formats: {declared} includes none of {FORMAT_FIRST} to {FORMAT_LATEST}"
+        ));
+    }
+    Ok(min..=max)
+}
+
+/// Replays a case on a state of the given format, and returns its log, including the setup.
 ///
 /// # Errors
 /// Returns all mismatches, or a parse error.
-pub(crate) fn replay(text: &str) -> Result<Vec<Entry>, Vec<String>> {
-    let case: Value = serde_json::from_str(text).map_err(|fault| vec![fault.to_string()])?;
-    let mut scenario = Scenario::begin(&case).map_err(|fault| vec![fault])?;
+pub(crate) fn replay(case: &Value, format: u32) -> Result<Vec<Entry>, Vec<String>> {
+    let mut scenario = Scenario::begin(case, format).map_err(|error| vec![error])?;
     let steps = case["steps"]
         .as_array()
         .ok_or_else(|| vec!["no steps".to_string()])?;
-    let whole = case["rules"].as_array().is_none_or(Vec::is_empty);
+    let is_exhaustive = case["rules"].as_array().is_none_or(Vec::is_empty);
     let mut differences = Vec::new();
     for (number, step) in steps.iter().enumerate() {
         match scenario.step(step) {
-            Err(fault) => {
-                differences.push(format!("step {number}: {fault}"));
+            Err(error) => {
+                differences.push(format!("step {number}: {error}"));
                 break;
             }
             Ok(rejected) => {
-                let found = scenario.compare(&step["expect"], rejected.as_deref(), whole);
+                let found = scenario.compare(&step["expect"], rejected.as_deref(), is_exhaustive);
                 differences.extend(
                     found
                         .into_iter()
@@ -57,26 +87,30 @@ pub(crate) fn replay(text: &str) -> Result<Vec<Entry>, Vec<String>> {
 struct Scenario {
     pool: Pool,
     zone: Zone,
-    claim: u64,
+    term: u64,
     log: Vec<Entry>,
 }
 
 impl Scenario {
-    fn begin(case: &Value) -> Result<Scenario, Fault> {
+    fn begin(case: &Value, format: u32) -> Result<Scenario, Error> {
         let zone = zone(case["time_zone"].as_str().unwrap_or("UTC"))?;
         let given = &case["given"];
         let settings = settings(&given["settings"])?;
         let mut scenario = Scenario {
             pool: Pool::new(),
             zone,
-            claim: 1,
+            term: 1,
             log: Vec::new(),
         };
         let settings = Command::PutSettings {
             settings: Box::new(settings),
             if_revision: None,
         };
-        let mut commands = vec![Command::Takeover, settings];
+        let mut commands = vec![Command::Takeover];
+        if format > FORMAT_FIRST {
+            commands.push(Command::RaiseFormat { to: format });
+        }
+        commands.push(settings);
         for it in list(&given["categories"]) {
             commands.push(Command::PutCategory {
                 category: Box::new(category(it)?),
@@ -93,12 +127,12 @@ impl Scenario {
             commands.extend(scenario.put_server(it)?);
         }
         if let Some(refused) = scenario.apply(Instant::EPOCH, commands)? {
-            return Err(format!("what is given is refused: {refused}"));
+            return Err(format!("the setup was rejected: {refused}"));
         }
         Ok(scenario)
     }
 
-    fn apply(&mut self, at: Instant, commands: Vec<Command>) -> Result<Option<String>, Fault> {
+    fn apply(&mut self, at: Instant, commands: Vec<Command>) -> Result<Option<String>, Error> {
         let at = at.max(self.pool.stamp().at);
         let local = self.zone.boundaries_after(at.us());
         let boundaries = Boundaries {
@@ -109,13 +143,13 @@ impl Scenario {
         };
         let stamp = Stamp { at, boundaries };
         let entry = Entry {
-            claim: Claim(self.claim),
+            claim: Claim(self.term),
             stamp,
             commands,
         };
         let applied = self.pool.apply(self.log.len() as u64 + 1, &entry);
         self.log.push(entry);
-        let outcomes = applied.outcomes.map_err(|fault| format!("{fault:?}"))?;
+        let outcomes = applied.outcomes.map_err(|error| format!("{error:?}"))?;
         self.pool.check_invariants()?;
         Ok(outcomes.iter().find_map(|outcome| match outcome {
             Outcome::Refused(refusal) => Some(refusal.code().to_string()),
@@ -124,15 +158,15 @@ impl Scenario {
     }
 
     /// Runs one step and returns its rejection code, if any.
-    fn step(&mut self, step: &Value) -> Result<Option<String>, Fault> {
+    fn step(&mut self, step: &Value) -> Result<Option<String>, Error> {
         let at = instant(&step["at"])?;
         let step = object(step)?;
-        let mut done = step
+        let mut actions = step
             .iter()
             .filter(|(key, _)| *key != "at" && *key != "expect");
-        let (key, value) = done.next().ok_or("a step does nothing")?;
-        if done.next().is_some() {
-            return Err("a step does more than one thing".to_string());
+        let (key, value) = actions.next().ok_or("a step has no action")?;
+        if actions.next().is_some() {
+            return Err("a step has more than one action".to_string());
         }
         let commands = match key.as_str() {
             "launch" => vec![Command::Launch(Box::new(launch(value)?))],
@@ -189,7 +223,7 @@ impl Scenario {
                 if let Some(name) = value["time_zone"].as_str() {
                     self.zone = zone(name)?;
                 }
-                self.claim += 1;
+                self.term += 1;
                 vec![Command::Takeover]
             }
             "tick" => Vec::new(),
@@ -199,10 +233,10 @@ impl Scenario {
     }
 
     /// Merges a server definition into the existing one, and sets its online status.
-    fn put_server(&self, value: &Value) -> Result<Vec<Command>, Fault> {
+    fn put_server(&self, value: &Value) -> Result<Vec<Command>, Error> {
         let id = text(&value["id"])?;
-        let there = self.pool.server(&id);
-        let mut definition = there.map_or_else(
+        let existing = self.pool.server(&id);
+        let mut definition = existing.map_or_else(
             || ServerDefinition {
                 id: Arc::from(&*id),
                 enabled: true,
@@ -219,7 +253,7 @@ impl Scenario {
         definition.enabled = value["enabled"].as_bool().unwrap_or(definition.enabled);
         let online = value["online"]
             .as_bool()
-            .or(there.is_none().then_some(true));
+            .or(existing.is_none().then_some(true));
         let mut commands = Vec::new();
         let put = Command::PutServer {
             server: definition,
@@ -231,77 +265,77 @@ impl Scenario {
             Some(false) => {
                 commands.push(put);
                 // A server that never sent a heartbeat is already offline.
-                commands.extend(there.map(|_| Command::ServerOffline(holder(&id))));
+                commands.extend(existing.map(|_| Command::ServerOffline(holder(&id))));
             }
         }
         Ok(commands)
     }
 
     /// Lists the differences from the expected state.
-    fn compare(&self, expect: &Value, rejected: Option<&str>, whole: bool) -> Vec<String> {
+    fn compare(&self, expect: &Value, rejected: Option<&str>, is_exhaustive: bool) -> Vec<String> {
         let mut differences = Vec::new();
-        let mut differ = |what: &str, expected: &Value, came: &Value| {
-            if expected != came {
-                differences.push(format!("{what}: expected {expected}, came {came}"));
+        let mut check = |what: &str, expected: &Value, actual: &Value| {
+            if expected != actual {
+                differences.push(format!("{what}: expected {expected}, got {actual}"));
             }
         };
-        if whole || !expect["rejected"].is_null() {
-            differ("rejected", &expect["rejected"], &json!(rejected));
+        if is_exhaustive || !expect["rejected"].is_null() {
+            check("rejected", &expect["rejected"], &json!(rejected));
         }
         if let Some(jobs) = expect["jobs"].as_object() {
             for (id, expected) in jobs {
-                differ(id, expected, &self.job(id));
+                check(id, expected, &self.job(id));
             }
         }
         if let Some(windows) = expect["windows"].as_object() {
-            if whole || windows.is_empty() {
+            if is_exhaustive || windows.is_empty() {
                 let open: Vec<&str> = self
                     .pool
                     .windows("", Instant::EPOCH)
                     .map(|window| window.name)
                     .collect();
-                differ(
+                check(
                     "windows",
                     &json!(windows.keys().collect::<Vec<_>>()),
                     &json!(open),
                 );
             }
             for (id, expected) in windows {
-                let came = self.window(id);
+                let actual = self.window(id);
                 for (key, expected) in expected.as_object().into_iter().flatten() {
-                    differ(&format!("window {id} {key}"), expected, &came[key]);
+                    check(&format!("window {id} {key}"), expected, &actual[key]);
                 }
             }
         }
         if let Some(queues) = expect["queues"].as_object() {
-            if whole {
+            if is_exhaustive {
                 let waiting: Vec<&str> = self
                     .pool
                     .pools("", Instant::EPOCH)
                     .filter(|pool| pool.waiting > 0)
                     .map(|pool| pool.name)
                     .collect();
-                differ(
+                check(
                     "queues",
                     &json!(queues.keys().collect::<Vec<_>>()),
                     &json!(waiting),
                 );
             }
             for (id, expected) in queues {
-                let came: Vec<&str> = self.pool.queue(id).collect();
-                differ(&format!("queue {id}"), expected, &json!(came));
+                let actual: Vec<&str> = self.pool.queue(id).collect();
+                check(&format!("queue {id}"), expected, &json!(actual));
             }
         }
         for (id, expected) in expect["warnings"].as_object().into_iter().flatten() {
-            differ(
+            check(
                 &format!("warnings of {id}"),
                 expected,
                 &json!(self.warnings(id)),
             );
         }
         if let Some(expected) = expect.get("wakes_at") {
-            let came = self.pool.next_deadline().map(|at| at.to_string());
-            differ("wakes_at", expected, &json!(came));
+            let actual = self.pool.next_deadline().map(|at| at.to_string());
+            check("wakes_at", expected, &json!(actual));
         }
         differences
     }
@@ -347,8 +381,8 @@ impl Scenario {
     }
 }
 
-fn zone(name: &str) -> Result<Zone, Fault> {
-    Zone::named(name).map_err(|fault| fault.to_string())
+fn zone(name: &str) -> Result<Zone, Error> {
+    Zone::named(name).map_err(|error| error.to_string())
 }
 
 fn holder(server: &str) -> Holder {

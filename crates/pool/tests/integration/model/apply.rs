@@ -1,0 +1,246 @@
+//! Applies an entry to the model: advances time (S36), then runs each command and the scheduler.
+
+use super::commands::Response;
+use super::history::{Fact, Job, Model, Number, Phase};
+use super::job_spec;
+use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::time::{Instant, Stamp};
+
+impl Model {
+    /// Applies an entry, unless it is from another leader term (S39).
+    pub(crate) fn apply(&mut self, index: u64, entry: &Entry) -> Result<Vec<Response>, Claim> {
+        let takes_over =
+            entry.commands.first() == Some(&Command::Takeover) && entry.claim > self.claim();
+        if entry.claim != self.claim() && !takes_over {
+            return Err(self.claim());
+        }
+        self.advance_time(index, entry.stamp);
+        let mut responses = Vec::new();
+        for command in &entry.commands {
+            let response = if *command == Command::Takeover {
+                self.take_over(entry.claim);
+                self.schedule();
+                Response::Done
+            } else {
+                self.command(command)
+            };
+            responses.push(response);
+        }
+        self.evict_finished();
+        Ok(responses)
+    }
+
+    fn advance_time(&mut self, index: u64, stamp: Stamp) {
+        let (_, now, boundaries) = self.entry();
+        let (at, boundaries) = if stamp.at < now {
+            (now, boundaries)
+        } else {
+            (stamp.at, stamp.boundaries)
+        };
+        self.push(Fact::Entry {
+            index,
+            at,
+            boundaries,
+        });
+        self.evict_finished();
+        for scope in self.scopes() {
+            let ends = self.override_of(&scope).and_then(|sizes| sizes.expires_at);
+            if ends.is_some_and(|ends| ends <= at) {
+                self.push(Fact::OverrideExpired(scope));
+            }
+        }
+        for number in self.unfinished() {
+            let job = self.job(number);
+            let deadline = job.start.map(|start| start.deadline);
+            if job.phase == Phase::Starting && deadline.is_some_and(|it| it <= at) {
+                self.time_out(number);
+            }
+        }
+        self.enforce_time_limits();
+        self.schedule();
+        self.consider_due();
+        self.schedule();
+    }
+
+    pub(crate) fn unfinished(&self) -> Vec<Number> {
+        let jobs = self.jobs();
+        let unfinished = jobs.iter().filter(|job| !job.is_final());
+        unfinished.map(|job| job.number).collect()
+    }
+
+    fn is_format_2_or_later(&self) -> bool {
+        self.facts
+            .iter()
+            .any(|fact| matches!(fact, Fact::Configured(Command::RaiseFormat { to: 2.. })))
+    }
+
+    fn time_out(&mut self, number: Number) {
+        let server = self.job(number).server().map(Box::from);
+        if let Some(server) = server.filter(|_| self.is_format_2_or_later()) {
+            self.push(Fact::Offline(server));
+        }
+        let timeouts = self.job(number).timeouts + 1;
+        if timeouts >= self.settings().max_start_attempts {
+            self.end(number, Err(Reason::StartTimeout));
+        } else {
+            self.requeue(number, true);
+        }
+    }
+
+    fn enforce_time_limits(&mut self) {
+        for number in self.unfinished() {
+            let job = self.job(number);
+            let is_over_limit = self.time_limit_at(&job).is_some_and(|it| it <= self.now());
+            if job.phase == Phase::Active && job.stop.is_none() && is_over_limit {
+                self.push(Fact::StopRequested {
+                    job: number,
+                    reason: Reason::TimeLimit,
+                });
+            }
+        }
+    }
+
+    fn consider_due(&mut self) {
+        let now = self.now();
+        for number in self.unfinished() {
+            if matches!(self.job(number).phase, Phase::Delayed(due) if due <= now) {
+                self.consider_new(number);
+            }
+        }
+    }
+
+    /// Evicts the oldest finished jobs (S47).
+    pub(crate) fn evict_finished(&mut self) {
+        let settings = self.settings();
+        let mut kept: Vec<(Instant, Number)> = self
+            .jobs()
+            .iter()
+            .filter(|job| job.is_final() && !job.evicted)
+            .map(|job| (job.ended_at, job.number))
+            .collect();
+        kept.sort();
+        let too_many = kept.len().saturating_sub(settings.finished_max as usize);
+        for (nth, (ended_at, number)) in kept.into_iter().enumerate() {
+            let until = ended_at.plus_s(u64::from(settings.retention_s));
+            if nth < too_many || until <= self.now() {
+                self.push(Fact::Evicted(number));
+            }
+        }
+    }
+
+    /// Refunds an unconfirmed start to the windows that were charged (S31).
+    fn refund(&mut self, number: Number) {
+        let job = self.job(number);
+        let start = job.start.expect("a starting job").clone();
+        for (scope, window) in start.taken {
+            if self.window(&scope).is_some_and(|it| it.number == window) {
+                self.push(Fact::Refunded {
+                    job: number,
+                    attempt: start.attempt,
+                    scope,
+                });
+            }
+        }
+    }
+
+    pub(crate) fn requeue(&mut self, number: Number, timeout: bool) {
+        self.refund(number);
+        self.push(Fact::Requeued {
+            job: number,
+            timeout,
+        });
+    }
+
+    /// Ends a job, unless it is retried (S49).
+    pub(crate) fn end(&mut self, number: Number, result: Result<i32, Reason>) {
+        let job = self.job(number);
+        let starting = job.phase == Phase::Starting;
+        let code = result
+            .ok()
+            .filter(|_| job.stop.is_none() || self.is_format_2_or_later());
+        let result = match job.stop.filter(|_| job.phase == Phase::Active) {
+            Some(reason) => Err(reason),
+            None => result,
+        };
+        let retries = matches!(
+            result,
+            Ok(1..)
+                | Ok(..=-1)
+                | Err(Reason::ServerLost
+                    | Reason::NoServer
+                    | Reason::LeaseExpired
+                    | Reason::TimeLimit)
+        );
+        let due = retried_at(&job, self.now()).filter(|_| retries);
+        if starting {
+            self.refund(number);
+        }
+        match due {
+            Some(due) => self.push(Fact::Retried { job: number, due }),
+            None => self.push(Fact::Ended {
+                job: number,
+                result,
+                code,
+            }),
+        }
+    }
+
+    pub(crate) fn resolve_limits(&mut self, number: Number) {
+        let job = self.job(number);
+        let limits = self.resolve(job.request, job.plan);
+        self.push(Fact::Resolved {
+            job: number,
+            limits,
+        });
+        for (what, differing) in self.warnings_for(number) {
+            self.push(Fact::Warned {
+                job: number,
+                what,
+                differing,
+            });
+        }
+    }
+
+    fn take_over(&mut self, claim: Claim) {
+        for number in self.unfinished() {
+            if self.job(number).phase == Phase::Starting {
+                self.requeue(number, false);
+            }
+        }
+        self.push(Fact::Takeover(claim));
+    }
+
+    pub(crate) fn standing(&self, number: Number) -> Standing {
+        let job = self.job(number);
+        let attempt = job.attempt;
+        let server = job.server().map(Into::into);
+        match job.phase {
+            Phase::Delayed(_) => Standing::Delayed,
+            Phase::Queued => Standing::Queued,
+            Phase::Starting => Standing::Starting { attempt, server },
+            Phase::Active => Standing::Active { attempt, server },
+            Phase::Ended(Ok(code)) => Standing::Complete { code },
+            Phase::Ended(Err(reason)) => Standing::Aborted { reason },
+        }
+    }
+}
+
+/// When a failed job is retried, if it has retries left (S49).
+fn retried_at(job: &Job<'_>, now: Instant) -> Option<Instant> {
+    const DAY_S: u64 = 86_400;
+    let retry = job_spec::retry(job.limits?)?;
+    if u64::from(job.retries) >= retry.amount {
+        return None;
+    }
+    let delay_s = match retry.backoff {
+        None | Some(1) => retry.duration,
+        Some(factor) => {
+            let grown = (0..job.retries).fold(retry.duration, |delay, _| {
+                delay.saturating_mul(factor).min(DAY_S)
+            });
+            grown.min(DAY_S)
+        }
+    };
+    Some(now.plus_s(delay_s))
+}

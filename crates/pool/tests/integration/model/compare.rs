@@ -1,0 +1,379 @@
+//! Compares the pool with the model.
+
+use super::commands::Response;
+use super::history::{Fact, Gate, Lease, Model, Scope};
+use super::job_spec;
+use fermata_pool::Pool;
+use fermata_pool::command::{Claim, Command, Executor};
+use fermata_pool::job::Note;
+use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
+use fermata_pool::scope as pool_scope;
+use fermata_pool::time::Instant;
+use std::fmt::Debug;
+
+/// Describes the first difference.
+pub(crate) type Check = Result<(), String>;
+
+#[expect(clippy::needless_pass_by_value, reason = "callers pass temporaries")]
+fn same<T: PartialEq + Debug>(what: impl Into<String>, model: T, pool: T) -> Check {
+    if model == pool {
+        return Ok(());
+    }
+    let what = what.into();
+    Err(format!(
+        "{what}: the model has {model:?}, the pool {pool:?}"
+    ))
+}
+
+/// Compares command outcomes.
+pub(crate) fn responses(
+    model: &Result<Vec<Response>, Claim>,
+    pool: &Result<Vec<Outcome>, NotLeader>,
+) -> Check {
+    let pool = match pool {
+        Ok(outcomes) => Ok(outcomes.iter().map(response).collect::<Vec<_>>()),
+        Err(refused) => Err(refused.claim),
+    };
+    same("outcomes", model, &pool)
+}
+
+fn response(outcome: &Outcome) -> Response {
+    match outcome {
+        Outcome::Done => Response::Done,
+        Outcome::Stored { revision } => Response::Stored(*revision),
+        Outcome::Refused(refusal) => Response::Refused(refusal.code()),
+        Outcome::Job(job) => Response::Job {
+            job: Box::from(&*job.job),
+            standing: job.standing.clone(),
+            repeated: job.repeated,
+        },
+    }
+}
+
+/// Compares all observable state.
+pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
+    same("now", model.now(), pool.stamp().at)?;
+    same("claim", model.claim(), pool.claim())?;
+    same("takeovers", model.takeovers() as u64, pool.takeovers())?;
+    jobs(model, pool)?;
+    queues(model, pool)?;
+    windows(model, pool)?;
+    servers(model, pool)?;
+    leases(model, pool)?;
+    stats(model, pool)?;
+    same("next deadline", model.next_deadline(), pool.next_deadline())?;
+    pool.check_invariants()
+}
+
+fn jobs(model: &Model, pool: &Pool) -> Check {
+    let jobs = model.jobs();
+    let kept: Vec<_> = jobs.iter().filter(|job| !job.evicted).collect();
+    let ended = kept.iter().filter(|job| job.is_final()).count();
+    let counts = ((kept.len() - ended) as u64, ended as u64);
+    let now = pool.job_counts();
+    let unfinished = now.delayed + now.queued + now.starting + now.active;
+    same(
+        "unfinished and finished jobs",
+        counts,
+        (unfinished, now.finished),
+    )?;
+    for job in kept {
+        let id = job.id();
+        let standing = Some(model.standing(job.number));
+        same(format!("standing of {id}"), standing, pool.standing(id))?;
+        let view = pool.job(id).ok_or("a job has a status but no view")?;
+        same(format!("attempts of {id}"), job.attempt, view.job.attempt)?;
+        same(format!("code of {id}"), job.code, view.job.exit_code())?;
+        same(
+            format!("params of {id}"),
+            job.plan.params.as_deref(),
+            view.params,
+        )?;
+        same(
+            format!("throttles of {id}"),
+            job.throttles,
+            pool.throttles(view.number),
+        )?;
+        same(format!("retries of {id}"), job.retries, view.job.retries)?;
+        if !job.is_final() {
+            same(format!("timeouts of {id}"), job.timeouts, view.job.timeouts)?;
+            same(
+                format!("limits of {id}"),
+                job.limits.map(<[_]>::to_vec),
+                Some(&view.terms.limits)
+                    .filter(|_| view.job.unresolved.is_none())
+                    .map(|limits| limits.iter().map(|it| it.limit.clone()).collect()),
+            )?;
+            let name = job.limits.map(|_| job_spec::pool_of(job).to_string());
+            same(format!("pool of {id}"), name, pool.pool_name(&view))?;
+        }
+        let mut warned: Vec<&str> = Vec::new();
+        let mut is_truncated = false;
+        for line in &view.job.meta {
+            match &line.note {
+                Note::Differs(difference) => {
+                    warned.push(&difference.what);
+                    let with = job
+                        .warnings
+                        .iter()
+                        .find(|(what, _)| *what == &*difference.what);
+                    let named = |other: &usize| jobs[*other].id() == &*difference.job;
+                    if !with.is_some_and(|(_, differing)| differing.iter().any(named)) {
+                        return Err(format!(
+                            "{id} warns of {difference:?}, which does not differ"
+                        ));
+                    }
+                }
+                Note::LinesLeftOut => is_truncated = true,
+                _ => {}
+            }
+        }
+        let warns: Vec<&str> = job.warnings.iter().map(|(what, _)| *what).collect();
+        if !is_truncated {
+            same(format!("warnings of {id}"), warns, warned)?;
+        }
+    }
+    Ok(())
+}
+
+fn queues(model: &Model, pool: &Pool) -> Check {
+    let jobs = model.jobs();
+    let mut names: Vec<Scope> = jobs
+        .iter()
+        .filter(|job| job.limits.is_some())
+        .map(job_spec::pool_of)
+        .collect();
+    names.sort();
+    names.dedup();
+    let heads = model.heads();
+    for name in &names {
+        let queue = model.queue(name);
+        let waiting: Vec<&str> = queue.iter().map(|it| jobs[*it].id()).collect();
+        let found: Vec<&str> = pool.queue(name).collect();
+        same(format!("queue of {name}"), waiting, found)?;
+        let view = pool.pool(name, Instant::EPOCH);
+        let running = view.as_ref().map_or(0, |view| view.running as usize);
+        same(format!("running in {name}"), model.running(name), running)?;
+        let head = heads
+            .iter()
+            .find(|head| job_spec::pool_of(&jobs[head.job]) == *name);
+        // A job with its own pool may wait behind the head of another pool (S69).
+        let first = head.map(|head| head.job).or(queue.first().copied());
+        let gate = first.map(|first| (jobs[first].id(), model.waits_for(first)));
+        let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
+            let gate = match gate {
+                pool_scope::Gate::Due => None,
+                pool_scope::Gate::Slot => Some(Gate::Slot),
+                pool_scope::Gate::Server => Some(Gate::Server),
+                pool_scope::Gate::Rate(number) => {
+                    pool.scope_name(number).map(|name| Gate::Rate(name.into()))
+                }
+            };
+            (id, gate)
+        });
+        let gate = match (head, gate, &found) {
+            // A head that is held back shows the gate of one of its holders (S64).
+            (Some(head), Some((id, None)), Some((_, Some(shown))))
+                if model.held_against(&jobs[head.job]).contains(shown) =>
+            {
+                Some((id, Some(shown.clone())))
+            }
+            (_, gate, _) => gate,
+        };
+        same(format!("head of {name}"), gate, found)?;
+    }
+    for view in pool.pools("", Instant::EPOCH) {
+        if view.waiting > 0 && !names.iter().any(|name| **name == *view.name) {
+            return Err(format!("{} has a queue that the model lacks", view.name));
+        }
+    }
+    Ok(())
+}
+
+fn windows(model: &Model, pool: &Pool) -> Check {
+    let open: Vec<_> = model
+        .scopes()
+        .into_iter()
+        .filter_map(|scope| model.window(&scope).map(|window| (scope, window)))
+        .filter(|(_, window)| window.is_shown())
+        .collect();
+    let names: Vec<&str> = open.iter().map(|(scope, _)| &**scope).collect();
+    let found: Vec<&str> = pool.windows("", Instant::EPOCH).map(|it| it.name).collect();
+    same("windows", names, found)?;
+    for (scope, window) in &open {
+        let found = pool
+            .window(scope, Instant::EPOCH)
+            .ok_or("a listed window")?;
+        let what = |what: &str| format!("{what} of {scope}");
+        let usage = pool.window_usage(scope, Instant::EPOCH);
+        let counts = usage.map(|usage| (usage.count, usage.max));
+        same(
+            what("count and max"),
+            Some((window.count(), window.max())),
+            counts,
+        )?;
+        same(what("length"), window.window_s(), found.settings.window_s)?;
+        same(what("style"), window.settings.style, found.settings.style)?;
+        same(what("expires_at"), window.expires_at(), found.expires_at)?;
+    }
+    let scopes = model.scopes();
+    let backoffs = scopes
+        .iter()
+        .filter_map(|it| Some((&**it, model.backoff(it)?)));
+    let found = pool.backoffs("", Instant::EPOCH);
+    same("backoffs", Vec::from_iter(backoffs), Vec::from_iter(found))?;
+    let overrides: Vec<_> = model
+        .scopes()
+        .into_iter()
+        .filter_map(|scope| Some((scope.to_string(), model.override_of(&scope)?.clone())))
+        .collect();
+    let found: Vec<_> = pool
+        .overrides("")
+        .map(|(name, sizes)| (name.to_string(), sizes.clone()))
+        .collect();
+    same("overrides", overrides, found)
+}
+
+fn servers(model: &Model, pool: &Pool) -> Check {
+    let servers = model.servers();
+    let jobs = model.jobs();
+    let ids: Vec<&str> = servers.iter().map(|it| &*it.definition.id).collect();
+    let found: Vec<&str> = pool.servers("").map(|it| &*it.definition.id).collect();
+    same("servers", ids, found)?;
+    for server in &servers {
+        let id = &*server.definition.id;
+        let held: Vec<&str> = jobs
+            .iter()
+            .filter(|job| job.server() == Some(id))
+            .map(super::history::Job::id)
+            .collect();
+        let found: Vec<&str> = pool.held_by(id).map(|view| &*view.job.id).collect();
+        same(format!("held by {id}"), held, found)?;
+        let view = pool.server(id).ok_or("a listed server")?;
+        same(format!("{id} online"), server.online, view.online)?;
+        same(format!("{id} draining"), server.draining, view.draining)?;
+        same(format!("{id} heard"), server.lease.heard_at, view.heard_at)?;
+        let seen_under = server.lease.seen_under as u64;
+        same(format!("{id} seen"), seen_under, view.seen_under)?;
+    }
+    Ok(())
+}
+
+fn leases(model: &Model, pool: &Pool) -> Check {
+    let takeovers = model.takeovers();
+    let leased: Vec<_> = model
+        .jobs()
+        .iter()
+        .filter(|job| !job.is_final())
+        .filter(|job| job.plan.executor == Executor::Caller)
+        .map(|job| {
+            let Lease {
+                heard_at,
+                seen_under,
+            } = job.lease;
+            let id = job.id().to_string();
+            (id, job.plan.lease_s, heard_at, seen_under == takeovers)
+        })
+        .collect();
+    let found: Vec<_> = pool
+        .leases()
+        .map(|it| (it.job.to_string(), it.lease_s, it.heard_at, it.seen))
+        .collect();
+    same("leases", leased, found)
+}
+
+/// Compares the counters with the history since the last reset (S44).
+fn stats(model: &Model, pool: &Pool) -> Check {
+    let reset = |fact: &Fact| matches!(fact, Fact::Configured(Command::ResetStats));
+    let since = model.facts.iter().rposition(reset).unwrap_or(0);
+    let facts = &model.facts[since..];
+    let count =
+        |counts: &dyn Fn(&Fact) -> bool| facts.iter().filter(|fact| counts(fact)).count() as u64;
+    let ended = |wanted: &dyn Fn(&Result<i32, Reason>) -> bool| {
+        count(&|fact| matches!(fact, Fact::Ended { result, .. } if wanted(result)))
+    };
+    let stats = pool.stats();
+    let taken = |fact: &Fact| match fact {
+        Fact::Started(start) => start.taken.len() as u64,
+        Fact::Charged { job: None, .. } => 1,
+        _ => 0,
+    };
+    let counted = [
+        (
+            "launched",
+            count(&|it| matches!(it, Fact::Launched { .. })),
+            stats.launched,
+        ),
+        (
+            "started",
+            count(&|it| matches!(it, Fact::Started(_))),
+            stats.started,
+        ),
+        (
+            "confirmed",
+            count(&|it| matches!(it, Fact::Confirmed(_))),
+            stats.confirmed,
+        ),
+        (
+            "requeued",
+            count(&|it| matches!(it, Fact::Requeued { .. })),
+            stats.put_back,
+        ),
+        ("succeeded", ended(&|it| *it == Ok(0)), stats.succeeded),
+        (
+            "failed",
+            ended(&|it| matches!(it, Ok(code) if *code != 0)),
+            stats.failed,
+        ),
+        ("acquired", facts.iter().map(taken).sum(), stats.acquired),
+        (
+            "throttled",
+            count(&|it| matches!(it, Fact::Throttled)),
+            stats.throttled,
+        ),
+    ];
+    for (what, model, pool) in counted {
+        same(format!("count of {what}"), model, pool)?;
+    }
+    for (reason, pool) in Reason::ALL.into_iter().zip(stats.aborted) {
+        same(reason.code(), ended(&|it| *it == Err(reason)), pool)?;
+    }
+    Ok(())
+}
+
+/// Each job's last notification in an entry matches its status (S36).
+pub(crate) fn moves(moves: &[Move], pool: &Pool) -> Check {
+    for (place, last) in moves.iter().enumerate() {
+        if moves[place + 1..].iter().all(|later| later.job != last.job)
+            && let Some(standing) = pool.standing(&last.job)
+        {
+            same(
+                format!("last move of {}", last.job),
+                standing,
+                last.standing.clone(),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// Window numbers are stable and never reused (S26).
+pub(crate) fn openings(known: &mut Vec<(usize, u64)>, model: &Model, pool: &Pool) -> Check {
+    for scope in model.scopes() {
+        let (Some(window), Some(found)) = (model.window(&scope), pool.window(&scope, model.now()))
+        else {
+            continue;
+        };
+        let pair = (window.number, found.number);
+        let clashes = |it: &&(usize, u64)| (it.0 == pair.0) != (it.1 == pair.1);
+        if let Some(other) = known.iter().find(clashes) {
+            return Err(format!(
+                "{scope} has window numbers {pair:?}, but {other:?} was seen before"
+            ));
+        }
+        if !known.contains(&pair) {
+            known.push(pair);
+        }
+    }
+    Ok(())
+}

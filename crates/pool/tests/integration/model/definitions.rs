@@ -1,0 +1,219 @@
+//! Commands about definitions, servers, windows and overrides.
+
+use super::commands::Response;
+use super::history::{Fact, Model, Phase};
+use fermata_pool::command::{Command, Holder, Override};
+use fermata_pool::outcome::Reason;
+
+impl Model {
+    /// Executes a command and runs the scheduler.
+    pub(crate) fn non_job_command(&mut self, command: &Command) -> Response {
+        let response = match command {
+            Command::PutEvent { event, if_revision } => {
+                let category = event.category.as_deref();
+                if category.is_some_and(|id| self.category(id).is_none()) {
+                    return Response::Refused("invalid_request");
+                }
+                let revision = self.event(&event.id).map_or(0, |(_, revision)| revision);
+                self.store(command, *if_revision, revision)
+            }
+            Command::DeleteEvent { event, if_revision } => match self.event(event) {
+                None => Response::Refused("event_missing"),
+                Some((_, revision)) if if_revision.is_some_and(|it| it != revision) => {
+                    Response::Refused("revision_conflict")
+                }
+                Some(_) => self.acknowledge(command),
+            },
+            Command::PutCategory {
+                category,
+                if_revision,
+            } => {
+                let revision = self.category(&category.id).map_or(0, |(_, it)| it);
+                self.store(command, *if_revision, revision)
+            }
+            Command::DeleteCategory {
+                category,
+                if_revision,
+            } => match self.category(category) {
+                None => Response::Refused("unknown_category"),
+                Some((_, revision)) if if_revision.is_some_and(|it| it != revision) => {
+                    Response::Refused("revision_conflict")
+                }
+                Some(_) if self.has_events(category) => Response::Refused("in_use"),
+                Some(_) => self.acknowledge(command),
+            },
+            Command::PutServer {
+                server,
+                if_revision,
+            } => {
+                let revision = self.server_definition(&server.id).map_or(0, |(_, it)| it);
+                self.store(command, *if_revision, revision)
+            }
+            Command::PutSettings { if_revision, .. } => {
+                let (_, revision) = self.stored_settings();
+                let response = self.store(command, *if_revision, revision);
+                self.evict_finished();
+                response
+            }
+            Command::DeleteServer {
+                server,
+                if_revision,
+            } => match self.server_definition(server) {
+                None => Response::Refused("unknown_server"),
+                Some((_, revision)) if if_revision.is_some_and(|it| it != revision) => {
+                    Response::Refused("revision_conflict")
+                }
+                Some(_) if self.has_active_jobs(server) => Response::Refused("in_use"),
+                Some(_) => {
+                    self.release_server(server, false);
+                    self.acknowledge(command)
+                }
+            },
+            Command::ServerSeen(holder) => self.worker_command(holder, true, Model::seen),
+            Command::ServerOffline(holder) => {
+                self.worker_command(holder, false, |model, holder| {
+                    model.release_server(&holder.server, false);
+                    model.push(Fact::Offline(holder.server.clone()));
+                })
+            }
+            Command::ServerLost(holder) => self.worker_command(holder, false, |model, holder| {
+                model.release_server(&holder.server, true);
+                model.push(Fact::Offline(holder.server.clone()));
+            }),
+            Command::DrainServer { server } => self.drain(server),
+            Command::ServerTold {
+                worker,
+                settings_revision,
+            } => match self.worker_command(worker, false, |_, _| {}) {
+                Response::Done if self.stored_settings().1 != *settings_revision => {
+                    Response::Refused("revision_conflict")
+                }
+                response => response,
+            },
+            Command::ServerDraining(holder) => {
+                self.worker_command(holder, false, |model, holder| {
+                    model.push(Fact::Draining(holder.server.clone()));
+                    model.release_server(&holder.server, false);
+                })
+            }
+            Command::Reset { scope } => self.reset(|name| *name == **scope),
+            Command::ResetAll => self.reset(|_| true),
+            Command::PutOverride { scope, sizes } if !is_valid_override(scope, sizes) => {
+                Response::Refused("invalid_request")
+            }
+            // Deleting a missing override does nothing.
+            Command::DeleteOverride { scope } if self.override_of(scope).is_none() => {
+                Response::Done
+            }
+            Command::PutOverride { .. }
+            | Command::DeleteOverride { .. }
+            | Command::ResetStats
+            | Command::RaiseFormat { .. } => self.acknowledge(command),
+            other => self.quota_command(other),
+        };
+        self.schedule();
+        response
+    }
+
+    fn has_active_jobs(&self, server: &str) -> bool {
+        self.unfinished().into_iter().any(|number| {
+            let job = self.job(number);
+            job.server() == Some(server) && job.phase == Phase::Active
+        })
+    }
+
+    /// Removes the matching open windows. Other scopes have no waiters to wake (S32).
+    fn reset(&mut self, matches: impl Fn(&str) -> bool) -> Response {
+        for scope in self.scopes() {
+            if matches(&scope) && self.window(&scope).is_some() {
+                self.push(Fact::Reset(scope));
+            }
+        }
+        Response::Done
+    }
+
+    fn drain(&mut self, id: &str) -> Response {
+        let Some((definition, _)) = self.server_definition(id) else {
+            return Response::Refused("unknown_server");
+        };
+        if definition.enabled {
+            let mut disabled = definition.clone();
+            disabled.enabled = false;
+            self.configure(&Command::PutServer {
+                server: disabled,
+                if_revision: None,
+            });
+        }
+        self.push(Fact::Draining(id.into()));
+        self.release_server(id, false);
+        Response::Done
+    }
+
+    fn acknowledge(&mut self, command: &Command) -> Response {
+        self.configure(command);
+        Response::Done
+    }
+
+    fn store(&mut self, command: &Command, expected: Option<u64>, revision: u64) -> Response {
+        if expected.is_some_and(|it| it != revision) {
+            return Response::Refused("revision_conflict");
+        }
+        self.configure(command);
+        let stored = self.latest_definition(|it| (it == command).then_some(Some(it)));
+        Response::Stored(stored.map_or(0, |(_, revision)| revision))
+    }
+
+    /// Applies a worker's command if its incarnation is current. `seen` also accepts a new one.
+    fn worker_command(
+        &mut self,
+        holder: &Holder,
+        seen: bool,
+        then: impl FnOnce(&mut Model, &Holder),
+    ) -> Response {
+        let Some(server) = self.server(&holder.server) else {
+            return Response::Refused("unknown_server");
+        };
+        let incarnations = &server.incarnations;
+        let is_new = !incarnations.contains(&&*holder.incarnation);
+        if incarnations.last() != Some(&&*holder.incarnation) && !(seen && is_new) {
+            return Response::Refused("superseded");
+        }
+        then(self, holder);
+        Response::Done
+    }
+
+    fn seen(&mut self, holder: &Holder) {
+        let last = self.server(&holder.server);
+        let last = last.and_then(|server| server.incarnations.last().map(|it| (*it).to_string()));
+        if last.is_some_and(|last| *last != *holder.incarnation) {
+            self.release_server(&holder.server, true);
+        }
+        self.push(Fact::Seen {
+            server: holder.server.clone(),
+            incarnation: holder.incarnation.clone(),
+        });
+    }
+
+    /// Requeues a server's starting jobs, and aborts its active jobs if it is `lost`.
+    fn release_server(&mut self, server: &str, lost: bool) {
+        for number in self.unfinished() {
+            let job = self.job(number);
+            if job.server() != Some(server) {
+                continue;
+            }
+            match job.phase {
+                Phase::Starting => self.requeue(number, false),
+                Phase::Active if lost => self.end(number, Err(Reason::ServerLost)),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn is_valid_override(scope: &str, sizes: &Override) -> bool {
+    let some = sizes.count.is_some() || sizes.window_s.is_some() || sizes.amount.is_some();
+    let bounded = sizes.count.is_none_or(|count| count <= 1_000_000)
+        && sizes.window_s.is_none_or(|it| (1..=604_800).contains(&it))
+        && sizes.amount.is_none_or(|amount| amount <= 10_000_000);
+    some && bounded && (sizes.amount.is_none() || !scope.starts_with("rate:"))
+}

@@ -1,0 +1,404 @@
+//! The model's admission and scheduling (S12, S16–S21).
+
+use super::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Start, override_change};
+use super::job_spec;
+use super::turns::{Head, queue_of, queues_by_snapshot};
+use super::windows::Opening;
+use fermata_pool::command::{Algo, Command, Executor};
+use fermata_pool::limits::Mode;
+use fermata_pool::outcome::Reason;
+use fermata_pool::time::Instant;
+
+/// A blocking gate and its mode.
+pub(crate) struct Blocked {
+    pub(crate) gate: Gate,
+    pub(crate) mode: Option<Mode>,
+}
+
+impl Blocked {
+    pub(crate) fn reason(&self) -> Reason {
+        match self.gate {
+            Gate::Slot => Reason::ConcurrencyLimited,
+            Gate::Rate(_) => Reason::RateLimited,
+            Gate::Server => Reason::NoServer,
+        }
+    }
+}
+
+fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
+    let mut rates = job_spec::rates(job).into_iter();
+    let rate = rates.find(|(scope, ..)| gate == Gate::Rate(scope.clone()));
+    let mode = rate.and_then(|(_, _, mode)| mode);
+    Blocked { gate, mode }
+}
+
+/// The members of a pool among these jobs.
+fn members<'a>(jobs: &'a [Job<'a>], pool: &'a str) -> impl Iterator<Item = &'a Job<'a>> {
+    jobs.iter()
+        .filter(move |job| job.limits.is_some() && *job_spec::pool_of(job) == *pool)
+}
+
+/// Whether a fact wakes the head even if its gate stays closed (S32, S33).
+pub(crate) fn wakes(fact: &Fact, gate: &Gate, pool: &str) -> bool {
+    let changed = match fact {
+        Fact::Reset(scope) => Some(&**scope).filter(|_| *gate != Gate::Slot),
+        other => override_change(other).map(|(scope, _)| scope),
+    };
+    changed.is_some_and(|scope| match gate {
+        Gate::Rate(rate) => **rate == *scope,
+        Gate::Slot => *pool == *scope,
+        Gate::Server => false,
+    })
+}
+
+impl Model {
+    pub(crate) fn running(&self, pool: &str) -> usize {
+        members(&self.jobs(), pool)
+            .filter(|job| job.is_running())
+            .count()
+    }
+
+    /// The jobs that wait in a pool, in the queue's order.
+    pub(crate) fn queue(&self, pool: &str) -> Vec<Number> {
+        let jobs = self.jobs();
+        let mut waiting: Vec<&Job<'_>> = members(&jobs, pool)
+            .filter(|job| job.phase == Phase::Queued)
+            .collect();
+        waiting.sort_by_key(|job| job.order());
+        waiting.iter().map(|job| job.number).collect()
+    }
+
+    /// The effective concurrency limit, if any.
+    pub(crate) fn effective_amount(&self, job: &Job<'_>) -> Option<u32> {
+        let sizes = self.override_of(&job_spec::pool_of(job));
+        let own = job_spec::amount(job.limits.expect("resolved"));
+        sizes
+            .and_then(|sizes| sizes.amount)
+            .or(Some(own).filter(|own| *own > 0))
+    }
+
+    fn slot_is_open(&self, job: &Job<'_>) -> bool {
+        let running = self.running(&job_spec::pool_of(job));
+        self.effective_amount(job)
+            .is_none_or(|amount| running < amount as usize)
+    }
+
+    /// The servers that could take a job now, by id (S18).
+    fn eligible(&self, job: &Job<'_>) -> Vec<Box<str>> {
+        let weight = u64::from(job_spec::weight(job.limits.expect("resolved")));
+        let jobs = self.jobs();
+        let room = |id: &str, max_jobs: Option<u32>| {
+            let used: u64 = jobs
+                .iter()
+                .filter(|other| other.server() == Some(id))
+                .map(|other| u64::from(job_spec::weight(other.limits.expect("resolved"))))
+                .sum();
+            max_jobs.is_none_or(|max_jobs| used + weight <= u64::from(max_jobs))
+        };
+        self.servers()
+            .iter()
+            .filter(|server| server.online && !server.draining && server.definition.enabled)
+            .map(|server| server.definition)
+            .filter(|it| job.targets(it) && room(&it.id, it.max_jobs))
+            .map(|it| Box::from(&*it.id))
+            .collect()
+    }
+
+    fn has_server(&self, job: &Job<'_>) -> bool {
+        job.plan.executor == Executor::Caller || !self.eligible(job).is_empty()
+    }
+
+    /// The next start's position within its entry.
+    fn ordinal(&self) -> u64 {
+        let of_entry = self
+            .facts
+            .iter()
+            .rev()
+            .take_while(|fact| !matches!(fact, Fact::Entry { .. }));
+        of_entry
+            .filter(|fact| matches!(fact, Fact::Started(_)))
+            .count() as u64
+    }
+
+    /// The event's last `round_robin` pick.
+    fn last_pick(&self, event: Option<&str>) -> Option<Box<str>> {
+        let jobs = self.jobs();
+        let is_round_robin = |plan: &Plan| {
+            plan.algo == Algo::RoundRobin
+                && plan.executor == Executor::Server
+                && plan.event.as_deref() == event
+        };
+        // A recreated event starts afresh.
+        let is_deletion = |fact: &Fact| match fact {
+            Fact::Configured(Command::DeleteEvent { event: gone, .. }) => event == Some(&**gone),
+            _ => false,
+        };
+        let mut since = self
+            .facts
+            .iter()
+            .rev()
+            .take_while(|fact| !is_deletion(fact));
+        since.find_map(|fact| match fact {
+            Fact::Started(start) if is_round_robin(jobs[start.job].plan) => start.server.clone(),
+            _ => None,
+        })
+    }
+
+    fn pick(&self, job: &Job<'_>) -> Option<Box<str>> {
+        if job.plan.executor == Executor::Caller {
+            return None;
+        }
+        let eligible = self.eligible(job);
+        let jobs = self.jobs();
+        let load = |id: &str| jobs.iter().filter(|job| job.server() == Some(id)).count();
+        match job.plan.algo {
+            Algo::FewestJobs => eligible.iter().min_by_key(|id| (load(id), *id)).cloned(),
+            Algo::PreferFirst => eligible.first().cloned(),
+            Algo::PreferLast => eligible.last().cloned(),
+            Algo::RoundRobin => {
+                let last = self.last_pick(job.plan.event.as_deref());
+                let next = eligible
+                    .iter()
+                    .find(|id| last.as_ref().is_none_or(|it| it < *id));
+                next.or(eligible.first()).cloned()
+            }
+            Algo::Random => {
+                let place = (self.entry().0 + self.ordinal()) % eligible.len().max(1) as u64;
+                eligible.get(place as usize).cloned()
+            }
+        }
+    }
+
+    /// The first gate that blocks the job (S12).
+    pub(crate) fn first_blocked(&self, number: Number) -> Option<Blocked> {
+        let job = self.job(number);
+        let pool = job_spec::pool_of(&job);
+        let buckets = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);
+        let buckets = buckets.filter(|scope| *scope != pool);
+        let rates = [pool.clone()].into_iter().chain(buckets).map(Gate::Rate);
+        let mut gates = [Gate::Slot].into_iter().chain(rates).chain([Gate::Server]);
+        let closed = gates.find(|gate| !self.is_open(&job, gate));
+        let held = || {
+            self.held_against(&job)
+                .into_iter()
+                .find(|it| *it != Gate::Server)
+        };
+        Some(blocked_at(&job, closed.or_else(held)?))
+    }
+
+    /// The gate that last blocked a head, or `None` if it is due for evaluation (S20, S32, S33).
+    pub(crate) fn waits_for(&self, number: Number) -> Option<Gate> {
+        let jobs = self.jobs();
+        let job = &jobs[number];
+        let pool = job_spec::pool_of(job);
+        let displaces = |other: &Number| {
+            let other = &jobs[*other];
+            other.order() < job.order() && queue_of(other) == queue_of(job)
+        };
+        let mut gate: Option<&Gate> = None;
+        for fact in &self.facts {
+            match fact {
+                Fact::Blocked { job, gate: blocked } if *job == number => gate = Some(blocked),
+                Fact::Started(start) if start.job == number => gate = None,
+                Fact::Due(job) if *job == number => gate = None,
+                Fact::Queued(other) | Fact::Requeued { job: other, .. } if displaces(other) => {
+                    gate = None;
+                }
+                other if gate.is_some_and(|it| wakes(other, it, &pool)) => gate = None,
+                _ => {}
+            }
+        }
+        gate.cloned()
+    }
+
+    /// Whether a gate is open for the job, apart from any hold.
+    pub(crate) fn is_open(&self, job: &Job<'_>, gate: &Gate) -> bool {
+        match gate {
+            Gate::Slot => self.slot_is_open(job),
+            Gate::Server => self.has_server(job),
+            Gate::Rate(scope) => self.opening_for(job, scope) == Opening::Open,
+        }
+    }
+
+    /// Whether a head is evaluated now, unless an earlier one is (S20, S64).
+    fn is_candidate(&self, head: &Head, job: &Job<'_>, holds: &[(Head, Gate)]) -> bool {
+        let held = || self.held_among(holds, job);
+        match (self.waits_for(head.job), head.is_managed) {
+            (None, true) => held().is_empty(),
+            (None, false) => true,
+            (Some(_), true) => false,
+            (Some(gate), false) => self.is_open(job, &gate) && !held().contains(&gate),
+        }
+    }
+
+    /// Evaluates heads until no candidate remains (S20).
+    pub(crate) fn schedule(&mut self) {
+        loop {
+            self.wake_holders();
+            let (jobs, holds) = (self.jobs(), self.holds());
+            let is_candidate = |head: &Head| self.is_candidate(head, &jobs[head.job], &holds);
+            match self.heads().into_iter().find(is_candidate) {
+                Some(head) => self.consider_head(head),
+                None => return,
+            }
+        }
+    }
+
+    fn event_is_missing(&self, number: Number) -> bool {
+        let job = self.job(number);
+        let event = job.plan.event.as_deref();
+        event.is_some_and(|event| self.event(event).is_none())
+    }
+
+    fn consider_head(&mut self, head: Head) {
+        let number = head.job;
+        if self.event_is_missing(number) {
+            return self.end(number, Err(Reason::EventMissing));
+        }
+        match self.first_blocked(number) {
+            None => {
+                self.start(number);
+                if head.is_managed {
+                    self.take_turn(number);
+                }
+            }
+            Some(blocked) if blocked.mode == Some(Mode::Skip) && !self.job(number).was_requeued => {
+                self.end(number, Err(Reason::RateLimited));
+            }
+            Some(blocked) => {
+                self.throttle(Some(&blocked));
+                self.block(number, blocked);
+            }
+        }
+    }
+
+    fn throttle(&mut self, blocked: Option<&Blocked>) {
+        if blocked.is_some_and(|blocked| matches!(blocked.gate, Gate::Rate(_))) {
+            self.push(Fact::Throttled);
+        }
+    }
+
+    /// Runs admission for a new or due job (S16, S17).
+    pub(crate) fn consider_new(&mut self, number: Number) {
+        if self.event_is_missing(number) {
+            return self.end(number, Err(Reason::EventMissing));
+        }
+        if self.job(number).limits.is_none() {
+            self.resolve_limits(number);
+            if !job_spec::costs_fit(&self.job(number)) {
+                return self.end(number, Err(Reason::RateLimited));
+            }
+        }
+        let blocked = self.first_blocked(number);
+        let job = self.job(number);
+        let pool = job_spec::pool_of(&job);
+        let jobs = self.jobs();
+        let ahead: Vec<Number> = self
+            .queue(&pool)
+            .into_iter()
+            .filter(|other| *other != number && jobs[*other].order() < job.order())
+            .filter(|other| queue_of(&jobs[*other]) == queue_of(&job) && !queues_by_snapshot(&job))
+            .collect();
+        if job.was_requeued {
+            return match blocked {
+                None if ahead.is_empty() => self.start(number),
+                blocked => self.enqueue(number, blocked),
+            };
+        }
+        let skipped = blocked
+            .as_ref()
+            .is_some_and(|it| it.mode == Some(Mode::Skip));
+        if skipped {
+            return self.end(number, Err(Reason::RateLimited));
+        }
+        if blocked.is_none() && ahead.is_empty() {
+            return self.start(number);
+        }
+        let waiting = self.queue(&pool);
+        let waiting = waiting.iter().filter(|other| **other != number).count();
+        match job_spec::queue(job.limits.expect("resolved")) {
+            Some(max) if waiting < max as usize => self.enqueue(number, blocked),
+            Some(_) => self.end(number, Err(Reason::QueueFull)),
+            None => match blocked {
+                Some(blocked) if blocked.mode == Some(Mode::Wait) => {
+                    self.enqueue(number, Some(blocked));
+                }
+                Some(blocked) => self.end(number, Err(blocked.reason())),
+                None => {
+                    let head = self.first_blocked(ahead[0]).expect("the head cannot start");
+                    match blocked_at(&job, head.gate.clone()).mode {
+                        Some(Mode::Wait) => self.enqueue(number, None),
+                        _ => self.end(number, Err(head.reason())),
+                    }
+                }
+            },
+        }
+    }
+
+    fn enqueue(&mut self, number: Number, blocked: Option<Blocked>) {
+        self.push(Fact::Queued(number));
+        self.throttle(blocked.as_ref());
+        if let Some(blocked) =
+            blocked.filter(|_| self.heads().iter().any(|head| head.job == number))
+        {
+            self.block(number, blocked);
+        }
+    }
+
+    /// Starts a job whose gates are all open, and takes everything at once (S12).
+    pub(crate) fn start(&mut self, number: Number) {
+        let job = self.job(number);
+        let server = self.pick(&job);
+        let attempt = job.attempt + 1;
+        let rates = job_spec::rates(&job);
+        let mut taken = Vec::new();
+        for (scope, settings, _) in rates {
+            let window = self.prepare_window(&scope, settings, number);
+            taken.push((scope, window));
+        }
+        let at = self.now();
+        let deadline = at.plus_s(u64::from(self.settings().start_timeout_s));
+        self.push(Fact::Started(Start {
+            job: number,
+            attempt,
+            server,
+            taken,
+            deadline,
+        }));
+    }
+
+    /// The next instant at which time alone changes something.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let mut instants: Vec<Instant> = Vec::new();
+        for job in self.jobs() {
+            match job.phase {
+                Phase::Delayed(due) => instants.push(due),
+                Phase::Starting => instants.extend(job.start.map(|start| start.deadline)),
+                Phase::Active if job.stop.is_none() => instants.extend(self.time_limit_at(&job)),
+                Phase::Active | Phase::Queued | Phase::Ended(_) => {}
+            }
+        }
+        for scope in self.scopes() {
+            instants.extend(self.override_of(&scope).and_then(|sizes| sizes.expires_at));
+        }
+        for head in self.heads() {
+            if let Some(Gate::Rate(scope)) = self.waits_for(head.job)
+                && let Opening::At(at) = self.opening_for(&self.job(head.job), &scope)
+            {
+                instants.push(at);
+            }
+        }
+        instants.into_iter().min()
+    }
+
+    /// When an active job reaches its time limit (S50).
+    pub(crate) fn time_limit_at(&self, job: &Job<'_>) -> Option<Instant> {
+        let duration_s = job_spec::time_limit_s(job.limits?)?;
+        Some(job.confirmed_at.plus_s(duration_s))
+    }
+
+    /// Records a command that changes a definition.
+    pub(crate) fn configure(&mut self, command: &Command) {
+        self.push(Fact::Configured(command.clone()));
+    }
+}

@@ -1,0 +1,615 @@
+//! The model's only state: a list of facts. Every query scans it from the start.
+
+use super::turns::Queue;
+use fermata_pool::command::{
+    Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
+    Settings,
+};
+use fermata_pool::limits::Limit;
+use fermata_pool::outcome::Reason;
+use fermata_pool::quota::{LaunchOptions, Rate};
+use fermata_pool::time::{Boundaries, Instant};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// A job's place in launch order.
+pub(crate) type Number = usize;
+/// The name of a pool or bucket.
+pub(crate) type Scope = Rc<str>;
+
+/// The gate that blocks the head of a queue (S20).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Gate {
+    Slot,
+    Rate(Scope),
+    Server,
+}
+
+/// A job's snapshot of its definition, without its limits.
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    pub(crate) event: Option<Box<str>>,
+    pub(crate) priority: i8,
+    pub(crate) params: Option<Box<[u8]>>,
+    pub(crate) targets: Vec<Box<str>>,
+    pub(crate) algo: Algo,
+    pub(crate) executor: Executor,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) node_limits: Vec<Limit>,
+    pub(crate) first_start: bool,
+    pub(crate) workflow: bool,
+    pub(crate) lease_s: u32,
+    pub(crate) options: LaunchOptions,
+}
+
+/// One start, with the windows that it was charged to.
+#[derive(Clone, Debug)]
+pub(crate) struct Start {
+    pub(crate) job: Number,
+    pub(crate) attempt: u32,
+    pub(crate) server: Option<Box<str>>,
+    pub(crate) taken: Vec<(Scope, usize)>,
+    pub(crate) deadline: Instant,
+}
+
+/// Something that happened.
+#[derive(Clone, Debug)]
+pub(crate) enum Fact {
+    /// An entry advanced the time.
+    Entry {
+        index: u64,
+        at: Instant,
+        boundaries: Boundaries,
+    },
+    Takeover(Claim),
+    /// A command changed a definition, setting or override.
+    Configured(Command),
+    /// An override expired.
+    OverrideExpired(Scope),
+    /// A server's worker was seen in this incarnation.
+    Seen {
+        server: Box<str>,
+        incarnation: Box<str>,
+    },
+    Offline(Box<str>),
+    Draining(Box<str>),
+    CallerSeen(Number),
+    Launched {
+        job: Number,
+        request: Box<Launch>,
+        plan: Box<Plan>,
+    },
+    Resolved {
+        job: Number,
+        limits: Vec<Limit>,
+    },
+    Warned {
+        job: Number,
+        what: &'static str,
+        differing: Vec<Number>,
+    },
+    Delayed {
+        job: Number,
+        due: Instant,
+    },
+    Queued(Number),
+    /// This gate blocked a queue's head.
+    Blocked {
+        job: Number,
+        gate: Gate,
+    },
+    /// A head is due for evaluation again (S64).
+    Due(Number),
+    /// A bucket or the server gate woke its holder (S70).
+    Contended(Gate),
+    /// Queues took one new turn at a priority (S69, S70).
+    Turn(Vec<Queue>, i8),
+    TurnLost(Queue, i8),
+    /// A backoff's end changed, or it was cleared (S66).
+    Backoff(Scope, Option<Instant>),
+    /// An overrun of a job, or a take (S65, S72).
+    Charged {
+        scope: Scope,
+        units: u64,
+        job: Option<Number>,
+    },
+    /// A settlement returned a surplus (S65).
+    Surplus {
+        job: Number,
+        attempt: u32,
+        scope: Scope,
+        units: u64,
+    },
+    /// A job was requeued by a throttle (S67).
+    RequeuedByThrottle(Number),
+    /// The latest version of an event drops inherited rates (S73).
+    DropsRates(Box<str>),
+    /// A job had to wait for a rate (S44).
+    Throttled,
+    /// A window opened. Windows are numbered in this order.
+    Opened {
+        scope: Scope,
+        settings: Rate,
+    },
+    /// A window's settings became those of a later job (S26).
+    SettingsChanged {
+        scope: Scope,
+        settings: Rate,
+    },
+    Started(Start),
+    Confirmed(Number),
+    /// A start was refunded.
+    Refunded {
+        job: Number,
+        attempt: u32,
+        scope: Scope,
+    },
+    Requeued {
+        job: Number,
+        timeout: bool,
+    },
+    StopRequested {
+        job: Number,
+        reason: Reason,
+    },
+    Retried {
+        job: Number,
+        due: Instant,
+    },
+    Ended {
+        job: Number,
+        result: Result<i32, Reason>,
+        code: Option<i32>,
+    },
+    Evicted(Number),
+    /// A window was removed.
+    Reset(Scope),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Delayed(Instant),
+    Queued,
+    Starting,
+    Active,
+    Ended(Result<i32, Reason>),
+}
+
+/// A job as derived from the history.
+#[derive(Clone, Debug)]
+pub(crate) struct Job<'a> {
+    pub(crate) number: Number,
+    pub(crate) request: &'a Launch,
+    pub(crate) plan: &'a Plan,
+    pub(crate) limits: Option<&'a [Limit]>,
+    pub(crate) phase: Phase,
+    /// Requeued and retried jobs are exempt from queue limits and `skip`.
+    pub(crate) was_requeued: bool,
+    /// False while a new job awaits admission, although its phase is `Queued`.
+    pub(crate) in_queue: bool,
+    pub(crate) attempt: u32,
+    pub(crate) throttles: u32,
+    pub(crate) timeouts: u32,
+    pub(crate) retries: u32,
+    /// The attempt that is starting or active, or the last.
+    pub(crate) start: Option<&'a Start>,
+    pub(crate) confirmed_at: Instant,
+    pub(crate) ended_at: Instant,
+    pub(crate) code: Option<i32>,
+    pub(crate) stop: Option<Reason>,
+    pub(crate) evicted: bool,
+    pub(crate) warnings: Vec<(&'static str, &'a [Number])>,
+    pub(crate) lease: Lease,
+}
+
+/// The last replicated renewal and the takeover that it followed (S41).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lease {
+    pub(crate) heard_at: Instant,
+    pub(crate) seen_under: usize,
+}
+
+impl Lease {
+    /// Only committed renewals count. The others stay in the leader's memory.
+    fn hear(&mut self, now: Instant, takeovers: usize) {
+        *self = Lease {
+            heard_at: now,
+            seen_under: takeovers,
+        };
+    }
+
+    /// Restarts a lease that was renewed under the previous leader.
+    fn take_over(&mut self, now: Instant, takeovers: usize) {
+        if self.seen_under == takeovers - 1 {
+            self.heard_at = now;
+        }
+    }
+}
+
+impl<'a> Job<'a> {
+    pub(crate) fn launched(
+        number: Number,
+        request: &'a Launch,
+        plan: &'a Plan,
+        lease: Lease,
+    ) -> Job<'a> {
+        Job {
+            number,
+            request,
+            plan,
+            limits: None,
+            phase: Phase::Queued,
+            was_requeued: false,
+            in_queue: false,
+            attempt: 0,
+            throttles: 0,
+            timeouts: 0,
+            retries: 0,
+            start: None,
+            confirmed_at: lease.heard_at,
+            ended_at: lease.heard_at,
+            code: None,
+            stop: None,
+            evicted: false,
+            warnings: Vec::new(),
+            lease,
+        }
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        &self.request.id
+    }
+
+    pub(crate) fn is_final(&self) -> bool {
+        matches!(self.phase, Phase::Ended(_))
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Starting | Phase::Active)
+    }
+
+    /// The server of the attempt that is starting or active.
+    pub(crate) fn server(&self) -> Option<&str> {
+        let start = self.start.filter(|_| self.is_running())?;
+        start.server.as_deref()
+    }
+
+    /// Whether the job's targets name this server (S18).
+    pub(crate) fn targets(&self, server: &ServerDefinition) -> bool {
+        let targets = &self.plan.targets;
+        let names =
+            |target: &str| *target == *server.id || server.groups.iter().any(|it| **it == *target);
+        targets.is_empty() || targets.iter().any(|target| names(target))
+    }
+
+    /// The sort key in the queue (S19).
+    pub(crate) fn order(&self) -> (i16, Number) {
+        (-i16::from(self.plan.priority), self.number)
+    }
+}
+
+/// A server as derived from the history.
+#[derive(Clone, Debug)]
+pub(crate) struct Server<'a> {
+    pub(crate) definition: &'a ServerDefinition,
+    pub(crate) online: bool,
+    pub(crate) draining: bool,
+    pub(crate) incarnations: Vec<&'a str>,
+    pub(crate) lease: Lease,
+}
+
+/// The definition that a command edits, and whether it exists afterwards.
+fn edited(command: &Command) -> Option<(&'static str, &str, bool)> {
+    Some(match command {
+        Command::PutEvent { event, .. } => ("event", &event.id, true),
+        Command::DeleteEvent { event, .. } => ("event", event, false),
+        Command::PutCategory { category, .. } => ("category", &category.id, true),
+        Command::DeleteCategory { category, .. } => ("category", category, false),
+        Command::PutServer { server, .. } => ("server", &server.id, true),
+        Command::DeleteServer { server, .. } => ("server", server, false),
+        Command::PutSettings { .. } => ("settings", "", true),
+        _ => return None,
+    })
+}
+
+/// The naive implementation: a list.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Model {
+    pub(crate) facts: Vec<Fact>,
+}
+
+impl Model {
+    /// The index, timestamp and boundaries of the current entry.
+    pub(crate) fn entry(&self) -> (u64, Instant, Boundaries) {
+        let last = self.facts.iter().rev().find_map(|fact| match fact {
+            Fact::Entry {
+                index,
+                at,
+                boundaries,
+            } => Some((*index, *at, *boundaries)),
+            _ => None,
+        });
+        last.unwrap_or_default()
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.entry().1
+    }
+
+    pub(crate) fn claim(&self) -> Claim {
+        let last = self.facts.iter().rev().find_map(|fact| match fact {
+            Fact::Takeover(claim) => Some(*claim),
+            _ => None,
+        });
+        last.unwrap_or_default()
+    }
+
+    pub(crate) fn takeovers(&self) -> usize {
+        let takeovers = |fact: &&Fact| matches!(fact, Fact::Takeover(_));
+        self.facts.iter().filter(takeovers).count()
+    }
+
+    /// Every job that was ever launched, in launch order.
+    pub(crate) fn jobs(&self) -> Vec<Job<'_>> {
+        let mut jobs: Vec<Job<'_>> = Vec::new();
+        let mut now = Instant::EPOCH;
+        let mut takeovers = 0;
+        for fact in &self.facts {
+            match fact {
+                Fact::Entry { at, .. } => now = *at,
+                Fact::Takeover(_) => {
+                    takeovers += 1;
+                    for job in &mut jobs {
+                        job.lease.take_over(now, takeovers);
+                    }
+                }
+                Fact::CallerSeen(job) => jobs[*job].lease.hear(now, takeovers),
+                Fact::Launched { job, request, plan } => {
+                    let heard = Lease {
+                        heard_at: now,
+                        seen_under: takeovers,
+                    };
+                    jobs.push(Job::launched(*job, request, plan, heard));
+                }
+                Fact::Resolved { job, limits } => jobs[*job].limits = Some(limits),
+                Fact::Warned {
+                    job,
+                    what,
+                    differing,
+                } => jobs[*job].warnings.push((what, differing)),
+                Fact::Delayed { job, due } => jobs[*job].phase = Phase::Delayed(*due),
+                Fact::Queued(job) => {
+                    (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Queued, true);
+                }
+                Fact::RequeuedByThrottle(job) => jobs[*job].throttles += 1,
+                Fact::Started(start) => {
+                    let job = &mut jobs[start.job];
+                    (job.phase, job.in_queue) = (Phase::Starting, false);
+                    job.attempt = start.attempt;
+                    job.start = Some(start);
+                    job.stop = None;
+                }
+                Fact::Confirmed(job) => {
+                    jobs[*job].phase = Phase::Active;
+                    jobs[*job].confirmed_at = now;
+                    jobs[*job].lease.hear(now, takeovers);
+                }
+                Fact::Requeued { job, timeout } => {
+                    let job = &mut jobs[*job];
+                    (job.phase, job.in_queue) = (Phase::Queued, true);
+                    job.was_requeued = true;
+                    job.timeouts += u32::from(*timeout);
+                }
+                Fact::StopRequested { job, reason } => jobs[*job].stop = Some(*reason),
+                Fact::Retried { job, due } => {
+                    let job = &mut jobs[*job];
+                    (job.phase, job.in_queue) = (Phase::Delayed(*due), false);
+                    job.was_requeued = true;
+                    job.retries += 1;
+                    job.timeouts = 0;
+                    job.stop = None;
+                }
+                Fact::Ended { job, result, code } => {
+                    jobs[*job].code = *code;
+                    (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Ended(*result), false);
+                    jobs[*job].ended_at = now;
+                }
+                Fact::Evicted(job) => jobs[*job].evicted = true,
+                _ => {}
+            }
+        }
+        jobs
+    }
+
+    pub(crate) fn job(&self, number: Number) -> Job<'_> {
+        self.jobs().swap_remove(number)
+    }
+
+    /// Looks up a job that has not been evicted (S47).
+    pub(crate) fn job_named(&self, id: &str) -> Option<Job<'_>> {
+        let mut jobs = self.jobs();
+        jobs.retain(|job| !job.evicted && job.id() == id);
+        jobs.pop()
+    }
+
+    /// An event and its revision.
+    pub(crate) fn event(&self, id: &str) -> Option<(&Event, u64)> {
+        self.latest_definition(|command| match command {
+            Command::PutEvent { event, .. } if *event.id == *id => Some(Some(&**event)),
+            Command::DeleteEvent { event, .. } if **event == *id => Some(None),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn category(&self, id: &str) -> Option<(&Category, u64)> {
+        self.latest_definition(|command| match command {
+            Command::PutCategory { category, .. } if *category.id == *id => Some(Some(&**category)),
+            Command::DeleteCategory { category, .. } if **category == *id => Some(None),
+            _ => None,
+        })
+    }
+
+    /// Whether any existing event is in the category.
+    pub(crate) fn has_events(&self, category: &str) -> bool {
+        self.facts.iter().any(|fact| match fact {
+            Fact::Configured(Command::PutEvent { event, .. }) => {
+                let now = self.event(&event.id);
+                now.is_some_and(|(event, _)| event.category.as_deref() == Some(category))
+            }
+            _ => false,
+        })
+    }
+
+    pub(crate) fn server_definition(&self, id: &str) -> Option<(&ServerDefinition, u64)> {
+        self.latest_definition(|command| match command {
+            Command::PutServer { server, .. } if *server.id == *id => Some(Some(server)),
+            Command::DeleteServer { server, .. } if **server == *id => Some(None),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn override_of(&self, name: &str) -> Option<&Override> {
+        let mut found = None;
+        for fact in &self.facts {
+            if let Some((scope, sizes)) = override_change(fact)
+                && *scope == *name
+            {
+                found = sizes;
+            }
+        }
+        found
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        let (settings, _) = self.stored_settings();
+        settings.cloned().unwrap_or_default()
+    }
+
+    /// The settings, if they were ever set, and their revision.
+    pub(crate) fn stored_settings(&self) -> (Option<&Settings>, u64) {
+        let value = self.latest_definition(|command| match command {
+            Command::PutSettings { settings, .. } => Some(Some(&**settings)),
+            _ => None,
+        });
+        value.map_or((None, 0), |(settings, edits)| (Some(settings), edits))
+    }
+
+    /// A definition's latest value and revision. Revisions start above all those deleted before its
+    /// creation.
+    pub(crate) fn latest_definition<'a, T>(
+        &'a self,
+        select: impl Fn(&'a Command) -> Option<Option<&'a T>>,
+    ) -> Option<(&'a T, u64)> {
+        let mut last = None;
+        let mut revisions = BTreeMap::new();
+        let mut deleted = 0;
+        for fact in &self.facts {
+            let Fact::Configured(command) = fact else {
+                continue;
+            };
+            let mut revision = 0;
+            match edited(command) {
+                Some((kind, id, true)) => {
+                    let first = if kind == "settings" { 0 } else { deleted };
+                    let known = revisions.entry((kind, id)).or_insert(first);
+                    *known += 1;
+                    revision = *known;
+                }
+                Some((kind, id, false)) => {
+                    let gone = revisions.remove(&(kind, id));
+                    deleted = deleted.max(gone.unwrap_or(0));
+                }
+                None => {}
+            }
+            if let Some(value) = select(command) {
+                last = value.map(|value| (value, revision));
+            }
+        }
+        last
+    }
+
+    /// Every server that is defined, by id.
+    pub(crate) fn servers(&self) -> Vec<Server<'_>> {
+        let mut servers: Vec<Server<'_>> = Vec::new();
+        let mut now = Instant::EPOCH;
+        let mut takeovers = 0;
+        for fact in &self.facts {
+            match fact {
+                Fact::Entry { at, .. } => now = *at,
+                Fact::Takeover(_) => {
+                    takeovers += 1;
+                    for server in &mut servers {
+                        server.lease.take_over(now, takeovers);
+                    }
+                }
+                Fact::Configured(Command::PutServer {
+                    server: definition, ..
+                }) => match named(&mut servers, &definition.id) {
+                    Some(server) => {
+                        server.definition = definition;
+                        server.draining &= !definition.enabled;
+                    }
+                    None => servers.push(Server {
+                        definition,
+                        online: false,
+                        draining: false,
+                        incarnations: Vec::new(),
+                        lease: Lease::default(),
+                    }),
+                },
+                Fact::Configured(Command::DeleteServer { server, .. }) => {
+                    servers.retain(|it| *it.definition.id != **server);
+                }
+                Fact::Seen {
+                    server,
+                    incarnation,
+                } => {
+                    if let Some(server) = named(&mut servers, server) {
+                        if server.incarnations.last() != Some(&&**incarnation) {
+                            server.incarnations.push(incarnation);
+                            server.lease = Lease::default();
+                            server.draining = false;
+                        }
+                        server.online = true;
+                        server.lease.hear(now, takeovers);
+                    }
+                }
+                Fact::Draining(server) => {
+                    if let Some(server) = named(&mut servers, server) {
+                        server.draining = true;
+                    }
+                }
+                Fact::Offline(server) => {
+                    if let Some(server) = named(&mut servers, server) {
+                        server.online = false;
+                    }
+                }
+                _ => {}
+            }
+        }
+        servers.sort_by(|one, two| one.definition.id.cmp(&two.definition.id));
+        servers
+    }
+
+    pub(crate) fn server(&self, id: &str) -> Option<Server<'_>> {
+        let mut servers = self.servers();
+        servers.retain(|server| *server.definition.id == *id);
+        servers.pop()
+    }
+}
+
+fn named<'a, 'b>(servers: &'a mut [Server<'b>], id: &str) -> Option<&'a mut Server<'b>> {
+    servers.iter_mut().find(|it| *it.definition.id == *id)
+}
+
+/// The override that a fact sets or removes.
+pub(crate) fn override_change(fact: &Fact) -> Option<(&str, Option<&Override>)> {
+    match fact {
+        Fact::Configured(
+            Command::PutOverride { scope, sizes } | Command::PutLargeOverride { scope, sizes, .. },
+        ) => Some((scope, Some(sizes))),
+        Fact::Configured(Command::DeleteOverride { scope }) => Some((scope, None)),
+        Fact::OverrideExpired(scope) => Some((scope, None)),
+        _ => None,
+    }
+}

@@ -1,0 +1,250 @@
+//! Differential tests against a naive reference model.
+//!
+//! The model was written from the rules and shares only command and outcome types with the pool.
+//! Both run the same random scenarios, and all observable state is compared after each entry. A
+//! second pool is periodically restored from a snapshot and must stay byte-identical.
+//!
+//! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
+//! [`turns`], [`quotas`], [`apply`], [`commands`] and [`definitions`]. [`scenarios`],
+//! [`contention`] and [`quota_scenarios`] generate scenarios from [`strategies`], [`proposer`]
+//! turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
+//! [`predictions`] check the results.
+//!
+//! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes two thirds of those that reach
+//! format 2 on to the newest format.
+//!
+//! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
+//! failure is shrunk and prints how to reproduce it.
+
+mod apply;
+mod commands;
+mod compare;
+mod contention;
+mod definitions;
+mod gates;
+mod history;
+mod invariants;
+mod job_spec;
+mod predictions;
+mod proposer;
+mod quota_scenarios;
+mod quotas;
+mod run;
+mod scenarios;
+mod strategies;
+mod turns;
+mod windows;
+
+use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_LATEST;
+use proposer::Proposer;
+use proptest::strategy::Strategy;
+use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
+use run::Run;
+use scenarios::Scenario;
+use std::cell::Cell;
+use std::hash::{BuildHasher, Hasher, RandomState};
+
+/// Default number of general scenarios.
+const SCENARIOS: u64 = 700;
+/// Default number of contention scenarios.
+const CONTENTION_SCENARIOS: u64 = 500;
+/// Default number of mixed-gate scenarios.
+const MIXED_GATE_SCENARIOS: u64 = 400;
+/// Default number of scenarios with costs, backoffs and tenants.
+const QUOTA_SCENARIOS: u64 = 200;
+/// How often the predictions for all waiting jobs are checked.
+const ENTRIES_PER_PREDICTION: usize = 25;
+/// The same interval for mixed-gate scenarios.
+const MIXED_GATE_ENTRIES_PER_PREDICTION: usize = 6;
+
+/// When a scenario that has reached format 2 is raised to the newest format.
+#[derive(Clone, Copy)]
+enum Upgrade {
+    Never,
+    AtOnce,
+    /// In the second half, when the state holds rows of format 2.
+    Midway,
+}
+
+const UPGRADES: [Upgrade; 3] = [Upgrade::Never, Upgrade::AtOnce, Upgrade::Midway];
+
+impl Upgrade {
+    /// Edits the entry at `position` of `length`, which is applied to a state on `format`.
+    fn edit(self, commands: &mut Vec<Command>, format: u32, position: usize, length: usize) {
+        match self {
+            Upgrade::AtOnce => {
+                for command in commands {
+                    if let Command::RaiseFormat { to: to @ 2 } = command {
+                        *to = FORMAT_LATEST;
+                    }
+                }
+            }
+            Upgrade::Midway if format == 2 && position > length / 2 => {
+                commands.push(Command::RaiseFormat { to: FORMAT_LATEST });
+            }
+            Upgrade::Never | Upgrade::Midway => {}
+        }
+    }
+}
+
+/// Runs one scenario and returns its number of commands.
+fn run_scenario(
+    scenario: &Scenario,
+    upgrade: Upgrade,
+    check_interval: usize,
+) -> Result<usize, String> {
+    let mut run = Run::new();
+    let mut proposer = Proposer::new(scenario);
+    let length = scenario.steps.len();
+    let mut setup = proposer.begin(scenario);
+    upgrade.edit(&mut setup.commands, run.pool.format(), 0, length);
+    run.apply(setup)?;
+    for (position, step) in (1..).zip(&scenario.steps) {
+        let mut entry = proposer.entry(step, &run.model);
+        upgrade.edit(&mut entry.commands, run.pool.format(), position, length);
+        run.apply(entry)?;
+        run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
+    }
+    run.end()
+}
+
+/// Runs random scenarios and shrinks the first failure.
+fn run_scenarios(test: &str, strategy: &impl Strategy<Value = Scenario>, seed: u64, count: u64) {
+    let check_interval = match test {
+        "random_mixed_gates" => MIXED_GATE_ENTRIES_PER_PREDICTION,
+        _ => ENTRIES_PER_PREDICTION,
+    };
+    let config = Config {
+        cases: count.try_into().expect("a count that fits in u32"),
+        failure_persistence: None,
+        max_shrink_iters: 20_000,
+        ..Config::default()
+    };
+    let mut bytes = [0; 32];
+    bytes[..8].copy_from_slice(&seed.to_le_bytes());
+    let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
+    let mut runner = TestRunner::new_with_rng(config, rng);
+    let commands = Cell::new(0);
+    // Counts the scenarios before the first failure, so that shrinking keeps the failing upgrade.
+    let (passed, is_shrinking) = (Cell::new(0), Cell::new(false));
+    let ran = runner.run(&(strategy, 1..=2_u32), |(mut scenario, format)| {
+        scenario
+            .setup
+            .insert(0, Command::RaiseFormat { to: format });
+        let upgrade = UPGRADES[passed.get() % UPGRADES.len()];
+        let was_shrinking = is_shrinking.replace(true);
+        let applied =
+            run_scenario(&scenario, upgrade, check_interval).map_err(TestCaseError::fail)?;
+        is_shrinking.set(was_shrinking);
+        passed.set(passed.get() + usize::from(!was_shrinking));
+        commands.set(commands.get() + applied);
+        Ok(())
+    });
+    println!(
+        "{count} scenarios, {} commands, seed {seed}",
+        commands.get()
+    );
+    if let Err(error) = ran {
+        let why = match error {
+            TestError::Fail(why, _) | TestError::Abort(why) => why,
+        };
+        panic!(
+            "{why}\nReproduce with:\nFERMATA_MODEL_SEED={seed} FERMATA_MODEL_CASES={count} \
+             cargo test -p fermata-pool --test integration model::{test}"
+        );
+    }
+}
+
+fn env_number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().and_then(|text| text.parse().ok())
+}
+
+/// The requested or a random seed, and the number of scenarios.
+fn seed_and_count(count: u64) -> (u64, u64) {
+    let any = || RandomState::new().build_hasher().finish();
+    (
+        env_number("FERMATA_MODEL_SEED").unwrap_or_else(any),
+        env_number("FERMATA_MODEL_CASES").unwrap_or(count),
+    )
+}
+
+/// A fixed seed gives the same result on every machine.
+#[test]
+fn fixed_seed_scenarios_match_the_model() {
+    run_scenarios("random_scenarios", &scenarios::scenario(), 1, SCENARIOS);
+}
+
+#[test]
+fn random_scenarios_match_the_model() {
+    let (seed, count) = seed_and_count(SCENARIOS);
+    run_scenarios("random_scenarios", &scenarios::scenario(), seed, count);
+}
+
+#[test]
+fn fixed_seed_contention_matches_the_model() {
+    run_scenarios(
+        "random_contention",
+        &contention::scenario(),
+        1,
+        CONTENTION_SCENARIOS,
+    );
+}
+
+#[test]
+fn random_contention_matches_the_model() {
+    let (seed, count) = seed_and_count(CONTENTION_SCENARIOS);
+    run_scenarios("random_contention", &contention::scenario(), seed, count);
+}
+
+#[test]
+fn fixed_seed_mixed_gates_match_the_model() {
+    run_scenarios(
+        "random_mixed_gates",
+        &contention::mixed_gates(),
+        1,
+        MIXED_GATE_SCENARIOS,
+    );
+}
+
+#[test]
+fn random_mixed_gates_match_the_model() {
+    let (seed, count) = seed_and_count(MIXED_GATE_SCENARIOS);
+    run_scenarios(
+        "random_mixed_gates",
+        &contention::mixed_gates(),
+        seed,
+        count,
+    );
+}
+
+fn quota_scenario() -> impl Strategy<Value = Scenario> {
+    quota_scenarios::with_quotas(proptest::prop_oneof![
+        2 => scenarios::scenario(),
+        4 => contention::scenario(),
+        1 => contention::mixed_gates(),
+    ])
+}
+
+#[test]
+fn fixed_seed_quotas_match_the_model() {
+    run_scenarios("random_quotas", &quota_scenario(), 1, QUOTA_SCENARIOS);
+}
+
+#[test]
+fn random_quotas_match_the_model() {
+    let (seed, count) = seed_and_count(QUOTA_SCENARIOS);
+    run_scenarios("random_quotas", &quota_scenario(), seed, count);
+}
+
+/// Runs the case files through both implementations.
+#[test]
+fn cases_match_the_model() {
+    for case in crate::cases::replay_all() {
+        let mut run = Run::new();
+        let mut entries = case.entries.into_iter();
+        let applied = entries.try_for_each(|entry| run.apply(entry));
+        let ended = applied.and_then(|()| run.end());
+        assert!(ended.is_ok(), "{}: {ended:?}", case.label);
+    }
+}

@@ -1,0 +1,456 @@
+//! Checks predictions by running a copy of the pool forward with empty entries.
+//!
+//! Starting jobs are confirmed, since a start timeout would be an outside event. Each job is
+//! checked alone, among queued jobs, and among delayed jobs too. Alone, every prediction must be
+//! exact. Among others, exact predictions must hold and the rest must be lower bounds.
+//!
+//! Batch dry runs are compared with the result of applying the batch.
+
+use super::history::{Fact, Model};
+use super::run::restore_copy;
+use super::windows::Opening;
+use fermata_pool::Pool;
+use fermata_pool::command::{Command, Entry, Launch};
+use fermata_pool::outcome::{Applied, JobOutcome, Move, Outcome, Reason, Refusal, Standing};
+use fermata_pool::query::{JobFilter, StateKind};
+use fermata_pool::quota::LaunchOptions;
+use fermata_pool::terms::RateSettings;
+use fermata_pool::time::{Boundaries, Instant, Stamp};
+use std::collections::BTreeMap;
+
+type Check = Result<(), String>;
+
+/// Maximum entries simulated per job.
+const ENTRIES_MAX: usize = 300;
+/// More jobs than any scenario has.
+const JOBS_MAX: usize = 1_000;
+
+/// The local boundaries after an instant.
+pub(crate) type Calendar<'a> = &'a dyn Fn(Instant) -> Boundaries;
+
+impl Model {
+    /// When a rate next allows a start, if only time passes.
+    fn next_start(&self, scope: &str, calendar: Calendar<'_>) -> Option<Instant> {
+        let sizes = self.override_of(scope);
+        let opening = |model: &Model| model.opening(scope, 1);
+        let ends = sizes.and_then(|sizes| sizes.expires_at);
+        match opening(self) {
+            Opening::Open => return Some(self.now()),
+            Opening::At(at) if ends.is_none_or(|ends| at < ends) => return Some(at),
+            Opening::At(_) | Opening::Never => {}
+        }
+        let mut later = self.clone();
+        later.push(Fact::Entry {
+            index: self.entry().0,
+            at: ends?,
+            boundaries: calendar(ends?),
+        });
+        later.push(Fact::OverrideExpired(scope.into()));
+        match opening(&later) {
+            Opening::Open => ends,
+            Opening::At(at) => Some(at),
+            Opening::Never => None,
+        }
+    }
+}
+
+/// Checks the predicted opening of every pool's and bucket's rate.
+pub(crate) fn rates(model: &Model, pool: &Pool, calendar: Calendar<'_>) -> Check {
+    for scope in model.scopes() {
+        let expected = model.next_start(&scope, calendar);
+        let found = pool.rate_opens_at(&scope, model.now(), calendar);
+        if expected != found {
+            return Err(format!(
+                "{scope} allows one more start: the model has {expected:?}, the pool {found:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A copy of the pool in which only time passes.
+struct Simulation<'a> {
+    pool: Pool,
+    index: u64,
+    calendar: Calendar<'a>,
+    /// Jobs delayed for a retry since the copy was made.
+    delayed: Vec<Box<str>>,
+}
+
+impl<'a> Simulation<'a> {
+    fn of(pool: &mut Pool, index: u64, calendar: Calendar<'a>) -> Result<Self, String> {
+        let mut simulation = Simulation {
+            pool: restore_copy(pool)?,
+            index,
+            calendar,
+            delayed: Vec::new(),
+        };
+        let now = simulation.pool.stamp().at;
+        simulation.confirm(now);
+        Ok(simulation)
+    }
+
+    fn apply(&mut self, at: Instant, commands: Vec<Command>) -> Vec<Outcome> {
+        self.index += 1;
+        let entry = Entry {
+            claim: self.pool.claim(),
+            stamp: Stamp {
+                at,
+                boundaries: (self.calendar)(at),
+            },
+            commands,
+        };
+        let applied = self.pool.apply(self.index, &entry);
+        let is_delayed = |it: &&Move| it.standing == Standing::Delayed;
+        let delayed = applied.moves.iter().filter(is_delayed);
+        self.delayed.extend(delayed.map(|it| Box::from(&*it.job)));
+        applied.outcomes.expect("the current term")
+    }
+
+    fn in_state(&self, state: StateKind) -> Vec<Box<str>> {
+        let filter = JobFilter {
+            state: Some(state),
+            ..JobFilter::default()
+        };
+        let page = self.pool.jobs(&filter, None, JOBS_MAX, JOBS_MAX);
+        page.jobs.iter().map(|it| Box::from(&*it.job.id)).collect()
+    }
+
+    /// Confirms every starting job.
+    fn confirm(&mut self, at: Instant) {
+        let starting = self.in_state(StateKind::Starting);
+        let attempt = |id: &str| self.pool.job(id).map_or(0, |view| view.job.attempt);
+        let confirmations = starting.iter().map(|id| Command::Started {
+            job: id.clone(),
+            attempt: attempt(id),
+            from: None,
+        });
+        let confirmations: Vec<Command> = confirmations.collect();
+        if !confirmations.is_empty() {
+            self.apply(at, confirmations);
+        }
+    }
+
+    /// Advances to the next deadline. Returns false if there is none.
+    fn tick(&mut self, until: Option<Instant>) -> bool {
+        let now = self.pool.stamp().at;
+        let next = self.pool.next_deadline().map(|next| next.max(now));
+        let next = match (next, until) {
+            (Some(next), Some(until)) => next.min(until),
+            (Some(next), None) => next,
+            (None, until) => match until {
+                Some(until) => until,
+                None => return false,
+            },
+        };
+        self.apply(next, Vec::new());
+        self.confirm(next);
+        true
+    }
+
+    /// Runs until the job stops waiting, and returns the time and its status.
+    fn follow(&mut self, id: &str) -> Option<(Instant, Standing)> {
+        for _ in 0..ENTRIES_MAX {
+            match self.pool.standing(id)? {
+                Standing::Queued | Standing::Delayed => {}
+                Standing::Active { attempt, server } => {
+                    let started = Standing::Starting { attempt, server };
+                    return Some((self.pool.stamp().at, started));
+                }
+                other => return Some((self.pool.stamp().at, other)),
+            }
+            if !self.tick(None) {
+                break;
+            }
+        }
+        None
+    }
+
+    /// Cancels all other delayed jobs, so that they cannot interfere.
+    fn cancel_delayed(&mut self, except: &str) {
+        let delayed = self.in_state(StateKind::Delayed).into_iter();
+        let others = delayed.filter(|other| **other != *except);
+        let cancel = others.map(|job| Command::Cancel { job }).collect();
+        let now = self.pool.stamp().at;
+        self.apply(now, cancel);
+        self.confirm(now);
+    }
+
+    /// Whether another job was scheduled for a retry.
+    fn others_were_delayed(&self, id: &str) -> bool {
+        self.delayed.iter().any(|delayed| **delayed != *id)
+    }
+
+    fn settings(&self) -> BTreeMap<u64, RateSettings> {
+        let windows = self.pool.windows("", Instant::EPOCH);
+        windows.map(|it| (it.number, it.settings)).collect()
+    }
+}
+
+/// A prediction for one job.
+#[derive(Debug)]
+struct Prediction {
+    earliest: Option<Instant>,
+    is_exact: bool,
+    aborts: Option<(Instant, Reason)>,
+    /// Whether the limits, and so the pool, are resolved.
+    is_fixed: bool,
+}
+
+fn predict(simulation: &Simulation<'_>, id: &str) -> Option<Prediction> {
+    let why = simulation
+        .pool
+        .why(id, simulation.pool.stamp().at, simulation.calendar)?;
+    Some(Prediction {
+        earliest: why.earliest,
+        is_exact: why.is_exact,
+        aborts: why.aborts,
+        is_fixed: why.pool.is_some(),
+    })
+}
+
+/// Whether an exact prediction came true.
+fn came_true(predicted: &Prediction, actual: Option<&(Instant, Standing)>) -> bool {
+    match (predicted.earliest, predicted.aborts, actual) {
+        (Some(starts), None, Some((at, Standing::Starting { .. }))) => starts == *at,
+        (None, Some((aborts, why)), Some((at, Standing::Aborted { reason }))) => {
+            (aborts, why) == (*at, *reason)
+        }
+        (None, None, None) => true,
+        _ => false,
+    }
+}
+
+/// Checks the prediction for every queued or delayed job, alone and among the others.
+pub(crate) fn jobs(pool: &mut Pool, index: u64, calendar: Calendar<'_>) -> Check {
+    let now = Simulation::of(pool, index, calendar)?;
+    let mut waiting = now.in_state(StateKind::Queued);
+    waiting.extend(now.in_state(StateKind::Delayed));
+    for id in &waiting {
+        alone(Simulation::of(pool, index, calendar)?, id, &waiting)?;
+        among_waiting(Simulation::of(pool, index, calendar)?, id)?;
+        among_others(Simulation::of(pool, index, calendar)?, id)?;
+    }
+    Ok(())
+}
+
+fn alone(mut simulation: Simulation<'_>, id: &str, waiting: &[Box<str>]) -> Check {
+    let others = waiting.iter().filter(|other| ***other != *id);
+    let cancel = others.map(|job| Command::Cancel { job: job.clone() });
+    let now = simulation.pool.stamp().at;
+    simulation.apply(now, cancel.collect());
+    simulation.confirm(now);
+    if !matches!(
+        simulation.pool.standing(id),
+        Some(Standing::Queued | Standing::Delayed)
+    ) {
+        return Ok(());
+    }
+    let predicted = predict(&simulation, id).ok_or("no prediction for a waiting job")?;
+    let actual = simulation.follow(id);
+    let is_correct = if predicted.is_fixed {
+        came_true(&predicted, actual.as_ref())
+            && (predicted.is_exact || predicted.earliest.is_none())
+    } else {
+        !predicted.is_exact
+            && actual
+                .as_ref()
+                .is_none_or(|(at, _)| predicted.earliest <= Some(*at))
+    };
+    if is_correct {
+        return Ok(());
+    }
+    Err(format!(
+        "{id} alone: predicted {predicted:?}, got {actual:?}"
+    ))
+}
+
+fn among_waiting(mut simulation: Simulation<'_>, id: &str) -> Check {
+    simulation.cancel_delayed(id);
+    if !matches!(
+        simulation.pool.standing(id),
+        Some(Standing::Queued | Standing::Delayed)
+    ) {
+        return Ok(());
+    }
+    let predicted = predict(&simulation, id).ok_or("no prediction for a waiting job")?;
+    if !predicted.is_exact && predicted.aborts.is_none() {
+        return Ok(());
+    }
+    let actual = simulation.follow(id);
+    if simulation.others_were_delayed(id) || came_true(&predicted, actual.as_ref()) {
+        return Ok(());
+    }
+    Err(format!(
+        "{id} among queued jobs: predicted {predicted:?}, got {actual:?}"
+    ))
+}
+
+fn among_others(mut simulation: Simulation<'_>, id: &str) -> Check {
+    if !matches!(
+        simulation.pool.standing(id),
+        Some(Standing::Queued | Standing::Delayed)
+    ) {
+        return Ok(());
+    }
+    let predicted = predict(&simulation, id).ok_or("no prediction for a waiting job")?;
+    let settings = simulation.settings();
+    let actual = simulation.follow(id);
+    // A retry's due time was unknown at the time of the prediction.
+    let is_known = !simulation.others_were_delayed(id);
+    let is_certain = predicted.is_exact || predicted.aborts.is_some();
+    // Another job may change the settings of a sliding window or token bucket (S26).
+    let now = simulation.settings();
+    let resized = settings
+        .iter()
+        .any(|(window, settings)| now.get(window).is_some_and(|it| it != settings));
+    let is_correct = match (&actual, predicted.earliest) {
+        _ if is_certain && is_known => came_true(&predicted, actual.as_ref()),
+        (Some((at, Standing::Starting { .. })), Some(earliest)) => resized || *at >= earliest,
+        _ => true,
+    };
+    if is_correct {
+        return Ok(());
+    }
+    Err(format!(
+        "{id} among others: predicted {predicted:?}, got {actual:?}"
+    ))
+}
+
+/// Relaunching an aborted job succeeds at the predicted time and fails just before it.
+pub(crate) fn retry(pool: &mut Pool, index: u64, calendar: Calendar<'_>, launch: &Launch) -> Check {
+    for keeps_delayed in [false, true] {
+        let mut simulation = Simulation::of(pool, index, calendar)?;
+        if !keeps_delayed {
+            simulation.cancel_delayed(&launch.id);
+        }
+        admitted(simulation, launch, calendar)?;
+    }
+    Ok(())
+}
+
+fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<'_>) -> Check {
+    let reason = |simulation: &Simulation<'_>, at| {
+        let mut again = launch.clone();
+        again.id = "again".into();
+        let would = simulation.pool.would(&again, at, calendar).ok()?;
+        Some(match would.standing {
+            Standing::Aborted { reason } => Some(reason),
+            _ => None,
+        })
+    };
+    let now = simulation.pool.stamp().at;
+    let Some(admits) = simulation.pool.admits_at(&launch.id, now, calendar) else {
+        return Ok(());
+    };
+    for (at, aborted) in [(admits.plus_us(-1), true), (admits, false)] {
+        if at < now {
+            continue;
+        }
+        for _ in 0..ENTRIES_MAX {
+            if simulation.pool.stamp().at >= at {
+                break;
+            }
+            simulation.tick(Some(at));
+        }
+        if simulation.others_were_delayed(&launch.id) {
+            return Ok(());
+        }
+        let Some(actual) = reason(&simulation, at) else {
+            // Rejected because its parent was cancelled with the delayed jobs.
+            return Ok(());
+        };
+        if actual.is_some() != aborted {
+            return Err(format!(
+                "{} has retry time {admits:?}, but a launch at {at:?} gives {actual:?}",
+                launch.id
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Dry-runs an entry's launches. Returns `None` if the entry has other commands, follows a pending
+/// deadline, or is late.
+pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing, Refusal>>> {
+    let none = LaunchOptions::NONE;
+    let launches = entry.commands.iter().map(|command| match command {
+        Command::Launch(launch) => Some((&**launch, &none)),
+        Command::LaunchWithOptions {
+            launch, options, ..
+        } => Some((&**launch, &**options)),
+        _ => None,
+    });
+    let launches: Vec<(&Launch, &LaunchOptions)> = launches.collect::<Option<_>>()?;
+    let at = entry.stamp.at;
+    let has_pending_tick = pool.next_deadline().is_some_and(|next| next <= at);
+    if launches.is_empty()
+        || has_pending_tick
+        || at < pool.stamp().at
+        || entry.claim != pool.claim()
+    {
+        return None;
+    }
+    let calendar = |_| entry.stamp.boundaries;
+    let rehearsal = pool.rehearse_with(&launches, at, &calendar);
+    let mut rehearsal = rehearsal.expect("a small batch");
+    let mut predicted = Vec::new();
+    for (launch, options) in launches {
+        predicted.push(
+            rehearsal
+                .would_with(launch, options)
+                .map(|why| why.standing),
+        );
+        rehearsal.launch_with(launch, options);
+    }
+    Some(predicted)
+}
+
+/// Whether a job started on a server that the dry run did not name.
+fn is_random(predicted: &Result<Standing, Refusal>, actual: &Outcome) -> bool {
+    let Outcome::Job(actual) = actual else {
+        return false;
+    };
+    match (predicted, &actual.standing) {
+        (Ok(Standing::Starting { server, .. }), Standing::Starting { server: on, .. }) => {
+            server.is_none() && on.is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Compares outcomes with the dry run, except for servers chosen by `random`.
+pub(crate) fn matches_dry_run(
+    predicted: &Option<Vec<Result<Standing, Refusal>>>,
+    applied: &Applied,
+) -> Check {
+    let (Some(predicted), Ok(outcomes)) = (predicted, &applied.outcomes) else {
+        return Ok(());
+    };
+    for (predicted, actual) in predicted.iter().zip(outcomes) {
+        if is_random(predicted, actual) {
+            // The capacity left for later launches is unknown too.
+            return Ok(());
+        }
+        let is_correct = match (predicted, actual) {
+            (
+                Ok(Standing::Starting { attempt, server }),
+                Outcome::Job(JobOutcome {
+                    standing:
+                        Standing::Starting {
+                            attempt: actual,
+                            server: on,
+                        },
+                    ..
+                }),
+            ) => attempt == actual && server == on,
+            (Ok(predicted), Outcome::Job(actual)) => *predicted == actual.standing,
+            (Err(predicted), Outcome::Refused(actual)) => predicted == actual,
+            _ => false,
+        };
+        if !is_correct {
+            return Err(format!("the dry run gave {predicted:?}, got {actual:?}"));
+        }
+    }
+    Ok(())
+}

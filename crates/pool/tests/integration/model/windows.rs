@@ -1,0 +1,420 @@
+//! Derives rate windows from the history.
+
+use super::history::{Fact, Job, Model, Number, Scope, override_change};
+use super::job_spec;
+use fermata_pool::command::{Command, Override};
+use fermata_pool::limits::{Align, Style};
+use fermata_pool::quota::{LaunchOptions, Rate};
+use fermata_pool::time::{Boundaries, Instant};
+
+/// Units that a window counts.
+#[derive(Clone, Debug)]
+struct Charge {
+    /// The attempt, if this is a start.
+    start: Option<(Number, u32)>,
+    at: Instant,
+    /// The time from which a sliding window counts it (S63).
+    counts_from: Instant,
+    units: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Window {
+    pub(crate) number: usize,
+    pub(crate) settings: Rate,
+    pub(crate) sizes: Option<Override>,
+    /// The count of a large override (S68).
+    large_count: Option<u64>,
+    /// The time that this state refers to.
+    pub(crate) at: Instant,
+    /// Where a fixed window ends.
+    end: Instant,
+    /// The unrefunded charges. A sliding window has only those that it retains.
+    charges: Vec<Charge>,
+    /// A sliding window has dropped the charges up to this time.
+    pruned_until: Instant,
+    /// The tokens of a bucket, in units of 1/(length in µs) of a token.
+    tokens: i128,
+    /// The most recently launched job that started in it.
+    newest: Option<Number>,
+}
+
+/// When one more start is allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Opening {
+    Open,
+    At(Instant),
+    Never,
+}
+
+fn length_us(window_s: u32) -> i128 {
+    i128::from(window_s) * 1_000_000
+}
+
+/// The instant at which `units` have accrued at `per_us`, rounded up to a whole µs.
+fn after(at: Instant, units: i128, per_us: i128) -> Instant {
+    let us = (units + per_us - 1) / per_us;
+    at.plus_us(us.try_into().unwrap_or(i64::MAX))
+}
+
+/// The end of the window that contains `at` (S24, S25).
+fn boundary(at: Instant, window_s: u32, align: Align, boundaries: &Boundaries) -> Instant {
+    match (align, window_s) {
+        (Align::Local, 1) => boundaries.second,
+        (Align::Local, 60) => boundaries.minute,
+        (Align::Local, 3_600) => boundaries.hour,
+        (Align::Local, 86_400) => boundaries.day,
+        _ => {
+            let length = i64::from(window_s) * 1_000_000;
+            Instant::from_us((at.us() / length + 1) * length)
+        }
+    }
+}
+
+impl Window {
+    fn override_count(&self) -> Option<u64> {
+        let count = self.sizes.as_ref().and_then(|sizes| sizes.count);
+        self.large_count.or(count.map(u64::from))
+    }
+
+    /// The effective rate.
+    fn rate(&self) -> u64 {
+        match (self.settings.style, self.override_count()) {
+            (Style::Sliding, Some(count)) if self.large_count.is_none() => count.min(100_000),
+            (_, count) => count.unwrap_or(self.settings.count),
+        }
+    }
+
+    /// The effective burst.
+    fn burst(&self) -> u64 {
+        self.override_count().unwrap_or(self.settings.burst)
+    }
+
+    /// The effective length.
+    pub(crate) fn window_s(&self) -> u32 {
+        let window_s = self.sizes.as_ref().and_then(|sizes| sizes.window_s);
+        window_s.unwrap_or(self.settings.window_s)
+    }
+
+    fn capacity(&self) -> i128 {
+        i128::from(self.burst()) * length_us(self.window_s())
+    }
+
+    fn advance(&mut self, at: Instant) {
+        let gained = i128::from(self.rate()) * i128::from(at.since_us(self.at));
+        self.tokens = (self.tokens + gained).min(self.capacity());
+        self.at = at;
+        self.prune_charges();
+    }
+
+    /// A sliding window retains starts for the longer of its own and its effective length (S33).
+    fn prune_charges(&mut self) {
+        if self.settings.style == Style::Sliding {
+            let keep_us = i64::from(self.window_s().max(self.settings.window_s)) * 1_000_000;
+            self.pruned_until = self.pruned_until.max(self.at.plus_us(-keep_us));
+            self.charges.retain(|it| it.counts_from > self.pruned_until);
+        }
+    }
+
+    fn charge(&mut self, start: Option<(Number, u32)>, units: u64, newest: Option<Number>) {
+        let ahead = self.charges.iter().map(|it| it.counts_from).max();
+        let slice_us = i64::from(self.window_s()) * 10;
+        let counts_from = match ahead.filter(|ahead| *ahead >= self.at) {
+            Some(ahead) => ahead,
+            None if self.settings.style != Style::Sliding || self.count() < 100_000 => self.at,
+            None => Instant::from_us((self.at.us() + slice_us - 1) / slice_us * slice_us),
+        };
+        self.charges.push(Charge {
+            start,
+            at: self.at,
+            counts_from,
+            units,
+        });
+        self.newest = self.newest.max(newest);
+        let token = length_us(self.window_s());
+        self.tokens = (self.tokens - i128::from(units) * token).max(-1_000_000_000_000 * token);
+    }
+
+    fn refund(&mut self, start: (Number, u32), units: u64) {
+        for charge in &mut self.charges {
+            if charge.start == Some(start) && charge.at > self.pruned_until {
+                charge.units -= units;
+            }
+        }
+        self.charges.retain(|charge| charge.units > 0);
+        self.tokens += i128::from(units) * length_us(self.window_s());
+        self.tokens = self.tokens.min(self.capacity());
+    }
+
+    /// Changes the settings or the override at the window's current time.
+    fn resize(&mut self, boundaries: &Boundaries, change: impl FnOnce(&mut Window)) {
+        let before = self.window_s();
+        change(self);
+        let now = self.window_s();
+        if before != now {
+            self.end = boundary(self.at, now, self.settings.align, boundaries);
+            self.tokens = (self.tokens * length_us(now)).div_euclid(length_us(before));
+        }
+        self.tokens = self.tokens.min(self.capacity());
+        self.prune_charges();
+    }
+
+    /// Whether an override sets the rate.
+    fn is_overridden(&self) -> bool {
+        let sets_rate = |sizes: &Override| sizes.count.is_some() || sizes.window_s.is_some();
+        self.sizes.as_ref().is_some_and(sets_rate)
+    }
+
+    fn is_expired(&self) -> bool {
+        match self.settings.style {
+            Style::Fixed => self.end <= self.at,
+            Style::Sliding => self.charges.is_empty(),
+            Style::TokenBucket => !self.is_overridden() && self.tokens == self.capacity(),
+        }
+    }
+
+    /// When the units of each counted charge leave a sliding window, in order.
+    fn leaving(&self) -> Vec<(Instant, u64)> {
+        let length_s = u64::from(self.window_s());
+        let leave = |charge: &Charge| (charge.counts_from.plus_s(length_s), charge.units);
+        let mut leaving: Vec<(Instant, u64)> = self.charges.iter().map(leave).collect();
+        leaving.retain(|(leaves, _)| *leaves > self.at);
+        leaving.sort();
+        leaving
+    }
+
+    /// The counted units, or the whole tokens of a bucket.
+    pub(crate) fn count(&self) -> u64 {
+        match self.settings.style {
+            Style::Fixed => self.charges.iter().map(|charge| charge.units).sum(),
+            Style::Sliding => self.leaving().iter().map(|(_, units)| units).sum(),
+            Style::TokenBucket => {
+                let whole = self.tokens.max(0) / length_us(self.window_s());
+                whole.try_into().expect("an allowed burst")
+            }
+        }
+    }
+
+    pub(crate) fn max(&self) -> u64 {
+        match self.settings.style {
+            Style::Fixed | Style::Sliding => self.rate(),
+            Style::TokenBucket => self.burst(),
+        }
+    }
+
+    /// False if the window retains starts but counts none (S33).
+    pub(crate) fn is_shown(&self) -> bool {
+        self.settings.style != Style::Sliding || self.count() > 0
+    }
+
+    pub(crate) fn expires_at(&self) -> Option<Instant> {
+        match self.settings.style {
+            Style::Fixed => Some(self.end),
+            Style::Sliding => self.leaving().last().map(|(at, _)| *at),
+            Style::TokenBucket if self.is_overridden() => None,
+            Style::TokenBucket => Some(after(
+                self.at,
+                self.capacity() - self.tokens,
+                i128::from(self.rate()),
+            )),
+        }
+    }
+
+    /// When a start of this cost is allowed (S29, S62).
+    fn opening(&self, cost: u64) -> Opening {
+        let needed = cost.min(self.max());
+        match self.settings.style {
+            Style::Fixed | Style::Sliding if self.count() + needed <= self.rate() => Opening::Open,
+            Style::Fixed => Opening::At(self.end),
+            Style::Sliding => {
+                let mut count = self.count();
+                let fits = self.leaving().into_iter().find(|(_, units)| {
+                    count -= units;
+                    count + needed <= self.rate()
+                });
+                Opening::At(fits.expect("an empty window has room").0)
+            }
+            Style::TokenBucket => {
+                let missing = i128::from(needed) * length_us(self.window_s()) - self.tokens;
+                if missing <= 0 {
+                    Opening::Open
+                } else {
+                    Opening::At(after(self.at, missing, i128::from(self.rate())))
+                }
+            }
+        }
+    }
+
+    /// Whether a start by this job changes the settings (S26).
+    pub(crate) fn takes_settings_of(&self, job: Number, settings: Rate) -> bool {
+        self.settings.style != Style::Fixed
+            && self.settings.style == settings.style
+            && self.settings != settings
+            && self.newest.is_none_or(|newest| job > newest)
+    }
+}
+
+impl Model {
+    /// The open window of a pool or bucket, shown or not.
+    pub(crate) fn window(&self, name: &str) -> Option<Window> {
+        let mut window: Option<Window> = None;
+        let mut sizes: (Option<&Override>, Option<u64>) = (None, None);
+        let mut options: Vec<&LaunchOptions> = Vec::new();
+        let (mut now, mut boundaries) = (Instant::EPOCH, Boundaries::default());
+        let mut openings = 0;
+        for fact in &self.facts {
+            let mut may_expire = false;
+            if let Some((scope, change)) = override_change(fact)
+                && *scope == *name
+            {
+                sizes = (change, large_count(fact));
+                if let Some(window) = &mut window {
+                    window.resize(&boundaries, |it| {
+                        (it.sizes, it.large_count) = (change.cloned(), sizes.1);
+                    });
+                    may_expire = true;
+                }
+            }
+            match fact {
+                Fact::Entry {
+                    at, boundaries: b, ..
+                } => {
+                    (now, boundaries) = (*at, *b);
+                    if let Some(window) = &mut window {
+                        window.advance(now);
+                        may_expire = true;
+                    }
+                }
+                Fact::Launched { plan, .. } => options.push(&plan.options),
+                Fact::Opened { scope, settings } => {
+                    openings += 1;
+                    if **scope == *name {
+                        window = Some(opened(openings, *settings, sizes, now, &boundaries));
+                    }
+                }
+                Fact::SettingsChanged { scope, settings } if **scope == *name => {
+                    if let Some(window) = &mut window {
+                        window.resize(&boundaries, |it| it.settings = *settings);
+                    }
+                }
+                Fact::Started(start) if start.taken.iter().any(|(it, _)| **it == *name) => {
+                    let (job, units) = (start.job, options[start.job].cost_of(name));
+                    if let Some(window) = &mut window {
+                        window.charge(Some((job, start.attempt)), units, Some(job));
+                    }
+                }
+                Fact::Charged { scope, units, job } if **scope == *name => {
+                    if let Some(window) = &mut window {
+                        window.charge(None, *units, *job);
+                    }
+                }
+                Fact::Refunded {
+                    job,
+                    attempt,
+                    scope,
+                }
+                | Fact::Surplus {
+                    job,
+                    attempt,
+                    scope,
+                    ..
+                } if **scope == *name => {
+                    let units = match fact {
+                        Fact::Surplus { units, .. } => *units,
+                        _ => options[*job].cost_of(name),
+                    };
+                    if let Some(window) = &mut window {
+                        window.refund((*job, *attempt), units);
+                        may_expire = true;
+                    }
+                }
+                Fact::Reset(scope) if **scope == *name => window = None,
+                _ => {}
+            }
+            if may_expire && window.as_ref().is_some_and(Window::is_expired) {
+                window = None;
+            }
+        }
+        window
+    }
+
+    /// How many windows were ever opened.
+    pub(crate) fn openings(&self) -> usize {
+        let opened = |fact: &&Fact| matches!(fact, Fact::Opened { .. });
+        self.facts.iter().filter(opened).count()
+    }
+
+    /// Every pool or bucket in which a window was ever opened, or an override or backoff set.
+    pub(crate) fn scopes(&self) -> Vec<Scope> {
+        let mut scopes: Vec<Scope> = Vec::new();
+        for fact in &self.facts {
+            match fact {
+                Fact::Opened { scope, .. } | Fact::Backoff(scope, _) => scopes.push(scope.clone()),
+                other => {
+                    scopes.extend(override_change(other).map(|(scope, _)| Scope::from(scope)));
+                }
+            }
+        }
+        scopes.sort();
+        scopes.dedup();
+        scopes
+    }
+
+    pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
+        let is_change = |fact: &&Fact| override_change(fact).is_some_and(|it| it.0 == name);
+        let large = self.facts.iter().rfind(is_change).and_then(large_count);
+        large.or(self.override_of(name)?.count.map(u64::from))
+    }
+
+    /// When the scope's rate next admits a start of this cost.
+    pub(crate) fn opening(&self, scope: &str, cost: u64) -> Opening {
+        if self.override_count(scope).is_some_and(|count| count < cost) {
+            return Opening::Never;
+        }
+        let opening = self.window(scope).map(|window| window.opening(cost));
+        match (opening.unwrap_or(Opening::Open), self.backoff(scope)) {
+            (Opening::Open, Some(until)) => Opening::At(until),
+            (Opening::At(at), Some(until)) => Opening::At(at.max(until)),
+            (opening, _) => opening,
+        }
+    }
+
+    /// When the job's pool or bucket next admits it. Without a rate, only a backoff matters (S66).
+    pub(crate) fn opening_for(&self, job: &Job<'_>, scope: &str) -> Opening {
+        if job_spec::rates(job).iter().any(|(it, ..)| **it == *scope) {
+            return self.opening(scope, job.plan.options.cost_of(scope));
+        }
+        self.backoff(scope).map_or(Opening::Open, Opening::At)
+    }
+}
+
+fn large_count(fact: &Fact) -> Option<u64> {
+    match fact {
+        Fact::Configured(Command::PutLargeOverride { count, .. }) => Some(*count),
+        _ => None,
+    }
+}
+
+fn opened(
+    number: usize,
+    settings: Rate,
+    (sizes, large): (Option<&Override>, Option<u64>),
+    now: Instant,
+    boundaries: &Boundaries,
+) -> Window {
+    let mut window = Window {
+        number,
+        settings,
+        sizes: sizes.cloned(),
+        at: now,
+        end: now,
+        large_count: large,
+        charges: Vec::new(),
+        pruned_until: Instant::EPOCH,
+        tokens: 0,
+        newest: None,
+    };
+    window.end = boundary(now, window.window_s(), settings.align, boundaries);
+    window.tokens = window.capacity();
+    window
+}

@@ -1,0 +1,753 @@
+//! Predictions when heads at different gates compete for a bucket or server. Either may get it
+//! first, so times are inexact and there is no retry time.
+
+use fermata_pool::Pool;
+use fermata_pool::command::{
+    Algo, Claim, Command, Entry, Event, EventKind, Executor, Holder, Launch, Node, Override,
+    Parent, ResolveLimits, ServerDefinition,
+};
+use fermata_pool::limits::{
+    JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style,
+};
+use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::time::{Boundaries, Instant, SECOND_US, Stamp};
+use fermata_pool::why::{What, Why};
+
+struct Cluster {
+    pool: Pool,
+    index: u64,
+    begin: Instant,
+    now: Instant,
+}
+
+fn limit(kind: LimitKind) -> Limit {
+    Limit {
+        enabled: true,
+        kind,
+    }
+}
+
+/// One start per `per_seconds`.
+fn bucket(key: &str, per_seconds: u64, mode: Mode) -> Limit {
+    limit(LimitKind::Rate(RateLimit {
+        key: key.into(),
+        count: 1,
+        per_seconds,
+        style: Some(Style::Sliding),
+        burst: None,
+        mode: Some(mode),
+    }))
+}
+
+/// A shared pool, optionally limited to one start per `per_seconds`.
+fn shared(key: &str, per_seconds: Option<u64>) -> Limit {
+    limit(LimitKind::Job(JobLimit {
+        amount: 0,
+        rate: u64::from(per_seconds.is_some()),
+        window: Some(per_seconds.unwrap_or(1)),
+        cap_key: Some(key.into()),
+        style: Some(Style::Sliding),
+        align: None,
+        burst: None,
+        mode: None,
+        weight: None,
+    }))
+}
+
+fn queue(amount: u64) -> Limit {
+    limit(LimitKind::Queue(QueueLimit { amount }))
+}
+
+fn launch(id: &str, limits: Vec<Limit>) -> Launch {
+    Launch {
+        id: id.into(),
+        limits,
+        executor: Some(Executor::Caller),
+        ..Launch::default()
+    }
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let begin = Instant::from_us(1_772_452_800 * SECOND_US);
+        let mut cluster = Cluster {
+            pool: Pool::new(),
+            index: 0,
+            begin,
+            now: begin,
+        };
+        cluster.apply(vec![Command::Takeover]);
+        cluster
+    }
+
+    fn apply(&mut self, commands: Vec<Command>) {
+        let stamp = Stamp {
+            at: self.now,
+            boundaries: Boundaries::utc(self.now),
+        };
+        let entry = Entry {
+            claim: Claim(1),
+            stamp,
+            commands,
+        };
+        self.index += 1;
+        let applied = self.pool.apply(self.index, &entry);
+        applied.outcomes.expect("the current term");
+    }
+
+    fn put_event(&mut self, event: Event) {
+        self.apply(vec![Command::PutEvent {
+            event: Box::new(event),
+            if_revision: None,
+        }]);
+    }
+
+    fn put_override(&mut self, scope: &str, sizes: Override) {
+        self.apply(vec![Command::PutOverride {
+            scope: scope.into(),
+            sizes,
+        }]);
+    }
+
+    fn launch(&mut self, id: &str, limits: Vec<Limit>) {
+        let launch = launch(id, limits);
+        self.apply(vec![Command::Launch(Box::new(launch))]);
+    }
+
+    fn launch_later(&mut self, id: &str, delay_s: u64, priority: i8, limits: Vec<Limit>) {
+        let later = Launch {
+            delay_s: Some(delay_s),
+            priority: Some(priority),
+            ..launch(id, limits)
+        };
+        self.apply(vec![Command::Launch(Box::new(later))]);
+    }
+
+    /// A time relative to the start of the test.
+    fn second(&self, second: i64) -> Instant {
+        self.begin.plus_us(second * SECOND_US)
+    }
+
+    /// Advances time, with a tick at every deadline.
+    fn advance_to(&mut self, second: i64) {
+        let until = self.second(second);
+        while let Some(next) = self.pool.next_deadline().filter(|next| *next <= until) {
+            self.now = next.max(self.now);
+            self.apply(Vec::new());
+        }
+        self.now = until;
+        self.apply(Vec::new());
+    }
+
+    fn why(&self, id: &str) -> Why<'_> {
+        let why = self.pool.why(id, self.now, &Boundaries::utc);
+        why.expect("a known job")
+    }
+
+    fn dry_run(&self, launch: &Launch) -> Why<'_> {
+        let would = self.pool.would(launch, self.now, &Boundaries::utc);
+        would.expect("a valid launch")
+    }
+
+    fn is_running(&self, id: &str) -> bool {
+        matches!(self.pool.standing(id), Some(Standing::Starting { .. }))
+    }
+}
+
+/// The jobs listed as ahead at a bucket.
+fn ahead<'a>(why: &'a Why<'_>, bucket: &str) -> &'a [&'a str] {
+    let found = why.gates.iter().find_map(|gate| match &gate.what {
+        What::Rate { name, ahead, .. } if name == bucket => Some(&ahead[..]),
+        _ => None,
+    });
+    found.expect("a bucket that the job uses")
+}
+
+#[test]
+fn head_at_another_bucket_makes_prediction_inexact() {
+    let mut cluster = Cluster::new();
+    cluster.launch("x", vec![bucket("p", 3, Mode::Wait)]);
+    cluster.launch("y", vec![bucket("q", 5, Mode::Wait)]);
+    let both = [bucket("p", 3, Mode::Wait), bucket("q", 5, Mode::Wait)];
+    cluster.launch("a", [vec![shared("a", None)], both.to_vec()].concat());
+    cluster.launch("b", vec![shared("b", None), bucket("q", 5, Mode::Wait)]);
+    let why = cluster.why("b");
+    assert_eq!(
+        (why.earliest, why.is_exact),
+        (Some(cluster.second(5)), false)
+    );
+    assert_eq!(ahead(&why, "rate:q"), ["a"]);
+    let first = cluster.why("a");
+    assert_eq!(
+        (first.earliest, first.is_exact),
+        (Some(cluster.second(5)), true)
+    );
+    cluster.advance_to(5);
+    assert!(cluster.is_running("a") && !cluster.is_running("b"));
+}
+
+#[test]
+fn head_at_its_pool_rate_makes_prediction_inexact() {
+    let mut cluster = Cluster::new();
+    let own = |key, per_seconds| vec![shared(key, Some(per_seconds)), queue(9)];
+    let and_bucket = |key, s| [own(key, s), vec![bucket("k", 6, Mode::Skip)]].concat();
+    cluster.launch("a0", own("a", 3));
+    cluster.launch("b0", own("b", 5));
+    cluster.launch("a1", and_bucket("a", 3));
+    cluster.launch("b1", and_bucket("b", 5));
+    let why = cluster.why("b1");
+    assert!(!why.is_exact && why.aborts.is_none(), "{why:?}");
+    assert_eq!(ahead(&why, "rate:k"), ["a1"]);
+    cluster.advance_to(5);
+    let reason = Reason::RateLimited;
+    assert_eq!(
+        cluster.pool.standing("b1"),
+        Some(Standing::Aborted { reason })
+    );
+}
+
+#[test]
+fn possible_head_abort_lowers_earliest_start() {
+    let mut cluster = Cluster::new();
+    let own = |key, per_seconds| vec![shared(key, Some(per_seconds)), queue(9)];
+    cluster.launch("k1", vec![bucket("k1", 8, Mode::Wait)]);
+    cluster.launch("f0", own("f", 3));
+    cluster.launch("g0", own("g", 2));
+    let skips = [bucket("k2", 30, Mode::Skip), bucket("k1", 8, Mode::Wait)];
+    cluster.launch("f1", [own("f", 3), skips.to_vec()].concat());
+    cluster.launch("f2", own("f", 3));
+    cluster.launch(
+        "g1",
+        [own("g", 2), vec![bucket("k2", 30, Mode::Skip)]].concat(),
+    );
+    let earliest = cluster.why("f2").earliest;
+    cluster.advance_to(3);
+    assert!(cluster.is_running("f2"));
+    assert_eq!(earliest, Some(cluster.second(3)));
+}
+
+#[test]
+fn contended_bucket_gives_no_retry_time() {
+    let mut cluster = Cluster::new();
+    let own = vec![shared("a", Some(3)), queue(9)];
+    cluster.launch("a0", own.clone());
+    cluster.launch("k0", vec![bucket("k", 5, Mode::Wait)]);
+    cluster.launch("a1", [own, vec![bucket("k", 5, Mode::Wait)]].concat());
+    cluster.launch("c", vec![bucket("k", 5, Mode::Skip)]);
+    assert!(matches!(
+        cluster.pool.standing("c"),
+        Some(Standing::Aborted { .. })
+    ));
+    assert_eq!(
+        cluster.pool.admits_at("c", cluster.now, &Boundaries::utc),
+        None
+    );
+}
+
+/// Found by `random_contention` with the seed 16222557382909181215.
+#[test]
+fn retry_time_is_when_a_slot_blocks_before_a_skip_bucket() {
+    let mut cluster = Cluster::new();
+    let one = limit(LimitKind::Job(JobLimit {
+        amount: 1,
+        rate: 0,
+        window: None,
+        cap_key: Some("a".into()),
+        style: None,
+        align: None,
+        burst: None,
+        mode: None,
+        weight: None,
+    }));
+    let limits = vec![one, queue(9), bucket("k", 5, Mode::Skip)];
+    cluster.launch("a0", limits.clone());
+    let expires_at = cluster.second(2);
+    cluster.put_override(
+        "cap:a",
+        Override {
+            count: None,
+            window_s: None,
+            amount: Some(2),
+            expires_at: Some(expires_at),
+            note: "".into(),
+        },
+    );
+    cluster.launch("a1", limits.clone());
+    let reason = Reason::RateLimited;
+    assert_eq!(
+        cluster.pool.standing("a1"),
+        Some(Standing::Aborted { reason })
+    );
+    // The bucket opens at second 5, but the slot blocks first from second 2.
+    let admits = cluster.pool.admits_at("a1", cluster.now, &Boundaries::utc);
+    assert_eq!(admits, Some(expires_at));
+    cluster.advance_to(2);
+    cluster.launch("a2", limits);
+    assert_eq!(cluster.pool.standing("a2"), Some(Standing::Queued));
+}
+
+#[test]
+fn delayed_job_without_queue_room_is_predicted_to_abort() {
+    let own = vec![shared("p", Some(10))];
+    let with_queue = |amount| [own.clone(), vec![queue(amount)]].concat();
+    let waits = Standing::Queued;
+    let aborted = |reason| Standing::Aborted { reason };
+    for (delay_s, priority, limits, expected) in [
+        (4, 0, own.clone(), aborted(Reason::RateLimited)),
+        (4, 0, with_queue(1), aborted(Reason::QueueFull)),
+        (4, 9, with_queue(1), aborted(Reason::QueueFull)),
+        (4, 0, with_queue(2), waits),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.launch("p0", own.clone());
+        cluster.launch("p1", with_queue(1));
+        cluster.launch_later("later", delay_s, priority, limits);
+        let why = cluster.why("later");
+        let at = cluster.second(4);
+        let predicted = match &expected {
+            Standing::Aborted { reason } => (None, Some((at, *reason))),
+            _ => (Some(cluster.second(10)), None),
+        };
+        assert_eq!((why.earliest, why.aborts), predicted, "{expected:?}");
+        cluster.advance_to(4);
+        assert_eq!(cluster.pool.standing("later"), Some(expected));
+    }
+    let mut cluster = Cluster::new();
+    cluster.launch("p0", own.clone());
+    cluster.launch("p1", with_queue(1));
+    cluster.launch_later("after", 11, 0, own);
+    // By then the head has started, and it is unknown whether another job waits.
+    assert_eq!(cluster.why("after").aborts, None);
+}
+
+#[test]
+fn dry_run_matches_why_for_unresolved_limits() {
+    let mut cluster = Cluster::new();
+    let event = Event {
+        id: "e".into(),
+        enabled: true,
+        limits: vec![shared("p", Some(10))],
+        resolve: ResolveLimits::FirstStart,
+        ..Event::default()
+    };
+    cluster.put_event(event);
+    let later = Launch {
+        event: Some("e".into()),
+        delay_s: Some(5),
+        ..launch("later", Vec::new())
+    };
+    let dry = cluster.dry_run(&later);
+    let dry = (dry.pool, dry.earliest, dry.is_exact, dry.gates.len());
+    cluster.apply(vec![Command::Launch(Box::new(later))]);
+    let why = cluster.why("later");
+    assert_eq!(dry, (why.pool, why.earliest, why.is_exact, why.gates.len()));
+    assert_eq!(dry.1, Some(cluster.second(5)));
+    assert!(!dry.2);
+}
+
+#[test]
+fn dry_run_is_consistent_before_a_pending_tick() {
+    let mut cluster = Cluster::new();
+    let own = vec![shared("p", Some(3)), queue(1)];
+    cluster.launch("p0", own.clone());
+    cluster.launch("p1", own);
+    let no_queue = launch("n", vec![shared("p", Some(3))]);
+    let before = cluster.dry_run(&no_queue).standing;
+    cluster.now = cluster.second(3);
+    // The rate is open but the head has not started yet, so the result is unchanged.
+    assert_eq!(cluster.dry_run(&no_queue).standing, before);
+    let mut held = Cluster::new();
+    let sizes = Override {
+        count: Some(0),
+        expires_at: Some(held.second(3)),
+        ..Override::default()
+    };
+    held.put_override("rate:k", sizes);
+    let k = launch("n", vec![bucket("k", 5, Mode::Skip)]);
+    held.now = held.second(3);
+    assert!(matches!(
+        held.dry_run(&k).standing,
+        Standing::Starting { .. }
+    ));
+}
+
+#[test]
+fn competing_delayed_job_makes_prediction_inexact() {
+    let mut cluster = Cluster::new();
+    let own = vec![shared("a", Some(10)), queue(9)];
+    cluster.launch("a0", own.clone());
+    cluster.launch("a1", own.clone());
+    let exact = |cluster: &Cluster, id| (cluster.why(id).earliest, cluster.why(id).is_exact);
+    assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), true));
+    // An unrelated job in another pool has no effect.
+    cluster.launch_later("other", 3, 0, vec![shared("b", Some(5))]);
+    assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), true));
+    // Nor does one that will wait behind it.
+    cluster.launch_later("behind", 3, 0, own.clone());
+    assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), true));
+    cluster.launch_later("first", 9, 5, own);
+    assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), false));
+    cluster.advance_to(10);
+    assert!(cluster.is_running("first") && !cluster.is_running("a1"));
+
+    cluster.launch("k0", vec![bucket("k", 10, Mode::Skip)]);
+    let skip = vec![bucket("k", 10, Mode::Skip)];
+    cluster.launch("k1", skip.clone());
+    let admits = |cluster: &Cluster| cluster.pool.admits_at("k1", cluster.now, &Boundaries::utc);
+    assert_eq!(admits(&cluster), Some(cluster.second(20)));
+    // Due exactly when the bucket opens.
+    cluster.launch_later("k2", 10, 0, skip.clone());
+    assert_eq!(admits(&cluster), None);
+    cluster.advance_to(20);
+    assert!(cluster.is_running("k2"));
+    cluster.launch("k3", skip);
+    let reason = Reason::RateLimited;
+    assert_eq!(
+        cluster.pool.standing("k3"),
+        Some(Standing::Aborted { reason })
+    );
+}
+
+#[test]
+fn delayed_job_scan_is_bounded() {
+    let mut cluster = Cluster::new();
+    let own = vec![shared("a", Some(100)), queue(9)];
+    cluster.launch("a0", own.clone());
+    cluster.launch("a1", own);
+    for number in 0..64 {
+        cluster.launch_later(&format!("d{number}"), 9, 0, Vec::new());
+    }
+    assert!(cluster.why("a1").is_exact);
+    cluster.launch_later("d64", 9, 0, Vec::new());
+    assert!(!cluster.why("a1").is_exact, "unscanned jobs may compete");
+}
+
+/// An online server with the given capacity.
+fn server(id: &str, groups: &[&str], max_jobs: Option<u32>) -> Vec<Command> {
+    let definition = ServerDefinition {
+        id: id.into(),
+        groups: groups.iter().map(|group| (*group).into()).collect(),
+        max_jobs,
+        enabled: true,
+    };
+    let holder = Holder {
+        server: id.into(),
+        incarnation: "1".into(),
+    };
+    vec![
+        Command::PutServer {
+            server: definition,
+            if_revision: None,
+        },
+        Command::ServerSeen(holder),
+    ]
+}
+
+fn on_server(id: &str, targets: &[&str], limits: Vec<Limit>) -> Launch {
+    Launch {
+        executor: Some(Executor::Server),
+        targets: Some(targets.iter().map(|target| (*target).into()).collect()),
+        ..launch(id, limits)
+    }
+}
+
+#[test]
+fn only_jobs_with_shared_servers_compete() {
+    let mut cluster = Cluster::new();
+    cluster.apply(server("one", &["left", "all"], Some(9)));
+    cluster.apply(server("two", &["right", "all"], Some(9)));
+    let own = || vec![shared("a", Some(10)), queue(9)];
+    let launches = [
+        on_server("a0", &["left"], own()),
+        on_server("a1", &["left"], own()),
+        on_server("nowhere", &["none"], vec![queue(9)]),
+        on_server("right", &["right"], vec![shared("b", Some(99)), queue(9)]),
+        on_server("right2", &["right"], vec![shared("b", Some(99)), queue(9)]),
+    ];
+    cluster.apply(launches.map(|it| Command::Launch(Box::new(it))).to_vec());
+    assert!(cluster.why("a1").is_exact, "{:?}", cluster.why("a1"));
+    for targets in [&["one"][..], &["none", "all"], &[]] {
+        let name = format!("of {targets:?}");
+        let limits = vec![shared(&name, Some(5)), queue(9)];
+        let ids = [format!("{}0", targets.len()), format!("{}1", targets.len())];
+        let others = ids
+            .clone()
+            .map(|id| on_server(&id, targets, limits.clone()));
+        cluster.apply(others.map(|it| Command::Launch(Box::new(it))).to_vec());
+        assert!(!cluster.why("a1").is_exact, "{targets:?}");
+        let cancel = |job: &String| Command::Cancel {
+            job: job.as_str().into(),
+        };
+        cluster.apply(ids.iter().map(cancel).collect());
+        assert!(cluster.why("a1").is_exact, "{targets:?}");
+    }
+}
+
+#[test]
+fn servers_are_listed_once_with_remaining_capacity() {
+    let mut cluster = Cluster::new();
+    cluster.apply(server("big", &["left", "all"], None));
+    cluster.apply(server("small", &["all"], Some(3)));
+    let targets = ["left", "all", "big", "small"];
+    let limits = vec![shared("a", Some(10)), queue(9)];
+    let launches = ["a0", "a1"].map(|id| on_server(id, &targets, limits.clone()));
+    cluster.apply(launches.map(|it| Command::Launch(Box::new(it))).to_vec());
+    let why = cluster.why("a1");
+    let rooms = why.gates.iter().find_map(|gate| match &gate.what {
+        What::Server { servers, .. } => Some(servers.iter().map(|it| (it.id, it.room)).collect()),
+        _ => None,
+    });
+    let rooms: Vec<_> = rooms.expect("a job that needs a server");
+    assert_eq!(rooms, [("big", None), ("small", Some(3))]);
+}
+
+#[test]
+fn dry_run_names_no_server_for_random_selection() {
+    let mut cluster = Cluster::new();
+    cluster.apply(server("one", &[], Some(3)));
+    cluster.apply(server("two", &[], Some(3)));
+    for (algo, named) in [(Algo::FewestJobs, Some("one")), (Algo::Random, None)] {
+        let event = Event {
+            id: "e".into(),
+            enabled: true,
+            algo,
+            ..Event::default()
+        };
+        cluster.put_event(event);
+        let plain = Launch {
+            event: Some("e".into()),
+            executor: None,
+            ..launch("j", Vec::new())
+        };
+        let attempt = 1;
+        let server = named.map(Into::into);
+        assert_eq!(
+            cluster.dry_run(&plain).standing,
+            Standing::Starting { attempt, server }
+        );
+    }
+}
+
+/// Found by `random_contention` with the seeds 7493512119800753917 (rate) and 1585418828797580484
+/// (slot).
+#[test]
+fn override_expiry_reevaluates_the_head() {
+    let mut one_slot = shared("k", None);
+    if let LimitKind::Job(limit) = &mut one_slot.kind {
+        limit.amount = 1;
+    }
+    let blockers = [
+        ("rate:k", vec![bucket("k", 100, Mode::Wait)]),
+        ("cap:k", vec![one_slot, queue(1)]),
+    ];
+    for (scope, limits) in blockers {
+        let mut cluster = Cluster::new();
+        let event = Event {
+            id: "e".into(),
+            enabled: true,
+            limits,
+            ..Event::default()
+        };
+        cluster.put_event(event);
+        let of_event = |id: &str| Launch {
+            event: Some("e".into()),
+            ..launch(id, Vec::new())
+        };
+        let launches = ["k0", "k1"].map(|id| Command::Launch(Box::new(of_event(id))));
+        cluster.apply(launches.to_vec());
+        let sizes = Override {
+            window_s: Some(50),
+            expires_at: Some(cluster.second(5)),
+            ..Override::default()
+        };
+        cluster.apply(vec![
+            Command::PutOverride {
+                scope: scope.into(),
+                sizes,
+            },
+            Command::DeleteEvent {
+                event: "e".into(),
+                if_revision: None,
+            },
+        ]);
+        let reason = Reason::EventMissing;
+        let aborts = cluster.why("k1").aborts;
+        assert_eq!(aborts, Some((cluster.second(5), reason)), "{scope}");
+        cluster.advance_to(5);
+        let actual = cluster.pool.standing("k1");
+        assert_eq!(actual, Some(Standing::Aborted { reason }), "{scope}");
+    }
+}
+
+/// An expiring override also wakes a head that a contended bucket may abort.
+#[test]
+fn override_expiry_wakes_a_head_that_may_abort() {
+    let of_pool = |amount| {
+        let mut slots = shared("k", None);
+        if let LimitKind::Job(limit) = &mut slots.kind {
+            limit.amount = amount;
+        }
+        vec![slots, queue(1)]
+    };
+    let mut cluster = Cluster::new();
+    let event = Event {
+        id: "e".into(),
+        enabled: true,
+        limits: [of_pool(1), vec![bucket("b", 100, Mode::Skip)]].concat(),
+        ..Event::default()
+    };
+    cluster.put_event(event);
+    cluster.launch("runs", of_pool(1));
+    let head = Launch {
+        event: Some("e".into()),
+        ..launch("head", Vec::new())
+    };
+    cluster.apply(vec![Command::Launch(Box::new(head))]);
+    for id in ["takes", "waits"] {
+        cluster.launch(id, vec![bucket("b", 100, Mode::Wait)]);
+    }
+    cluster.launch_later("later", 10, 0, of_pool(2));
+    let sizes = Override {
+        window_s: Some(50),
+        expires_at: Some(cluster.second(5)),
+        ..Override::default()
+    };
+    cluster.apply(vec![
+        Command::PutOverride {
+            scope: "cap:k".into(),
+            sizes,
+        },
+        Command::DeleteEvent {
+            event: "e".into(),
+            if_revision: None,
+        },
+    ]);
+    assert_eq!(cluster.pool.standing("head"), Some(Standing::Queued));
+    assert_eq!(cluster.why("later").aborts, None);
+    cluster.advance_to(10);
+    assert!(cluster.is_running("later"));
+}
+
+/// Found by `random_scenarios` with the seed 4091809618170031125.
+#[test]
+fn batch_dry_run_places_workflow_nodes() {
+    let mut cluster = Cluster::new();
+    let workflow = Event {
+        id: "w".into(),
+        enabled: true,
+        kind: EventKind::Workflow,
+        nodes: vec![Node {
+            id: "n".into(),
+            ..Node::default()
+        }],
+        ..Event::default()
+    };
+    cluster.apply(server("s", &[], None));
+    cluster.put_event(workflow);
+    let parent = Launch {
+        event: Some("w".into()),
+        ..launch("p", Vec::new())
+    };
+    let node = Launch {
+        parent: Some(Parent {
+            job: "p".into(),
+            node: "n".into(),
+        }),
+        ..on_server("c", &[], Vec::new())
+    };
+    let batch = [&parent, &node];
+    let rehearsal = cluster.pool.rehearse(&batch, cluster.now, &Boundaries::utc);
+    let mut rehearsal = rehearsal.expect("a small batch");
+    rehearsal.launch(&parent);
+    let standing = rehearsal.would(&node).map(|why| why.standing);
+    let (attempt, server) = (1, Some("s".into()));
+    assert_eq!(standing, Ok(Standing::Starting { attempt, server }));
+}
+
+/// Found by `random_mixed_gates` with the seed 13877587466833855502.
+#[test]
+fn start_under_an_override_may_change_window_settings() {
+    let mut cluster = Cluster::new();
+    cluster.launch("first", vec![bucket("k", 8, Mode::Wait)]);
+    let in_time = |key| vec![shared(key, Some(1)), bucket("k", 2, Mode::Wait)];
+    for key in ["a", "b"] {
+        cluster.launch(&format!("{key}0"), vec![shared(key, Some(1))]);
+    }
+    let sizes = Override {
+        count: Some(2),
+        expires_at: Some(cluster.second(1)),
+        ..Override::default()
+    };
+    cluster.put_override("rate:k", sizes);
+    for key in ["a", "b"] {
+        let limits = [in_time(key), vec![queue(9)]].concat();
+        cluster.launch(&format!("{key}1"), limits);
+    }
+    let predicted = cluster.why("b1");
+    assert!(!predicted.is_exact);
+    assert!(
+        predicted.earliest <= Some(cluster.second(1)),
+        "{:?}",
+        predicted.earliest
+    );
+}
+
+/// Found by `random_scenarios` with the seed 10103226768756351031.
+#[test]
+fn batch_dry_run_does_not_advance_time() {
+    let mut cluster = Cluster::new();
+    let retry = limit(LimitKind::Retry(RetryLimit {
+        amount: 1,
+        duration: 0,
+        backoff: None,
+    }));
+    // No server takes the job, so it is retried in the next entry.
+    let event = Event {
+        id: "e".into(),
+        enabled: true,
+        limits: vec![retry],
+        ..Event::default()
+    };
+    cluster.put_event(event);
+    let of_event = |id: &str, limits| Launch {
+        event: Some("e".into()),
+        ..on_server(id, &[], limits)
+    };
+    let first = of_event("first", Vec::new());
+    let second = of_event("second", vec![bucket("k", 1, Mode::Wait), queue(1)]);
+    let batch = [&first, &second];
+    let rehearsal = cluster.pool.rehearse(&batch, cluster.now, &Boundaries::utc);
+    let mut rehearsal = rehearsal.expect("a small batch");
+    rehearsal.launch(&first);
+    let predicted = rehearsal.would(&second).map(|why| why.standing);
+    let launches = batch.map(|launch| Command::Launch(Box::new(launch.clone())));
+    cluster.apply(launches.to_vec());
+    assert_eq!(predicted, Ok(Standing::Queued));
+    assert_eq!(cluster.pool.standing("second"), Some(Standing::Queued));
+}
+
+/// Found by `random_mixed_gates` with the seed 7493512119800753917.
+#[test]
+fn competition_for_the_head_makes_abort_reason_unknown() {
+    let reason = |taken: bool| {
+        let mut cluster = Cluster::new();
+        let own = shared("a", None);
+        let waits = vec![own.clone(), queue(9), bucket("k", 10, Mode::Wait)];
+        let head = on_server("head", &[], waits);
+        cluster.apply(vec![Command::Launch(Box::new(head))]);
+        cluster.launch_later("behind", 5, 0, vec![own]);
+        if taken {
+            cluster.launch_later("taker", 3, 0, vec![bucket("k", 10, Mode::Wait)]);
+        }
+        let predicted = cluster.why("behind").aborts;
+        cluster.advance_to(5);
+        (
+            predicted.map(|(_, reason)| reason),
+            cluster.pool.standing("behind"),
+        )
+    };
+    let aborted = |reason| Some(Standing::Aborted { reason });
+    let no_server = Reason::NoServer;
+    assert_eq!(reason(false), (Some(no_server), aborted(no_server)));
+    assert_eq!(reason(true), (None, aborted(Reason::RateLimited)));
+}

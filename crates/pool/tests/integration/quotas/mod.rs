@@ -1,0 +1,7 @@
+//! Examples of the rules for costs, backoffs and tenants (S62–S73). The model covers their
+//! combinations.
+
+mod backoffs;
+mod costs;
+pub(crate) mod harness;
+mod tenants;

@@ -1,0 +1,67 @@
+//! Rate check reporting is opt-in and bounded (S44).
+
+use fermata_pool::Pool;
+use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::limits::{Limit, LimitKind, RateLimit};
+use fermata_pool::outcome::{Applied, RATE_CHECKS_PER_ENTRY_MAX, RateOutcome};
+use fermata_pool::time::{Instant, Stamp};
+
+/// Rate limits per job.
+const RATES: usize = 16;
+
+fn launch(number: usize) -> Command {
+    let limits = (0..RATES).map(|key| Limit {
+        enabled: true,
+        kind: LimitKind::Rate(RateLimit {
+            key: format!("k{key}").into(),
+            count: 1_000,
+            per_seconds: 60,
+            style: None,
+            burst: None,
+            mode: None,
+        }),
+    });
+    Command::Launch(Box::new(Launch {
+        id: format!("j{number}").into(),
+        executor: Some(Executor::Caller),
+        limits: limits.collect(),
+        ..Launch::default()
+    }))
+}
+
+/// Applies the launches to a new pool in one entry.
+fn apply(launches: usize, recorded: bool) -> (Pool, Applied) {
+    let mut pool = Pool::new();
+    pool.record_rate_checks(recorded);
+    let mut commands = vec![Command::Takeover];
+    commands.extend((0..launches).map(launch));
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_000)),
+        commands,
+    };
+    let applied = pool.apply(1, &entry);
+    (pool, applied)
+}
+
+#[test]
+fn recording_is_opt_in_and_leaves_state_unchanged() {
+    let (recording, reported) = apply(2, true);
+    let (plain, unreported) = apply(2, false);
+    assert_eq!(reported.checks.len(), 2 * RATES);
+    assert!(unreported.checks.is_empty());
+    assert_eq!(recording.digest(), plain.digest());
+    assert_eq!(reported.outcomes, unreported.outcomes);
+    let first = reported.checks.first().expect("a record");
+    assert_eq!(&*first.key, "rate:k0");
+    assert_eq!((first.count, first.window_s), (1_000, 60));
+    assert_eq!(first.outcome, RateOutcome::Acquired);
+}
+
+#[test]
+fn checks_per_entry_are_bounded() {
+    let launches = 1 + RATE_CHECKS_PER_ENTRY_MAX / RATES;
+    let (pool, reported) = apply(launches, true);
+    assert_eq!(reported.checks.len(), RATE_CHECKS_PER_ENTRY_MAX);
+    assert_eq!(pool.stats().acquired, (launches * RATES) as u64);
+}
