@@ -76,7 +76,7 @@ pub struct Store {
 /// Exclusive lock on the data directory, held until both the log and the snapshots are closed.
 #[derive(Debug)]
 pub(super) struct DirectoryLock {
-    _file: File,
+    file: File,
 }
 
 impl DirectoryLock {
@@ -89,7 +89,14 @@ impl DirectoryLock {
             .open(&path)
             .map_err(ReplicaError::io("opening", &path))?;
         lock(&file, folder)?;
-        Ok(DirectoryLock { _file: file })
+        Ok(DirectoryLock { file })
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // Closing is not enough while a child process between fork and exec shares the descriptor.
+        let _ = self.file.unlock();
     }
 }
 

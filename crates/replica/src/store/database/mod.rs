@@ -439,7 +439,7 @@ pub(super) fn await_closed(folder: &Path) -> Result<(), ReplicaError> {
     let begun = Instant::now();
     loop {
         match file.try_lock() {
-            Ok(()) => return Ok(()),
+            Ok(()) => return file.unlock().map_err(ReplicaError::io("unlocking", &path)),
             Err(TryLockError::WouldBlock) if begun.elapsed() < CLOSING_MAX => {
                 std::thread::sleep(CLOSING_POLL);
             }
