@@ -65,7 +65,7 @@ async fn rejection(node: &Identity, ca: &Authority, issued: Option<&Issued>) -> 
 }
 
 #[tokio::test]
-async fn only_a_valid_node_certificate_makes_a_peer() {
+async fn peer_needs_valid_node_certificate() {
     let ca = Authority::generate().unwrap();
     let node = load(directory(&ca, &issue(&ca, 1)).path()).unwrap();
     assert_eq!(rejection(&node, &ca, Some(&issue(&ca, 1))).await, None);

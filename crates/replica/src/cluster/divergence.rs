@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_judges_itself_by_a_majority() {
+    fn digest_is_compared_with_majority() {
         let (a, b, c) = (Some(1), Some(2), Some(3));
         let none = None;
         for (own, voters, expected) in [

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_are_alike_are_not_warned_of() {
+    fn matching_nodes_cause_no_warning() {
         let alike = || Some(report("UTC", "system 2025b", CLOCK_SKEW_MS_MAX));
         assert_eq!(kinds(&status(Some(2), vec![alike(), alike(), None])), []);
     }
@@ -222,17 +222,20 @@ mod tests {
             ]
         };
         use WarningKind::{TimeZoneDiffers, TzdbDiffers};
-        let led = status(Some(2), reports());
-        assert_eq!(kinds(&led), [(TimeZoneDiffers, 1), (TzdbDiffers, 3)]);
-        let unled = status(None, reports());
+        let with_leader = status(Some(2), reports());
+        assert_eq!(
+            kinds(&with_leader),
+            [(TimeZoneDiffers, 1), (TzdbDiffers, 3)]
+        );
+        let without_leader = status(None, reports());
         let expected = [(TimeZoneDiffers, 2), (TimeZoneDiffers, 3), (TzdbDiffers, 3)];
-        assert_eq!(kinds(&unled), expected);
-        let detail = &led.warnings()[0].detail;
+        assert_eq!(kinds(&without_leader), expected);
+        let detail = &with_leader.warnings()[0].detail;
         assert!(detail.contains("UTC") && detail.contains("Asia/Kolkata"));
     }
 
     #[test]
-    fn who_holds_the_format_back_is_named() {
+    fn node_with_older_format_is_named() {
         let of = |format_max| {
             let plain = report("UTC", "system 2025b", 0);
             Some(Report {
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_are_compared_with_this_members() {
+    fn clocks_are_compared_with_local_clock() {
         let ahead = |ms| Some(report("UTC", "system 2025b", ms));
         let beyond = CLOCK_SKEW_MS_MAX + 1;
         let status = status(Some(1), vec![ahead(0), ahead(beyond), ahead(-beyond)]);
@@ -254,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaders_clock_is_compared_with_what_was_stamped() {
+    fn leader_clock_is_compared_with_last_timestamp() {
         let ahead = |ms| Some(report("UTC", "system 2025b", ms));
         let mut status = status(Some(2), vec![ahead(0), ahead(-500)]);
         let kind = WarningKind::ClockSkew;

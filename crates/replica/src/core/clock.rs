@@ -257,7 +257,7 @@ mod tests {
     fn check_from(name: &str, voters: usize, clock: &mut Clock, samples: &[Sample]) {
         for (at, sample) in samples.iter().enumerate() {
             let others_us: Vec<i64> = sample.others_s.iter().map(|s| s * SECOND).collect();
-            let shows = clock.read(&Readings {
+            let actual_us = clock.read(&Readings {
                 wall_us: sample.wall_s * SECOND,
                 monotonic_us: sample.monotonic_s * SECOND,
                 last_stamp_us: sample.last_stamp_s * SECOND,
@@ -265,12 +265,12 @@ mod tests {
                 others_us: &others_us,
                 voters,
             });
-            assert_eq!(shows, sample.expected_us, "{name}: sample {at}");
+            assert_eq!(actual_us, sample.expected_us, "{name}: sample {at}");
         }
     }
 
     #[test]
-    fn follows_a_wall_clock_that_runs_and_small_steps() {
+    fn follows_wall_clock_and_small_steps() {
         let samples = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(1_010, 10, 1_010 * SECOND),
@@ -286,7 +286,7 @@ mod tests {
             sample(4_601, 1, 1_001 * SECOND),
             sample(4_700, 100, 1_100 * SECOND),
         ];
-        check("nobody was asked", 3, &samples);
+        check("no peer readings", 3, &samples);
         samples[1].others_s = &[1_001];
         samples[2].others_s = &[1_100, 1_100];
         check("the others show the old time", 3, &samples);
@@ -298,14 +298,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_alone_follows_a_step_that_has_stood_for_a_minute() {
+    fn single_node_follows_step_after_a_minute() {
         let samples = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(4_601, 1, 1_001 * SECOND),
             sample(4_660, 60, 1_060 * SECOND),
             sample(4_661, 61, 4_661 * SECOND),
         ];
-        check("it stood", 1, &samples);
+        check("the step persists", 1, &samples);
         let moved = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(4_601, 1, 1_001 * SECOND),
@@ -313,18 +313,18 @@ mod tests {
             sample(9_661, 61, 1_061 * SECOND),
             sample(9_720, 120, 9_720 * SECOND),
         ];
-        check("it moved on", 1, &moved);
+        check("a second step", 1, &moved);
         let back = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(4_601, 1, 1_001 * SECOND),
             sample(1_030, 30, 1_030 * SECOND),
             sample(4_661, 61, 1_061 * SECOND),
         ];
-        check("it went back in between", 1, &back);
+        check("the step is undone in between", 1, &back);
     }
 
     #[test]
-    fn waits_at_half_speed_for_a_wall_clock_that_is_behind() {
+    fn runs_at_half_speed_after_backward_step() {
         let samples = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(901, 1, 1_000 * SECOND + SECOND / 2),
@@ -332,11 +332,11 @@ mod tests {
             sample(1_100, 200, 1_100 * SECOND),
             sample(1_101, 201, 1_101 * SECOND),
         ];
-        check("a step back of 100 s is made good after 200 s", 3, &samples);
+        check("a 100 s backward step is absorbed in 200 s", 3, &samples);
     }
 
     #[test]
-    fn goes_by_the_others_where_its_own_wall_clock_is_alone() {
+    fn follows_peers_after_local_step() {
         let mut samples = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(400, 1, 1_001 * SECOND),
@@ -347,14 +347,14 @@ mod tests {
         samples[2].others_s = &[1_011];
         samples[3].others_s = &[1_021, 1_021];
         check(
-            "it stepped back, and one other is away for a while",
+            "a backward step, with one peer briefly unreachable",
             3,
             &samples,
         );
     }
 
     #[test]
-    fn stays_with_its_own_wall_clock_as_long_as_that_runs_on() {
+    fn ignores_peer_steps_while_local_clock_is_steady() {
         let mut samples = [
             sample(1_000, 0, 1_000 * SECOND),
             sample(1_010, 10, 1_010 * SECOND),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn never_shows_less_than_the_last_stamp() {
+    fn never_precedes_last_timestamp() {
         let mut samples = [
             sample(1_000, 0, 2_000 * SECOND),
             sample(1_010, 10, 2_005 * SECOND),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_goes_on_from_the_last_stamp_until_a_majority_agrees() {
+    fn new_leader_continues_from_last_timestamp_until_majority_agrees() {
         let readings = Readings {
             wall_us: 9_000 * SECOND,
             monotonic_us: 100 * SECOND,
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn no_clock_overflows_it() {
+    fn extreme_readings_do_not_overflow() {
         let mut clock = Clock::default();
         for wall_us in [i64::MIN, i64::MAX, 0, i64::MIN, i64::MAX] {
             let last = clock.read(&Readings {

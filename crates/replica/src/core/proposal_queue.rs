@@ -215,17 +215,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn gathers_in_order_up_to_an_entrys_bounds() {
+    async fn batches_in_order_up_to_entry_limits() {
         let (queue, mut batcher) = Queue::new();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for count in [600, 400, 1] {
-            answers.extend(
+            responses.extend(
                 queue
                     .enqueue(vec![cancel(1); count])
                     .expect("there is room"),
             );
         }
-        batcher.ready().await.expect("something was left");
+        batcher.ready().await.expect("commands are queued");
         let first = batcher.next_batch();
         let counts =
             |batch: &[Pending]| -> Vec<usize> { batch.iter().map(Pending::count).collect() };
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_what_does_not_fit_into_one_entry() {
+    fn splits_batch_larger_than_an_entry() {
         let lengths = |commands| -> Vec<usize> {
             let parts = split(commands).expect("each fits");
             parts.iter().map(|(part, _)| part.len()).collect()
@@ -249,24 +249,24 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_no_entry_can_hold() {
+    fn rejects_command_larger_than_an_entry() {
         let (queue, mut batcher) = Queue::new();
         let refused = queue.enqueue(vec![cancel(1), cancel(2 << 20)]);
         assert!(matches!(refused, Err(ProposeError::TooLarge { .. })));
-        assert!(batcher.next_batch().is_empty(), "nothing of it was left");
+        assert!(batcher.next_batch().is_empty(), "nothing is queued");
     }
 
     #[test]
     fn is_bounded_in_commands_and_in_bytes() {
         let (queue, mut batcher) = Queue::new();
         let full = queue.enqueue(vec![cancel(1); QUEUED_COMMANDS_MAX as usize]);
-        full.expect("exactly as many as may wait");
+        full.expect("exactly the limit fits");
         let beyond = queue.enqueue(vec![cancel(1)]);
         assert_eq!(beyond.map(|_| ()), Err(ProposeError::Overloaded));
         assert_eq!(batcher.next_batch().len(), 1);
         queue.enqueue(vec![cancel(1)]).expect("there is room again");
 
-        let (queue, _gatherer) = Queue::new();
+        let (queue, _batcher) = Queue::new();
         let command = cancel(1 << 20);
         let fit = QUEUED_BYTES_MAX / command_bytes(&command);
         for _ in 0..fit {

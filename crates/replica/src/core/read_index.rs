@@ -64,33 +64,36 @@ mod tests {
     const ROUND: Duration = Duration::from_millis(7);
 
     /// Advances tokio's paused clock; no real time passes.
-    async fn passes(time: Duration) {
+    async fn advance(time: Duration) {
         sleep_until(Instant::now() + time).await;
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_round_under_way_counts_for_nobody_who_comes() {
+    async fn reads_wait_for_the_next_round() {
         let all = async {
             let (read_index, rounds) = ReadIndexQueue::new();
-            let begun = Rc::new(RefCell::new(0));
-            let counted = Rc::clone(&begun);
+            let round_count = Rc::new(RefCell::new(0));
+            let counted = Rc::clone(&round_count);
             tokio::task::spawn_local(rounds.run(async move || {
                 *counted.borrow_mut() += 1;
-                passes(ROUND).await;
+                advance(ROUND).await;
                 Ok(())
             }));
-            let asked = async |after: Duration| {
-                passes(after).await;
-                let came = Instant::now();
+            let read_after = async |after: Duration| {
+                advance(after).await;
+                let arrived_at = Instant::now();
                 assert_eq!(read_index.confirm().await, Ok(()));
-                came.elapsed()
+                arrived_at.elapsed()
             };
             let later = Duration::from_millis(2);
-            let (first, second, third) =
-                tokio::join!(asked(Duration::ZERO), asked(later), asked(later));
+            let (first, second, third) = tokio::join!(
+                read_after(Duration::ZERO),
+                read_after(later),
+                read_after(later)
+            );
             assert_eq!(first, ROUND);
             assert_eq!((second, third), (ROUND * 2 - later, ROUND * 2 - later));
-            assert_eq!(*begun.borrow(), 2, "they shared the second");
+            assert_eq!(*round_count.borrow(), 2, "the later reads share a round");
         };
         LocalSet::new().run_until(all).await;
     }

@@ -75,9 +75,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_is_as_old_as_the_last_moment_of_which_it_has_all() {
+    fn state_is_current_as_of_last_applied_commit_index() {
         let staleness = Staleness::default();
-        assert_eq!(staleness.at_us(9), None, "nobody was heard");
+        assert_eq!(staleness.at_us(9), None, "no leader contact yet");
         staleness.record_append(10, 5, 5);
         assert_eq!(staleness.at_us(5), Some(10));
         // Entries 6 to 8 arrive and are applied one by one.

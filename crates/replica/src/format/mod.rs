@@ -3,9 +3,9 @@
 //! All values go through bincode 1.3.3 with one configuration, [`options`]: fixed-width
 //! little-endian integers, a size limit and no trailing bytes. Only our own types are encoded, never
 //! openraft's. bincode is positional, so released types are frozen and enums grow only at the end;
-//! `docs/formats.md` has the procedure, and `tests/store/fixtures` has the frozen bytes.
+//! `docs/formats.md` has the procedure, and `tests/fixtures` has the frozen bytes.
 //!
-//! | Record | Location | Version marker | Format 1 | Format 2 | Integrity check |
+//! | Record | Location | Version marker | Format 1 | Later formats | Integrity check |
 //! |---|---|---|---|---|---|
 //! | Log id, vote | Write-ahead log | Tag byte | 1 | 1 | Log checksum |
 //! | Payload: blank, entry, membership | Write-ahead log, peers | First two bytes | 1 | 1 | Log or frame checksum |
@@ -14,7 +14,7 @@
 //! | Snapshot manifest | sled | [`record`] | 1 | 2 | [`record`] |
 //! | Partial snapshot outline | sled | [`record`] | 1 | 1 | [`record`] |
 //! | Stale directory marker | sled | [`record`] | 1 | 1 | [`record`] |
-//! | Snapshot row | Chunk stream | Format in the header row | 1 | 2 | Stream checksum, state digest |
+//! | Snapshot row | Chunk stream | Format in the header row | 1 | The format | Stream checksum, state digest |
 //! | Backup | File | Byte after the magic | 1 | 1 | Header and stream checksums, state digest |
 //! | Peer frame | Network | First byte | 1 | 1 | Frame checksum |
 

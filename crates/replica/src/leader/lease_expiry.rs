@@ -290,14 +290,14 @@ mod tests {
             let mut ranges = ranges.iter();
             ranges.any(|[from_s, until_s]| (*from_s..*until_s).contains(&at_s))
         };
-        let looks = (0..200).filter(|at_s| !is_in(stopped, *at_s));
+        let checks = (0..200).filter(|at_s| !is_in(stopped, *at_s));
         let suspended =
-            looks.filter(|at_s| !grace.may_expire(at_s * 1_000_000, !is_in(unavailable, *at_s)));
+            checks.filter(|at_s| !grace.may_expire(at_s * 1_000_000, !is_in(unavailable, *at_s)));
         suspended.last()
     }
 
     #[test]
-    fn who_was_not_listened_to_has_time_to_speak_again() {
+    fn outage_suspends_expiry_for_grace_period() {
         assert_eq!(last_suspended_s(&[], &[]), None);
         assert_eq!(last_suspended_s(&[[1, 40]], &[]), Some(54));
         assert_eq!(

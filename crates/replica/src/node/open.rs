@@ -19,7 +19,7 @@ use crate::platform::time::Clocks;
 use crate::rpc::listener;
 use crate::store::data_dir::Owner;
 use crate::store::state_machine::StateMachine;
-use crate::store::{Disk, DiskMonitor};
+use crate::store::{Disk, DiskMonitor, Folder};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use std::io;
@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 /// Maximum queued leadership transfers.
 const TRANSFER_REQUESTS_MAX: usize = 4;
@@ -48,6 +49,20 @@ pub(crate) struct Opened {
 /// Waits until all log writes are durable.
 pub(crate) type Flush =
     Box<dyn Fn() -> Pin<Box<dyn Future<Output = io::Result<()>> + Send>> + Send + Sync>;
+
+/// Opens a node on its data directory.
+///
+/// An `async fn` is compiled in each crate that awaits it, and this would include all of openraft.
+#[inline(never)]
+pub(crate) fn spawn_open(
+    runtime: &runtime::Handle,
+    config: Config,
+    options: Options,
+    environment: Environment,
+) -> JoinHandle<Result<Opened, ReplicaError>> {
+    let folder = Folder(config.data.clone());
+    runtime.spawn(open(config, options, environment, folder))
+}
 
 /// Opens a node and spawns its tasks on the current runtime.
 pub(crate) async fn open<D: Disk>(

@@ -10,7 +10,7 @@
 //! the last clone is dropped.
 
 use super::backup::BACKUPS_MAX;
-use super::open::{Flush, Opened, open};
+use super::open::{Flush, Opened, open, spawn_open};
 use super::threads::Threads;
 use crate::cluster::upgrade::{self, FormatBlocker};
 use crate::cluster::{membership, peer_status, progress};
@@ -25,7 +25,7 @@ use crate::model::timers::Timers;
 use crate::peer::forward::ForwardedHandler;
 use crate::platform::environment::{Environment, Transport};
 use crate::store::state_machine::CopyEvent;
-use crate::store::{Disk, DiskMonitor, Folder};
+use crate::store::{Disk, DiskMonitor};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_FIRST;
@@ -95,8 +95,7 @@ impl Replica {
         let mut environment = Environment::machine();
         environment.transport = transport;
         let (threads, runtime) = Threads::start()?;
-        let folder = Folder(config.data.clone());
-        let opening = runtime.spawn(open(config, options, environment, folder));
+        let opening = spawn_open(&runtime, config, options, environment);
         let opened = opening.await.map_err(|_| ReplicaError::Stopped)??;
         Ok(Replica::of(opened, runtime, Some(threads)))
     }

@@ -88,29 +88,32 @@ mod tests {
 
     /// Tries every order of the two nodes sending (a, b) and receiving (A, B) pre-votes.
     #[test]
-    fn of_two_that_campaign_exactly_one_goes_on() {
+    fn exactly_one_of_two_candidates_proceeds() {
         for (one_last, two_last) in [(EARLIER, EARLIER), (EARLIER, LATER), (LATER, EARLIER)] {
             let orders = ["abAB", "abBA", "baAB", "baBA", "aAb", "bBa"];
             for order in orders {
                 let (one, two) = pair();
                 let now = Instant::now();
-                let (mut asked, mut has) = ([true; 2], [false; 2]);
+                let (mut asked, mut granted) = ([true; 2], [false; 2]);
                 for step in order.chars() {
                     match step {
                         'a' => asked[0] = one.may_campaign(one_last, now),
                         'b' => asked[1] = two.may_campaign(two_last, now),
-                        'A' => has[0] = two.may_grant(1, one_last, now),
-                        _ => has[1] = one.may_grant(2, two_last, now),
+                        'A' => granted[0] = two.may_grant(1, one_last, now),
+                        _ => granted[1] = one.may_grant(2, two_last, now),
                     }
                 }
-                let goes_on = [asked[0] && has[0], asked[1] && has[1]];
-                assert_ne!(goes_on[0], goes_on[1], "{order} {one_last:?} {two_last:?}");
+                let proceeds = [asked[0] && granted[0], asked[1] && granted[1]];
+                assert_ne!(
+                    proceeds[0], proceeds[1],
+                    "{order} {one_last:?} {two_last:?}"
+                );
             }
         }
     }
 
     #[test]
-    fn what_was_asked_or_promised_is_soon_over() {
+    fn campaigns_and_grants_expire() {
         let (one, two) = pair();
         let asked = Instant::now();
         assert!(two.may_campaign(EARLIER, asked));
@@ -122,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_campaign_supports_all_that_ask() {
+    fn non_candidate_grants_every_pre_vote() {
         let (one, _) = pair();
         let now = Instant::now();
         assert!(one.may_grant(2, EARLIER, now));

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_is_read_as_it_was_written_and_no_further() {
+    fn request_round_trips_without_reading_further() {
         let mut request = ExecRequest::default();
         let value = "{\"a\": \"b=c\\né\"}";
         request

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_looked_for_as_the_system_does() {
+    fn lookup_follows_path_rules() {
         let kind = |program: &str, path: &str| {
             let found = found(program.as_ref(), path.as_ref());
             found.err().map(|error| error.kind())

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_read_whatever_its_name_is() {
+    fn parses_stat_with_any_process_name() {
         let pid = |number| Pid::from_raw(number).expect("a number");
         let read =
             Process::from_stat("17 (a) b (c) S 4 15 9 0 -1 0 1 2 3 4 5 6 7 8 20 0 1 0 777 5");

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notices_are_read_as_they_were_written() {
+    fn messages_round_trip() {
         let targets = [2, 77, i32::MAX].map(checked_pid);
         for target in targets.into_iter().chain([None]) {
             for lifetime in [
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_has_everybody_killed() {
+    fn init_and_negative_pids_are_rejected() {
         let mut message = [0; Message::BYTES];
         for number in [1, -1, -2, i32::MIN] {
             message[..size_of::<i32>()].copy_from_slice(&i32::to_le_bytes(number));

@@ -40,7 +40,7 @@ fn leases() -> Leases {
     leases
 }
 
-fn take(leases: &mut Leases, server: &Server, at_s: i64, now_s: i64) {
+fn load(leases: &mut Leases, server: &Server, at_s: i64, now_s: i64) {
     let at = Instant::from_us(at_s * SECOND);
     leases.load_server(server, at, now_s * SECOND);
 }
@@ -54,7 +54,7 @@ fn next_s(leases: &Leases) -> Option<i64> {
 }
 
 #[test]
-fn the_first_renewal_is_committed_and_the_next_are_noted() {
+fn first_renewal_is_committed_and_later_ones_stay_in_memory() {
     let mut leases = leases();
     let a = holder("a");
     assert_eq!(leases.renew_server(&a, 0, false), Renewal::Commit);
@@ -69,11 +69,11 @@ fn the_first_renewal_is_committed_and_the_next_are_noted() {
         Renewal::InMemory,
         "one that arrived earlier and was confirmed later"
     );
-    assert_eq!(next_s(&leases), Some(40), "never takes anything back");
+    assert_eq!(next_s(&leases), Some(40), "a deadline never moves back");
     assert_eq!(
         leases.renew_server(&a, 11 * SECOND, false),
         Renewal::Commit,
-        "the pool has another opinion"
+        "the state does not list the server as online"
     );
     assert_eq!(
         leases.renew_server(&holder("b"), 12 * SECOND, false),
@@ -90,7 +90,7 @@ fn silence_makes_a_server_offline_and_then_lost() {
     assert_eq!(due(&mut leases, 29), []);
     let offline = Due::Offline(a.clone());
     assert_eq!(due(&mut leases, 30), from_ref(&offline));
-    assert_eq!(due(&mut leases, 31), [], "given out once");
+    assert_eq!(due(&mut leases, 31), [], "an expiry is returned once");
     leases.ended(&offline, ExpiryResult::Failed);
     assert_eq!(
         due(&mut leases, 31),
@@ -107,21 +107,21 @@ fn silence_makes_a_server_offline_and_then_lost() {
 }
 
 #[test]
-fn what_the_pool_refuses_to_end_is_forgotten() {
+fn rejected_expiry_drops_lease() {
     let mut leases = leases();
     leases.server_renewal_committed(&holder("a"), 0);
-    for given in due(&mut leases, 30) {
-        leases.ended(&given, ExpiryResult::Refused);
+    for expiry in due(&mut leases, 30) {
+        leases.ended(&expiry, ExpiryResult::Refused);
     }
     leases.put_caller("j", 30, 0, true);
-    for given in due(&mut leases, 30) {
-        leases.ended(&given, ExpiryResult::Refused);
+    for expiry in due(&mut leases, 30) {
+        leases.ended(&expiry, ExpiryResult::Refused);
     }
     assert_eq!(next_s(&leases), None);
 }
 
 #[test]
-fn a_renewal_behind_an_end_that_is_on_its_way_is_committed() {
+fn renewal_during_pending_expiry_is_committed() {
     let mut leases = leases();
     let a = holder("a");
     leases.server_renewal_committed(&a, 0);
@@ -142,9 +142,9 @@ fn a_renewal_behind_an_end_that_is_on_its_way_is_committed() {
 }
 
 #[test]
-fn a_renewal_that_is_being_committed_is_not_overtaken_by_an_older_end() {
+fn pending_renewal_prevents_expiry() {
     let mut leases = leases();
-    take(&mut leases, &server(false, 1, 0), 100, 100);
+    load(&mut leases, &server(false, 1, 0), 100, 100);
     assert_eq!(next_s(&leases), Some(150));
     assert_eq!(
         leases.renew_server(&holder("a"), 149 * SECOND, false),
@@ -156,27 +156,27 @@ fn a_renewal_that_is_being_committed_is_not_overtaken_by_an_older_end() {
 }
 
 #[test]
-fn a_new_leader_counts_on_from_where_the_pool_says() {
-    let taken = |server: &Server| {
+fn new_leader_resumes_leases_from_state() {
+    let loaded = |server: &Server| {
         let mut leases = leases();
-        take(&mut leases, server, 1_000, 7);
+        load(&mut leases, server, 1_000, 7);
         leases
     };
-    let mut renewed = taken(&server(true, 1, 1_000));
-    assert_eq!(next_s(&renewed), Some(37), "a full lease anew");
+    let mut renewed = loaded(&server(true, 1, 1_000));
+    assert_eq!(next_s(&renewed), Some(37), "a full new lease");
     assert_eq!(
         renewed.renew_server(&holder("a"), 8 * SECOND, true),
         Renewal::Commit,
-        "not heard under this claim yet"
+        "the first renewal in this term"
     );
-    assert_eq!(next_s(&taken(&server(true, 1, 980))), Some(17));
-    assert_eq!(next_s(&taken(&server(false, 1, 980))), Some(137));
+    assert_eq!(next_s(&loaded(&server(true, 1, 980))), Some(17));
+    assert_eq!(next_s(&loaded(&server(false, 1, 980))), Some(137));
     assert_eq!(
-        next_s(&taken(&server(false, 0, 980))),
+        next_s(&loaded(&server(false, 0, 980))),
         None,
         "offline with nothing to lose"
     );
-    let mut overdue = taken(&server(true, 1, 0));
+    let mut overdue = loaded(&server(true, 1, 0));
     let offline = Due::Offline(holder("a"));
     assert_eq!(due(&mut overdue, 7), from_ref(&offline));
     overdue.ended(&offline, ExpiryResult::Committed);
@@ -202,7 +202,7 @@ fn a_callers_lease_has_its_own_length() {
 
 /// S41. An expiry with an unknown outcome could still commit after an in-memory renewal.
 #[test]
-fn behind_an_end_that_may_come_yet_a_renewal_is_committed() {
+fn renewal_after_failed_expiry_is_committed() {
     let mut leases = leases();
     leases.put_caller("j", 10, 0, true);
     let expired = Due::Expired("j".into());
@@ -213,7 +213,7 @@ fn behind_an_end_that_may_come_yet_a_renewal_is_committed() {
 
 /// S46. Cancelling a dead caller's job must not hold its slot for another lease.
 #[test]
-fn what_others_do_to_a_job_renews_no_lease() {
+fn job_changes_do_not_renew_lease() {
     let mut leases = leases();
     leases.ensure_caller("j", 10, 0, true);
     leases.ensure_caller("j", 10, 5 * SECOND, true);
@@ -222,11 +222,11 @@ fn what_others_do_to_a_job_renews_no_lease() {
     assert_eq!(due(&mut leases, 10), from_ref(&expired));
     leases.ensure_caller("j", 10, 10 * SECOND, true);
     leases.ended(&expired, ExpiryResult::Committed);
-    assert_eq!(next_s(&leases), Some(20), "it is tried again");
+    assert_eq!(next_s(&leases), Some(20), "the retry has a new lease");
 }
 
 #[test]
-fn a_new_leader_has_each_caller_commit_once() {
+fn new_leader_commits_first_renewal_of_each_caller() {
     let mut leases = leases();
     let lease = LeaseView {
         job: "j",
@@ -243,7 +243,7 @@ fn a_new_leader_has_each_caller_commit_once() {
 }
 
 #[test]
-fn gives_out_a_bounded_number_in_one_go() {
+fn expiries_per_call_are_bounded() {
     let mut leases = leases();
     for number in 0..=DUE_MAX {
         leases.put_caller(&format!("j{number}"), 30, 0, true);
@@ -253,7 +253,7 @@ fn gives_out_a_bounded_number_in_one_go() {
 }
 
 #[test]
-fn a_job_that_ended_takes_its_callers_lease_along() {
+fn finished_job_drops_caller_lease() {
     let mut leases = leases();
     leases.put_caller("j", 86_400, 0, true);
     leases.put_caller("k", 60, 0, true);
@@ -267,7 +267,7 @@ fn a_job_that_ended_takes_its_callers_lease_along() {
 }
 
 #[test]
-fn jobs_are_kept_for_the_longest_lease_that_was_told() {
+fn jobs_are_kept_for_longest_granted_lease() {
     let a = holder("a");
     let shorter = Timeouts {
         server_us: 3 * SECOND,
@@ -279,12 +279,16 @@ fn jobs_are_kept_for_the_longest_lease_that_was_told() {
     let mut leases = leases();
     leases.server_renewal_committed(&a, 0);
     leases.set_timeouts(shorter);
-    assert_eq!(next_s(&leases), Some(30), "it was not heard since");
+    assert_eq!(next_s(&leases), Some(30), "no renewal since the change");
     assert_eq!(
         leases.renew_server(&a, 10 * SECOND, true),
         Renewal::InMemory
     );
-    assert_eq!(next_s(&leases), Some(13), "nothing hangs on being offline");
+    assert_eq!(
+        next_s(&leases),
+        Some(13),
+        "the offline timeout shortens at once"
+    );
     assert_eq!(due(&mut leases, 13), from_ref(&offline));
     leases.ended(&offline, ExpiryResult::Committed);
     assert_eq!(due(&mut leases, 149), [], "the answer may not have arrived");
@@ -297,7 +301,7 @@ fn jobs_are_kept_for_the_longest_lease_that_was_told() {
         told_until: Instant::from_us(1_140 * SECOND),
         ..server(false, 1, 1_000)
     };
-    take(&mut leases, &row, 1_000, 0);
+    load(&mut leases, &row, 1_000, 0);
     assert_eq!(due(&mut leases, 139), []);
     assert_eq!(due(&mut leases, 140), lost);
 }

@@ -125,15 +125,15 @@ mod tests {
 
     /// The kernel reports a failed sync only once, so a retry would falsely succeed.
     #[test]
-    fn after_a_sync_that_failed_nothing_is_written_any_more() {
-        let folder = TempDir::new().expect("a folder");
-        let mut database = Database::open(folder.path()).expect("it opens");
+    fn failed_sync_stops_all_writes() {
+        let directory = TempDir::new().expect("a directory");
+        let mut database = Database::open(directory.path()).expect("it opens");
         // Syncing /dev/null fails.
         database.file = File::open("/dev/null").expect("a device");
         let (requests, received) = mpsc::sync_channel(1);
         let thread = database.serve(received).expect("it is served");
         let write = |first| {
-            let (responder, answered) = oneshot::channel();
+            let (responder, response) = oneshot::channel();
             let write = Request::Write {
                 generation: 0,
                 first,
@@ -142,7 +142,7 @@ mod tests {
             };
             // Fails once the thread has ended.
             let _ = requests.send(write);
-            answered.blocking_recv().ok()
+            response.blocking_recv().ok()
         };
         assert!(matches!(write(0), Some(Err(ReplicaError::Io { .. }))));
         assert!(write(1).is_none());

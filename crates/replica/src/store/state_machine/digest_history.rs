@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trail_keeps_the_last_entries() {
+    fn history_keeps_latest_entries() {
         let mut history = DigestHistory::default();
         assert_eq!((history.at(0), history.last()), (None, None));
         let last = 7 + HISTORY_ENTRIES_MAX as u64;

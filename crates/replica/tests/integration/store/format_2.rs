@@ -1,0 +1,78 @@
+//! Pins the commands, rows and job sizes that format 2 adds.
+
+use super::encoding::fixture_of;
+use fermata_pool::Pool;
+use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch};
+use fermata_pool::snapshot::Restore;
+use fermata_pool::time::{Instant, Stamp};
+use fermata_replica::format::snapshot::{RowReader, encode_row};
+use fermata_replica::format::{decode_entry, encode_entry};
+
+fn entry() -> Entry {
+    let event = Event {
+        id: "e".into(),
+        enabled: true,
+        params: Some(b"[1]"[..].into()),
+        ..Event::default()
+    };
+    let launch = Launch {
+        id: "j".into(),
+        event: Some("e".into()),
+        executor: Some(Executor::Caller),
+        ..Launch::default()
+    };
+    Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands: vec![
+            Command::Takeover,
+            Command::RaiseFormat { to: 2 },
+            Command::SetMemoryBudget { bytes: 5 << 30 },
+            Command::PutEvent {
+                event: Box::new(event),
+                if_revision: None,
+            },
+            Command::Launch(Box::new(launch)),
+            Command::Started {
+                job: "j".into(),
+                attempt: 1,
+                from: None,
+            },
+            Command::Cancel { job: "j".into() },
+            Command::Completed {
+                job: "j".into(),
+                attempt: 1,
+                code: 7,
+                description: "".into(),
+                from: None,
+            },
+        ],
+    }
+}
+
+#[test]
+fn an_entry_with_a_budget() {
+    let bytes = fixture_of(2, "entry", &encode_entry(&entry()).unwrap());
+    assert_eq!(decode_entry(&bytes).unwrap(), entry());
+}
+
+#[test]
+fn a_snapshot_with_a_budget_shared_params_and_an_exit_code() {
+    let mut pool = Pool::new();
+    pool.apply(1, &entry());
+    let mut stream = Vec::new();
+    pool.begin_walk().unwrap();
+    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
+
+    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
+    reader.push(&fixture_of(2, "snapshot-jobs", &stream));
+    while let Some(row) = reader.next_row().unwrap() {
+        restore.push(row).unwrap();
+    }
+    let pool = restore.finish().unwrap();
+    let view = pool.job("j").unwrap();
+    assert_eq!(view.params, Some(&b"[1]"[..]));
+    assert_eq!(view.job.exit_code(), Some(7));
+    assert_eq!(pool.memory().budget_bytes, Some(5 << 30));
+    assert_eq!(pool.memory().used_bytes, 640 + 2_048 + 3);
+}

@@ -1,0 +1,213 @@
+//! Pins the commands and rows of costs, settlements, backoffs and tenants.
+
+use super::encoding::fixture_of;
+use fermata_pool::Pool;
+use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch, Override};
+use fermata_pool::job::Note;
+use fermata_pool::limits::{COUNT_MAX, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
+use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
+use fermata_pool::snapshot::Restore;
+use fermata_pool::time::{Instant, Stamp};
+use fermata_replica::format::snapshot::{RowReader, encode_row};
+use fermata_replica::format::{decode_entry, encode_entry};
+
+const NOW_MS: i64 = 1_780_000_000_123;
+const TOKENS: &str = "rate:tokens";
+const COST: u64 = COUNT_MAX / 4;
+
+fn rate(key: &str, style: Style) -> RateLimit {
+    RateLimit {
+        key: key.into(),
+        count: COUNT_MAX,
+        per_seconds: 60,
+        style: Some(style),
+        burst: None,
+        mode: Some(Mode::Wait),
+    }
+}
+
+fn limits() -> Vec<Limit> {
+    let kinds = [
+        LimitKind::Rate(rate("tokens", Style::Fixed)),
+        LimitKind::Queue(QueueLimit { amount: 10 }),
+    ];
+    let enabled = |kind| Limit {
+        enabled: true,
+        kind,
+    };
+    kinds.map(enabled).into()
+}
+
+fn cost(window: &str, amount: u64) -> Cost {
+    let window = window.into();
+    Cost { window, amount }
+}
+
+/// Without an event, the job has a pool of its own and drops inherited rates.
+fn launch(id: &str, event: Option<&str>, tenant: &str) -> Command {
+    Command::LaunchWithOptions {
+        launch: Box::new(Launch {
+            id: id.into(),
+            event: event.map(Into::into),
+            limits: event.map_or_else(limits, |_| Vec::new()),
+            executor: Some(Executor::Caller),
+            ..Launch::default()
+        }),
+        options: Box::new(LaunchOptions {
+            costs: vec![cost(TOKENS, COST)],
+            tenant: Some(tenant.into()),
+            drops_inherited_rates: event.is_none(),
+        }),
+        key: None,
+        trace: None,
+    }
+}
+
+fn run(job: &str, report: Report) -> [Command; 3] {
+    [
+        launch(job, Some("e"), "acme"),
+        Command::Started {
+            job: job.into(),
+            attempt: 1,
+            from: None,
+        },
+        Command::CompletedWithReport {
+            job: job.into(),
+            attempt: 1,
+            code: 0,
+            description: "".into(),
+            from: None,
+            report: Box::new(report),
+        },
+    ]
+}
+
+fn job_commands() -> Vec<Command> {
+    let settlement = Report {
+        costs: vec![cost(TOKENS, 3 * COST - 1), cost("rate:unused", 0)],
+        throttle: None,
+    };
+    let throttle = Report {
+        costs: vec![cost(TOKENS, 0)],
+        throttle: Some(Throttle {
+            retry_after_s: 30,
+            window: Some(TOKENS.into()),
+        }),
+    };
+    let mut commands = vec![Command::PutEventWith {
+        event: Box::new(Event {
+            id: "e".into(),
+            enabled: true,
+            limits: limits(),
+            ..Event::default()
+        }),
+        if_revision: None,
+        inherit_rates: false,
+    }];
+    commands.extend(run("settled", settlement));
+    commands.extend(run("throttled", throttle));
+    commands.extend([
+        launch("acme-2", Some("e"), "acme"),
+        launch("bolt-1", Some("e"), "bolt"),
+        launch("alone", None, "bolt"),
+        // One start fits, so that acme has a turn when the next backoff begins.
+        Command::ClearBackoff {
+            scope: TOKENS.into(),
+        },
+        Command::BackOff {
+            scope: TOKENS.into(),
+            for_s: 45,
+        },
+    ]);
+    commands
+}
+
+fn entry() -> Entry {
+    let take = |key, style| {
+        let (limit, cost) = (rate(key, style), COUNT_MAX - 2);
+        Command::Take(Box::new(Take { limit, cost }))
+    };
+    let mut commands = vec![
+        Command::Takeover,
+        Command::RaiseFormat { to: 2 },
+        take("sliding", Style::Sliding),
+        take("bucket", Style::TokenBucket),
+        Command::PutLargeOverride {
+            scope: "rate:overridden".into(),
+            sizes: Override::default(),
+            count: COUNT_MAX - 3,
+        },
+    ];
+    commands.extend(job_commands());
+    Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(NOW_MS)),
+        commands,
+    }
+}
+
+/// Applies the entry, and restores the frozen snapshot of the result.
+fn restored() -> Pool {
+    let mut pool = Pool::new();
+    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+        assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    }
+    let mut stream = Vec::new();
+    pool.begin_walk().unwrap();
+    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
+
+    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
+    reader.push(&fixture_of(2, "snapshot-quotas", &stream));
+    while let Some(row) = reader.next_row().unwrap() {
+        restore.push(row).unwrap();
+    }
+    restore.finish().unwrap()
+}
+
+#[test]
+fn an_entry_with_quotas() {
+    let bytes = fixture_of(2, "entry-quotas", &encode_entry(&entry()).unwrap());
+    assert_eq!(decode_entry(&bytes).unwrap(), entry());
+}
+
+#[test]
+fn a_snapshot_with_large_counts_and_a_backoff() {
+    let (pool, now) = (restored(), Instant::from_ms(NOW_MS));
+    let remaining = |window| pool.window_usage(window, now).unwrap().remaining;
+    assert_eq!(pool.window_usage(TOKENS, now).unwrap().count, COUNT_MAX - 1);
+    assert_eq!(remaining("rate:sliding"), 2);
+    assert_eq!(remaining("rate:bucket"), 2);
+    assert_eq!(pool.override_count("rate:overridden"), Some(COUNT_MAX - 3));
+    let until = Instant::from_ms(NOW_MS + 45_000);
+    assert_eq!(pool.backoff_until(TOKENS, now), Some(until));
+    assert!(!pool.inherits_rates("e"));
+}
+
+#[test]
+fn a_snapshot_with_tenants_and_reports() {
+    let mut pool = restored();
+    let number = |id| pool.job(id).unwrap().number;
+    assert_eq!(pool.throttles(number("throttled")), 1);
+    let options = pool.launch_options(number("alone"));
+    assert_eq!(options.cost_of(TOKENS), COST);
+    assert!(options.drops_inherited_rates);
+    let notes = &pool.job("settled").unwrap().job.meta;
+    let is_settled = |note: &Note| matches!(note, Note::Settled(it) if it.actual == 3 * COST - 1);
+    assert!(notes.iter().any(|line| is_settled(&line.note)));
+    let heads: Vec<_> = pool.tenants("event:e", "").map(|it| it.head).collect();
+    assert_eq!(heads, ["acme-2", "bolt-1"]);
+
+    // acme had the last turn, so bolt is first in the next window.
+    let next_window = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(NOW_MS + 60_000)),
+        commands: Vec::new(),
+    };
+    let moves = pool.apply(2, &next_window).moves;
+    let starts = moves
+        .iter()
+        .filter(|it| matches!(it.standing, Standing::Starting { .. }));
+    let position = |id: &str| starts.clone().position(|it| *it.job == *id).unwrap();
+    assert!(position("bolt-1") < position("acme-2"));
+}

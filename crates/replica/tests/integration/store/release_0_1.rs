@@ -1,0 +1,164 @@
+//! A data directory written by release 0.1.0 opens with the same state and encodes to the same
+//! bytes. `tests/fixtures/release-0.1.0/README.md` describes the fixture.
+
+use super::released_data::{
+    assert_inspection, copy_release, reencode_log, reencode_snapshot, variants,
+};
+use super::snapshots::{apply, build, digest, start};
+use super::{append, id, open, run};
+use fermata_pool::Pool;
+use fermata_pool::command::{Command, Entry};
+use fermata_pool::limits::Style;
+use fermata_pool::outcome::Standing;
+use fermata_replica::raft::{LogEntry, Payload, Proposal};
+use openraft::entry::RaftEntry;
+use openraft::storage::RaftLogStorage;
+
+const VERSION: &str = "0.1.0";
+// From `inspect.json`, the released binary's report.
+const RELEASED_DIGEST: u64 = 0x42be_c8e9_6fca_850b;
+const RELEASED_APPLIED: u64 = 47;
+
+// Variant counts in format 1. Later formats only append variants.
+const ROW_KINDS: u32 = 11;
+const COMMAND_KINDS: u32 = 30;
+const AUDIT_ACTIONS: u32 = 16;
+
+const NOTE: &str = "\"a\" 'b' \\ \0\t\r\n\u{1b}\u{7f} e\u{301} é \u{1f980}\u{200d}\u{fe0f} \u{378}\u{e000}\u{10ffff}";
+const ESCAPED_NOTE: &str = r#""\"a\" 'b' \\ \0\t\r\n\u{1b}\u{7f} e\u{301} é 🦀\u{200d}\u{fe0f} \u{378}\u{e000}\u{10ffff}""#;
+
+/// Checks what one run of the generator's scenario left in the state.
+fn assert_scenario(pool: &Pool, prefix: &str) {
+    let id = |name: &str| format!("{prefix}-{name}");
+    // These jobs are named after their state or abort reason.
+    let jobs = "delayed queued starting active complete rate_limited concurrency_limited \
+        queue_full no_server server_lost start_timeout lease_expired cancelled event_missing \
+        time_limit";
+    for name in jobs.split(' ') {
+        let state = match pool.standing(&id(name)) {
+            Some(Standing::Delayed) => "delayed",
+            Some(Standing::Queued) => "queued",
+            Some(Standing::Starting { .. }) => "starting",
+            Some(Standing::Active { .. }) => "active",
+            Some(Standing::Complete { code: 0 }) => "complete",
+            Some(Standing::Aborted { reason }) => reason.code(),
+            other => panic!("{name}: {other:?}"),
+        };
+        assert_eq!(state, name);
+    }
+    let params = pool.job(&id("delayed")).unwrap().params;
+    assert_eq!(params.unwrap(), br#"{"account":17}"#);
+    let queue: Vec<&str> = pool.queue(&format!("cap:{prefix}-pool")).collect();
+    assert_eq!(queue, [id("queued"), id("behind")]);
+
+    for (name, style, count) in [
+        ("fixed", Style::Fixed, 1),
+        ("sliding", Style::Sliding, 1),
+        ("bucket", Style::TokenBucket, 0),
+    ] {
+        let window = pool
+            .window(&format!("rate:{prefix}-{name}"), pool.stamp().at)
+            .unwrap();
+        assert_eq!((window.settings.style, window.count), (style, count));
+    }
+
+    assert_eq!(
+        &*pool.event(&id("edited")).unwrap().definition.title,
+        "Événement"
+    );
+    assert_eq!(
+        &*pool.category(&id("category")).unwrap().definition.title,
+        "Catégorie"
+    );
+    assert_eq!(
+        pool.server(&id("server")).unwrap().definition.max_jobs,
+        Some(8)
+    );
+    assert!(pool.event(&id("deleted")).is_none());
+    assert!(pool.category(&id("deleted")).is_none());
+    assert!(pool.server(&id("deleted")).is_none());
+
+    let scope = format!("cap:{prefix}-kept");
+    let sizes = pool.override_of(&scope).unwrap();
+    assert_eq!(&*sizes.note, NOTE);
+    let records = || pool.audit(None).map(|(_, record)| record);
+    let record = records().find(|record| *record.target == scope).unwrap();
+    let expiry = sizes.expires_at.unwrap();
+    assert_eq!(
+        *record.change,
+        format!("count 7, window_s 60, amount 2, expires_at {expiry}, note {ESCAPED_NOTE}")
+    );
+    let actions = variants(records().map(|record| record.action));
+    assert_eq!(actions, (0..AUDIT_ACTIONS).collect());
+    pool.check_invariants().unwrap();
+}
+
+#[test]
+fn the_snapshot_has_every_row_kind_and_encodes_to_the_same_bytes() {
+    let directory = copy_release(VERSION);
+    let rows = reencode_snapshot(&mut open(directory.path()));
+    assert_eq!(rows, (0..ROW_KINDS).collect());
+}
+
+#[test]
+fn the_log_has_every_command_kind_and_encodes_to_the_same_bytes() {
+    let directory = copy_release(VERSION);
+    let commands = reencode_log(&mut open(directory.path()));
+    assert_eq!(commands, (0..COMMAND_KINDS).collect());
+}
+
+#[test]
+fn replay_reaches_the_released_state_and_digest() {
+    let directory = copy_release(VERSION);
+    let mut store = open(directory.path());
+    let state = store.machine.shared();
+    state.read(|pool| assert_scenario(pool, "snapshot"));
+    start(&mut store);
+    state.read(|pool| {
+        assert_scenario(pool, "log");
+        assert_eq!(pool.standing("binary-queued"), Some(Standing::Queued));
+        assert_eq!((pool.format(), pool.digest()), (1, RELEASED_DIGEST));
+    });
+}
+
+#[test]
+fn inspection_agrees_with_the_released_binary() {
+    let directory = copy_release(VERSION);
+    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+}
+
+#[test]
+fn the_state_survives_a_rise_to_format_2_a_snapshot_and_a_restart() {
+    let directory = copy_release(VERSION);
+    let mut store = open(directory.path());
+    start(&mut store);
+    let entry = store.machine.shared().read(|pool| Entry {
+        claim: pool.claim(),
+        stamp: pool.stamp(),
+        commands: vec![
+            Command::RaiseFormat { to: 2 },
+            // Adds a format 2 audit record to those of format 1.
+            Command::DeleteOverride {
+                scope: "cap:binary".into(),
+            },
+        ],
+    });
+    let last = id(entry.claim.0, RELEASED_APPLIED + 1);
+    let entry = LogEntry::new(last, Payload::Normal(Proposal::new(entry).unwrap()));
+    append(&mut store.log, vec![entry.clone()]);
+    run(store.log.save_committed(Some(last))).unwrap();
+    apply(&mut store.machine, vec![entry]);
+    let raised = digest(&store.machine);
+    build(&mut store.machine);
+    run(store.log.purge(last)).unwrap();
+    run(store.log.flush()).unwrap();
+    drop(store);
+
+    let mut store = open(directory.path());
+    start(&mut store);
+    store.machine.shared().read(|pool| {
+        assert_eq!((pool.format(), pool.digest()), (2, raised));
+        assert_eq!(pool.override_of("cap:binary"), None);
+        assert_scenario(pool, "log");
+    });
+}
