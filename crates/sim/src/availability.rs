@@ -5,10 +5,10 @@
 //! cluster must form again and record them. The safety invariants apply as in every run.
 
 use crate::NODES;
-use crate::edge::{Answer, Question, ask_node};
 use crate::faults::{crash, kill, links, name};
+use crate::protocol::{Request, Response, send_to_node};
 use crate::run::Run;
-use crate::trace::Kind;
+use crate::trace::EventKind;
 use fermata_replica::{MemberStatus, Status};
 use rand::RngExt;
 use std::cell::Cell;
@@ -58,7 +58,7 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
     kill(&mut run.sim, &run.cluster, leader.node);
     // An election after a timeout would barely have started by then.
     run.advance(timers.election_timeout() * 2 - timers.heartbeat())?;
-    let statuses = run.cluster.seen.statuses();
+    let statuses = run.cluster.observer.statuses();
     if !statuses
         .iter()
         .filter_map(leader_of)
@@ -93,7 +93,12 @@ fn slow_down(run: &Run<'_>, round_trip: Duration) {
 fn note(run: &mut Run<'_>, fault: &'static str) -> &'static str {
     run.faults += 1;
     let trace = &run.cluster.trace;
-    trace.note_at(run.sim.elapsed(), Kind::Fault, "faults", fault.as_bytes());
+    trace.record_at(
+        run.sim.elapsed(),
+        EventKind::Fault,
+        "faults",
+        fault.as_bytes(),
+    );
     fault
 }
 
@@ -107,7 +112,7 @@ fn wait_for_cluster(run: &mut Run<'_>) -> turmoil::Result<Leader> {
     let deadline = run.sim.elapsed() + FORMATION_TIMEOUT;
     while run.sim.elapsed() < deadline {
         run.advance(READ_INTERVAL)?;
-        let statuses = run.cluster.seen.statuses();
+        let statuses = run.cluster.observer.statuses();
         let leader = statuses.first().and_then(leader_of);
         let is_current = |it: &&MemberStatus| {
             it.voter && it.member.peer == run.cluster.peers.address(it.member.node)
@@ -139,15 +144,15 @@ fn expect_available(
     fault: &'static str,
 ) -> turmoil::Result {
     let network = run.network(format!("probe{}", run.faults));
-    let seen = run.cluster.seen.clone();
+    let observer = run.cluster.observer.clone();
     let done = Rc::new(Cell::new(false));
     run.sim.client(network.host.clone(), {
         let done = Rc::clone(&done);
         async move {
-            let (start, read) = (Instant::now(), Question::Show("probe".to_owned()));
+            let (start, read) = (Instant::now(), Request::Show("probe".to_owned()));
             while start.elapsed() < window {
-                match ask_node(&network, &seen, leader.node, &read).await {
-                    Ok(Answer::Job(_)) => sleep(READ_INTERVAL).await,
+                match send_to_node(&network, &observer, leader.node, &read).await {
+                    Ok(Response::Job(_)) => sleep(READ_INTERVAL).await,
                     other => return Err(format!("read failed after {fault}: {other:?}").into()),
                 }
             }
@@ -162,7 +167,7 @@ fn expect_available(
 }
 
 fn expect_leader(run: &Run<'_>, leader: Leader, fault: &str) -> turmoil::Result {
-    for Status { node, term, .. } in run.cluster.seen.statuses() {
+    for Status { node, term, .. } in run.cluster.observer.statuses() {
         if term != leader.term {
             let change = format!("node {node} went from term {} to {term}", leader.term);
             return Err(format!("unnecessary election after {fault}: {change}").into());

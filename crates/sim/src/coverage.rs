@@ -5,7 +5,7 @@ use std::fmt;
 
 const PREFIX: &str = "  quotas:";
 
-/// Each counter's name, and its least average per run. Many runs never reach format 2.
+/// Each counter's name, and its least average per run. Some runs never leave format 1.
 const COUNTERS: [(&str, u64); 8] = [
     ("starts", 20),
     ("refunds", 1),

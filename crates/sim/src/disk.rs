@@ -1,14 +1,13 @@
-//! The simulated disk of one member: what was written, and what of it a crash leaves.
+//! A node's simulated disk, which loses unsynced writes in a crash.
 //!
-//! Writes go in order, as into a write-ahead log, and are durable once a sync after them is over,
-//! which takes a while. A crash leaves what was durable and a part of what came after it, cut
-//! anywhere. A disk that fails refuses every sync from then on.
+//! Writes are ordered, as in a write-ahead log, and become durable when a later sync completes. A
+//! crash keeps the durable writes and a random prefix of the rest. A failed disk rejects every
+//! sync.
 //!
-//! Snapshots are durable when the call returns. Caveat: so their writing is not cut in the middle;
-//! that is tested on the real store.
+//! Snapshot writes are durable at once. The tests of the real store cover interrupted ones.
 
 use crate::log::Log;
-use crate::trace::{Kind, Trace};
+use crate::trace::{EventKind, Trace};
 use fermata_replica::ReplicaError;
 use fermata_replica::format::snapshot::{Arriving, Manifest};
 use fermata_replica::format::wire::SnapshotOutline;
@@ -25,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a sync takes at most while a disk is well, in microseconds.
+/// The longest sync of a healthy disk.
 const SYNC_US_MAX: u64 = 2_000;
 
 /// One write.
@@ -35,15 +34,15 @@ pub(crate) enum Write {
     Vote(Vote),
     /// An entry at the end of the log.
     Append(LogEntry),
-    /// Entries after this one go.
+    /// Removes the entries after this one.
     Truncate(Option<LogId>),
-    /// Entries up to this one go.
+    /// Removes the entries up to this one.
     Purge(LogId),
-    /// What is known to be committed.
+    /// The commit index.
     Commit(LogId),
 }
 
-/// What lies in a log.
+/// The contents of a log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) vote: Option<Vote>,
@@ -53,7 +52,7 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    fn take(&mut self, write: Write) {
+    fn apply(&mut self, write: Write) {
         match write {
             Write::Vote(vote) => self.vote = Some(vote),
             Write::Append(entry) => {
@@ -78,14 +77,14 @@ impl Contents {
     }
 }
 
-/// A snapshot: its stream, and its manifest once it is whole.
+/// A snapshot's stream, and its manifest once it is complete.
 #[derive(Clone, Debug, Default)]
 struct Generation {
     stream: Vec<u8>,
     manifest: Option<Manifest>,
 }
 
-/// A disk; a clone is the same one.
+/// Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk(Arc<Mutex<State>>);
 
@@ -95,26 +94,26 @@ struct State {
     trace: Trace,
     random: StdRng,
     cluster: Option<u128>,
-    /// As the member sees it.
+    /// The log as the node reads it.
     live: Contents,
-    /// As a crash would leave it at least.
+    /// The part that survives every crash.
     durable: Contents,
-    /// What came since, in order.
+    /// Unsynced writes, in order.
     pending: VecDeque<Write>,
-    /// Counts what was ever written, and what of it is durable.
+    /// The number of writes since the last crash, and how many of them are durable.
     written: u64,
     synced: u64,
-    /// When the last sync that was asked for is over.
+    /// When the last requested sync completes.
     busy_until: Option<Instant>,
-    slow: Duration,
-    fails: bool,
+    sync_delay: Duration,
+    has_failed: bool,
     generations: BTreeMap<u64, Generation>,
-    /// What the generation that a peer sends will be.
+    /// The snapshot that a peer is sending.
     arriving: Option<Arriving>,
 }
 
 impl Disk {
-    /// An empty one.
+    /// An empty disk.
     pub(crate) fn new(host: &str, trace: Trace, seed: u64) -> Disk {
         Disk(Arc::new(Mutex::new(State {
             host: host.to_owned(),
@@ -127,8 +126,8 @@ impl Disk {
             written: 0,
             synced: 0,
             busy_until: None,
-            slow: Duration::ZERO,
-            fails: false,
+            sync_delay: Duration::ZERO,
+            has_failed: false,
             generations: BTreeMap::new(),
             arriving: None,
         })))
@@ -138,88 +137,87 @@ impl Disk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at the log as its member sees it.
-    pub(crate) fn read<R>(&self, look: impl FnOnce(&Contents) -> R) -> R {
-        look(&self.lock().live)
+    /// Reads the log, including unsynced writes.
+    pub(crate) fn read<R>(&self, access: impl FnOnce(&Contents) -> R) -> R {
+        access(&self.lock().live)
     }
 
-    /// Writes, in order; not durable yet.
+    /// Writes without syncing.
     pub(crate) fn write(&self, writes: impl IntoIterator<Item = Write>) {
         let mut state = self.lock();
         for write in writes {
-            state.note(&write);
-            state.live.take(write.clone());
+            state.record(&write);
+            state.live.apply(write.clone());
             state.pending.push_back(write);
             state.written += 1;
         }
     }
 
-    /// Makes durable what was written so far. The sync is under way when this returns; what is
-    /// returned waits for its end.
+    /// Starts a sync of all writes so far. The returned future waits for it.
     pub(crate) fn sync(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
-        let (upto, over) = {
+        let (upto, done_at) = {
             let mut state = self.lock();
-            let takes = Duration::from_micros(state.random.random_range(50..SYNC_US_MAX));
+            let latency = Duration::from_micros(state.random.random_range(50..SYNC_US_MAX));
             let from = state
                 .busy_until
                 .map_or(Instant::now(), |at| at.max(Instant::now()));
-            let over = from + takes + state.slow;
-            state.busy_until = Some(over);
-            (state.written, over)
+            let done_at = from + latency + state.sync_delay;
+            state.busy_until = Some(done_at);
+            (state.written, done_at)
         };
         let disk = self.clone();
         async move {
-            tokio::time::sleep_until(over).await;
-            disk.lock().have_synced(upto)
+            tokio::time::sleep_until(done_at).await;
+            disk.lock().complete_sync(upto)
         }
     }
 
-    /// The same, with nobody waiting but a callback.
+    /// Starts a sync and calls `callback` when it completes.
     pub(crate) fn sync_then(&self, callback: IOFlushed<fermata_replica::raft::TypeConfig>) {
         let syncing = self.sync();
         tokio::spawn(async move { callback.io_completed(syncing.await) });
     }
 
-    /// The power fails: what is left of the log is what was durable, and some of what came after.
+    /// Simulates a power failure.
     pub(crate) fn crash(&self) {
         let mut state = self.lock();
         let pending = state.pending.len();
         let survives = state.random.random_range(0..=pending);
         let survivors: Vec<Write> = state.pending.drain(..survives).collect();
         for write in survivors {
-            state.durable.take(write);
+            state.durable.apply(write);
         }
         state.pending.clear();
         state.live = state.durable.clone();
         state.written = 0;
         state.synced = 0;
         state.busy_until = None;
-        state.fails = false;
+        state.has_failed = false;
         let arriving = state.arriving.as_ref().map(|arriving| arriving.generation);
         state
             .generations
             .retain(|number, one| one.manifest.is_some() || Some(*number) == arriving);
     }
 
-    /// From now on syncs take so much longer.
-    pub(crate) fn set_slow(&self, slow: Duration) {
-        self.lock().slow = slow;
+    /// Adds a delay to every sync.
+    pub(crate) fn set_sync_delay(&self, sync_delay: Duration) {
+        self.lock().sync_delay = sync_delay;
     }
 
-    /// From now on every sync fails, until the crash that comes of it.
+    /// Fails every sync until the next crash.
     pub(crate) fn fail(&self) {
-        self.lock().fails = true;
+        self.lock().has_failed = true;
     }
 }
 
 impl State {
-    fn note(&self, write: &Write) {
-        let told = match write {
+    fn record(&self, write: &Write) {
+        let message = match write {
             Write::Append(entry) => match &entry.payload {
                 EntryPayload::Normal(proposal) => {
-                    let mut told = format!("{} ", entry.log_id).into_bytes();
-                    told.extend_from_slice(proposal.bytes());
-                    told
+                    let mut message = format!("{} ", entry.log_id).into_bytes();
+                    message.extend_from_slice(proposal.bytes());
+                    message
                 }
                 other => format!("{} {other}", entry.log_id).into_bytes(),
             },
@@ -228,24 +226,24 @@ impl State {
             Write::Purge(upto) => format!("purge {upto}").into_bytes(),
             Write::Commit(id) => format!("commit {id}").into_bytes(),
         };
-        self.trace.note(Kind::Write, &self.host, &told);
+        self.trace.record(EventKind::Write, &self.host, &message);
     }
 
-    /// Nothing more of a generation will arrive.
-    fn forget_arriving(&mut self, generation: u64) {
+    /// Ends the transfer of this generation, if there is one.
+    fn clear_partial(&mut self, generation: u64) {
         self.arriving
             .take_if(|arriving| arriving.generation == generation);
     }
 
-    fn have_synced(&mut self, upto: u64) -> io::Result<()> {
-        if self.fails {
+    fn complete_sync(&mut self, upto: u64) -> io::Result<()> {
+        if self.has_failed {
             return Err(io::Error::other("the simulated disk fails"));
         }
         while self.synced < upto {
             let Some(write) = self.pending.pop_front() else {
                 break;
             };
-            self.durable.take(write);
+            self.durable.apply(write);
             self.synced += 1;
         }
         Ok(())
@@ -263,13 +261,13 @@ impl store::Disk for Disk {
         let newest = {
             let mut state = self.lock();
             state.cluster = Some(owner.cluster);
-            let whole = state.generations.iter().filter_map(|(number, generation)| {
+            let complete = state.generations.iter().filter_map(|(number, generation)| {
                 let manifest = generation.manifest.clone()?;
                 Some((*number, manifest, generation.stream.clone()))
             });
-            whole.max_by_key(|(number, manifest, _)| (manifest.last, *number))
+            complete.max_by_key(|(number, manifest, _)| (manifest.last, *number))
         };
-        let recovery = Recovery::elsewhere(Arc::new(Mutex::new(Shelf(self.clone()))));
+        let recovery = Recovery::elsewhere(Arc::new(Mutex::new(Snapshots(self.clone()))));
         let newest = newest
             .as_ref()
             .map(|(number, manifest, stream)| (*number, manifest.clone(), stream.as_slice()));
@@ -284,9 +282,9 @@ impl store::Disk for Disk {
 
 /// The snapshots of a disk.
 #[derive(Debug)]
-struct Shelf(Disk);
+struct Snapshots(Disk);
 
-impl Generations for Shelf {
+impl Generations for Snapshots {
     fn begin(&mut self, arriving: Option<&SnapshotOutline>) -> Result<u64, ReplicaError> {
         let mut state = self.0.lock();
         let number = state
@@ -315,7 +313,7 @@ impl Generations for Shelf {
 
     fn write(&mut self, generation: u64, stream: &[u8]) -> Result<(), ReplicaError> {
         let mut state = self.0.lock();
-        state.trace.note(Kind::Write, &state.host, stream);
+        state.trace.record(EventKind::Write, &state.host, stream);
         let generation = state.generations.entry(generation).or_default();
         generation.stream.extend_from_slice(stream);
         Ok(())
@@ -323,7 +321,7 @@ impl Generations for Shelf {
 
     fn complete(&mut self, generation: u64, manifest: &Manifest) -> Result<(), ReplicaError> {
         let mut state = self.0.lock();
-        state.forget_arriving(generation);
+        state.clear_partial(generation);
         let generation = state.generations.entry(generation).or_default();
         generation.manifest = Some(manifest.clone());
         Ok(())
@@ -346,7 +344,7 @@ impl Generations for Shelf {
 
     fn remove(&mut self, generation: u64) {
         let mut state = self.0.lock();
-        state.forget_arriving(generation);
+        state.clear_partial(generation);
         state.generations.remove(&generation);
     }
 }

@@ -1,16 +1,16 @@
-//! What goes wrong in a run, drawn from its seed: at most a few things at a time, each mended after
-//! a while, all of them before the end.
+//! Injects faults drawn from the seed. A few are active at a time, and all are repaired before the
+//! run ends.
 
-use crate::clock::{EPOCH_US, Wall};
+use crate::clock::{EPOCH_US, SimClock};
 use crate::disk::Disk;
-use crate::invariants::Seen;
-use crate::node::Program;
+use crate::invariants::Observer;
+use crate::node::Binary;
 use crate::peers::Peers;
 use crate::scenario::Scenario;
-use crate::trace::{Kind, Trace};
+use crate::trace::{EventKind, Trace};
 use crate::worker::Worker;
 use fermata_audit::{Disturbed, Record};
-use fermata_pool::format::QUOTAS;
+use fermata_pool::format::FORMAT_LATEST;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -18,76 +18,74 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use turmoil::Sim;
 
-/// How far clocks that are well are apart from the true time, in microseconds.
+/// The largest skew of a healthy clock.
 pub(crate) const SKEW_US_MAX: i64 = 2_500_000;
-/// How far a clock jumps at most, in seconds.
 const JUMP_S_MAX: i64 = 86_400;
-/// How long something is wrong, in milliseconds.
-const LASTS_MS: std::ops::Range<u64> = 200..5_000;
-/// The time between two things that go wrong, in milliseconds.
+/// How long a fault lasts.
+const DURATION_MS: std::ops::Range<u64> = 200..5_000;
+/// The pause between faults.
 const PAUSE_MS: std::ops::Range<u64> = 300..2_500;
 /// Both of the above in the `quotas` scenario, in milliseconds.
 const BRIEF_MS: std::ops::Range<u64> = 400..1_600;
 
-/// What goes wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// A node's power fails.
     Crash(u64),
     /// Every node's power fails.
     CrashAll,
-    /// A node is cut off from the other nodes.
+    /// A node is partitioned from the other nodes.
     Cut(u64),
-    /// What a node sends to the others is lost; what they send arrives.
+    /// A node's outgoing peer messages are lost.
     Mute(u64),
-    /// What the others send to a node is lost; what it sends arrives.
+    /// A node's incoming peer messages are lost.
     Deaf(u64),
-    /// Everything between a node and everybody takes long.
+    /// A node's peer links have high latency.
     Lag(u64),
     /// A node's disk is slow.
     SlowDisk(u64),
-    /// A node's disk fails for good; it is started again.
+    /// A node's syncs fail until it is restarted.
     BadDisk(u64),
     /// A node's clock jumps.
     Jump(u64, i64),
-    /// Leadership is given away.
+    /// Leadership is transferred.
     Transfer,
-    /// The same by a leader that hears nobody from then on, and so not that another one leads. The
-    /// others need not wait until its lease is over, so it takes itself for the leader beside one.
+    /// The leader transfers leadership while its incoming messages are lost. The others need not
+    /// wait for its lease, so two nodes believe that they lead.
     LostTransfer(u64),
-    /// A node takes a snapshot, and lets go of its log.
+    /// A node takes a snapshot and purges its log.
     Snapshot(u64),
-    /// The node that was added is taken out, for good.
+    /// The last node is removed permanently.
     Remove(u64),
-    /// A node's program is stopped, and a newer one started in its place.
+    /// A node restarts with a newer binary.
     Upgrade(u64),
     /// A worker is killed.
     Kill(usize),
-    /// A worker is cut off from every node.
+    /// A worker is partitioned from every node.
     CutWorker(usize),
 }
 
-/// Everything that things can go wrong with.
+/// The parts of a run that faults can affect.
 pub(crate) struct Cluster {
     pub(crate) disks: Vec<Disk>,
-    pub(crate) walls: Vec<Wall>,
+    pub(crate) clocks: Vec<SimClock>,
     pub(crate) skews: Vec<i64>,
-    pub(crate) programs: Vec<Program>,
+    pub(crate) binaries: Vec<Binary>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) peers: Peers,
     pub(crate) trace: Trace,
-    pub(crate) seen: Seen,
+    pub(crate) observer: Observer,
 }
 
-/// Breaks and mends, step by step.
+/// Schedules faults and their repairs.
 pub(crate) struct Faults {
     random: StdRng,
     next: Duration,
     until: Duration,
-    /// What is to be mended, and when.
-    broken: BTreeMap<Duration, Vec<Fault>>,
-    /// Questions that are to be asked by the one who breaks things.
-    wishes: tokio::sync::mpsc::Sender<Fault>,
+    /// Active faults, by time of repair.
+    active: BTreeMap<Duration, Vec<Fault>>,
+    /// Faults that need an admin request.
+    admin_requests: tokio::sync::mpsc::Sender<Fault>,
     scenario: Scenario,
     pub(crate) count: u64,
 }
@@ -98,47 +96,47 @@ impl Faults {
         seed: u64,
         from: Duration,
         until: Duration,
-        wishes: tokio::sync::mpsc::Sender<Fault>,
+        admin_requests: tokio::sync::mpsc::Sender<Fault>,
     ) -> Faults {
         Faults {
             random: StdRng::seed_from_u64(seed),
             next: from,
             until,
-            broken: BTreeMap::new(),
-            wishes,
+            active: BTreeMap::new(),
+            admin_requests,
             scenario,
             count: 0,
         }
     }
 
-    /// Does what is due at this step of the simulation.
+    /// Injects and repairs the faults that are due.
     pub(crate) fn step(&mut self, sim: &mut Sim<'_>, cluster: &Cluster) {
         let now = sim.elapsed();
-        for node in cluster.seen.take_stopped() {
+        for node in cluster.observer.take_stopped() {
             kill(sim, cluster, node);
         }
         while let Some(entry) = self
-            .broken
+            .active
             .first_entry()
             .filter(|entry| *entry.key() <= now)
         {
             for fault in entry.remove() {
-                self.mend(sim, cluster, &fault);
+                self.repair(sim, cluster, &fault);
             }
         }
         if now >= self.next && now < self.until {
             self.next = now + self.draw_duration(PAUSE_MS);
             let fault = match self.scenario {
                 Scenario::Quotas => self.draw_failover(cluster),
-                _ => self.draw(cluster.seen.leader()),
+                _ => self.draw(cluster.observer.leader()),
             };
             if !self
-                .broken
+                .active
                 .values()
                 .flatten()
-                .any(|broken| collide(broken, &fault))
+                .any(|active| conflict(active, &fault))
             {
-                self.break_it(sim, cluster, fault);
+                self.inject(sim, cluster, fault);
             }
         }
     }
@@ -151,13 +149,13 @@ impl Faults {
         Duration::from_millis(self.random.random_range(range_ms))
     }
 
-    /// Upgrades the nodes that lack the format of quotas, and then mostly replaces the leader.
+    /// Upgrades the nodes that lack the newest format, and then mostly replaces the leader.
     fn draw_failover(&mut self, cluster: &Cluster) -> Fault {
-        let is_old = |node: &u64| cluster.programs[at(*node)].format_max() < QUOTAS;
+        let is_old = |node: &u64| cluster.binaries[index_of(*node)].format_max() < FORMAT_LATEST;
         if let Some(node) = (1..=crate::NODES).find(is_old) {
             return Fault::Upgrade(node);
         }
-        let leader = cluster.seen.leader().unwrap_or(1);
+        let leader = cluster.observer.leader().unwrap_or(1);
         match self.random.random_range(0..12) {
             0 => Fault::CrashAll,
             1 => Fault::Crash(leader),
@@ -197,13 +195,13 @@ impl Faults {
         }
     }
 
-    fn break_it(&mut self, sim: &mut Sim<'_>, cluster: &Cluster, fault: Fault) {
+    fn inject(&mut self, sim: &mut Sim<'_>, cluster: &Cluster, fault: Fault) {
         let now = sim.elapsed();
         self.count += 1;
-        let told = format!("{fault:?}");
+        let message = format!("{fault:?}");
         cluster
             .trace
-            .note_at(now, Kind::Fault, "faults", told.as_bytes());
+            .record_at(now, EventKind::Fault, "faults", message.as_bytes());
         match &fault {
             Fault::Crash(node) => crash(sim, cluster, *node),
             Fault::CrashAll => (1..=crate::NODES).for_each(|node| crash(sim, cluster, node)),
@@ -212,7 +210,7 @@ impl Faults {
             Fault::Deaf(node) => links(*node, |one, other| sim.partition_oneway(other, one)),
             Fault::LostTransfer(node) => {
                 links(*node, |one, other| sim.partition_oneway(other, one));
-                let _ = self.wishes.try_send(fault.clone());
+                let _ = self.admin_requests.try_send(fault.clone());
             }
             Fault::Lag(node) => {
                 let lag = Duration::from_millis(self.random.random_range(20..300));
@@ -222,25 +220,25 @@ impl Faults {
             }
             Fault::SlowDisk(node) => {
                 let slow = Duration::from_millis(self.random.random_range(10..400));
-                disk(cluster, *node).set_slow(slow);
+                disk(cluster, *node).set_sync_delay(slow);
             }
             Fault::BadDisk(node) => disk(cluster, *node).fail(),
             Fault::Jump(node, seconds) => {
-                let skew = cluster.skews[at(*node)];
-                cluster.walls[at(*node)].set_ahead_us(skew + seconds * 1_000_000);
+                let skew = cluster.skews[index_of(*node)];
+                cluster.clocks[index_of(*node)].set_ahead_us(skew + seconds * 1_000_000);
             }
             Fault::Transfer | Fault::Snapshot(_) | Fault::Remove(_) => {
-                // Wishes that nobody takes in time are let go.
-                let _ = self.wishes.try_send(fault.clone());
+                // The request is dropped if the queue is full.
+                let _ = self.admin_requests.try_send(fault.clone());
                 return;
             }
             Fault::Upgrade(node) => {
                 kill(sim, cluster, *node);
-                cluster.programs[at(*node)].replace();
+                cluster.binaries[index_of(*node)].upgrade();
             }
             Fault::Kill(worker) => {
                 let worker = &cluster.workers[*worker];
-                disturbed(worker);
+                record_disturbance(worker);
                 sim.crash(worker.server.as_str());
                 worker.killed(EPOCH_US + now.as_micros() as i64);
             }
@@ -251,19 +249,22 @@ impl Faults {
                 }
             }
         }
-        let lasts = match fault {
-            // Longer than the lease: what it runs must be stopped.
+        let duration = match fault {
+            // Longer than the lease, so that the worker must stop its jobs.
             Fault::CutWorker(_) => Duration::from_secs(6),
-            _ => self.draw_duration(LASTS_MS),
+            _ => self.draw_duration(DURATION_MS),
         };
-        self.broken.entry(now + lasts).or_default().push(fault);
+        self.active.entry(now + duration).or_default().push(fault);
     }
 
-    fn mend(&mut self, sim: &mut Sim<'_>, cluster: &Cluster, fault: &Fault) {
-        let told = format!("repair {fault:?}");
-        cluster
-            .trace
-            .note_at(sim.elapsed(), Kind::Fault, "faults", told.as_bytes());
+    fn repair(&mut self, sim: &mut Sim<'_>, cluster: &Cluster, fault: &Fault) {
+        let message = format!("repair {fault:?}");
+        cluster.trace.record_at(
+            sim.elapsed(),
+            EventKind::Fault,
+            "faults",
+            message.as_bytes(),
+        );
         match fault {
             Fault::Crash(node) | Fault::Upgrade(node) => sim.bounce(name(*node).as_str()),
             Fault::CrashAll => (1..=crate::NODES).for_each(|node| sim.bounce(name(node).as_str())),
@@ -277,13 +278,13 @@ impl Faults {
                     sim.set_link_max_message_latency(one, other, crate::LATENCY_MAX);
                 });
             }
-            Fault::SlowDisk(node) => disk(cluster, *node).set_slow(Duration::ZERO),
+            Fault::SlowDisk(node) => disk(cluster, *node).set_sync_delay(Duration::ZERO),
             Fault::BadDisk(node) => {
                 crash(sim, cluster, *node);
                 sim.bounce(name(*node).as_str());
             }
             Fault::Jump(node, _) => {
-                cluster.walls[at(*node)].set_ahead_us(cluster.skews[at(*node)]);
+                cluster.clocks[index_of(*node)].set_ahead_us(cluster.skews[index_of(*node)]);
             }
             Fault::Kill(worker) => sim.bounce(cluster.workers[*worker].server.as_str()),
             Fault::CutWorker(worker) => {
@@ -297,9 +298,9 @@ impl Faults {
     }
 }
 
-/// Whether two may not be there at the same time: mending one would mend the other, or a majority
-/// of clocks would be wrong.
-fn collide(one: &Fault, other: &Fault) -> bool {
+/// Whether two faults must not overlap: repairing one would repair the other, or a majority of
+/// clocks would be wrong.
+fn conflict(one: &Fault, other: &Fault) -> bool {
     use Fault::{
         BadDisk, Crash, CrashAll, Cut, CutWorker, Deaf, Jump, Kill, Lag, LostTransfer, Mute,
         SlowDisk, Upgrade,
@@ -335,10 +336,10 @@ pub(crate) fn kill(sim: &mut Sim<'_>, cluster: &Cluster, node: u64) {
 }
 
 fn disk(cluster: &Cluster, node: u64) -> &Disk {
-    &cluster.disks[at(node)]
+    &cluster.disks[index_of(node)]
 }
 
-fn at(node: u64) -> usize {
+fn index_of(node: u64) -> usize {
     usize::try_from(node).map_or(0, |node| node - 1)
 }
 
@@ -347,19 +348,19 @@ pub(crate) fn name(node: u64) -> String {
     format!("n{node}")
 }
 
-/// Does something to the link between a node and each other one.
+/// Calls `act` for the link between `node` and each other node.
 pub(crate) fn links(node: u64, act: impl Fn(&str, &str)) {
     for other in (1..=crate::NODES).filter(|other| *other != node) {
         act(&name(node), &name(other));
     }
 }
 
-/// Its overlaps, if any, are listed apart.
-fn disturbed(worker: &Worker) {
-    worker.seen.record(Record::Disturbed(Disturbed {
+/// Tells the history checker that this worker's executions may overlap with their retries.
+fn record_disturbance(worker: &Worker) {
+    worker.observer.record(Record::Disturbed(Disturbed {
         worker: worker.server.clone(),
         incarnation: worker.incarnation(),
-        // What it ran has its end recorded by whoever kills it.
+        // `Worker::killed` records the ends of its executions.
         killed_us: None,
     }));
 }

@@ -1,4 +1,4 @@
-//! The log of a simulated disk, as openraft wants it: the same demands as the real one keeps.
+//! openraft's log storage on a simulated disk, with the same guarantees as the real store.
 
 use crate::disk::{Contents, Disk, Write};
 use fermata_replica::raft::{LogEntry, LogId, TypeConfig, Vote};
@@ -9,7 +9,6 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
-/// The log.
 #[derive(Clone, Debug)]
 pub(crate) struct Log(pub(crate) Disk);
 

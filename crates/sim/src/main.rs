@@ -9,7 +9,7 @@
 //!
 //! # Caveats
 //!
-//! - The store is simulated. `crates/replica/tests/store` crashes the real one.
+//! - The store is simulated. The tests of `fermata-replica` crash the real one.
 //! - Clients use a small protocol of their own. The end-to-end tests cover HTTP.
 //! - Hosts take turns every millisecond, and all run at the same speed.
 
@@ -19,22 +19,22 @@ mod availability;
 mod clock;
 mod coverage;
 mod disk;
-mod edge;
 mod faults;
 mod invariants;
+mod linearizability;
 mod log;
-mod many;
 mod network;
 mod node;
+mod parallel;
 mod peers;
+mod protocol;
 mod quotas;
-mod ration;
 mod reader;
 mod run;
 mod scenario;
-mod standstill;
 mod trace;
 mod users;
+mod watchdog;
 mod worker;
 
 pub(crate) use run::{LATENCY_MAX, NODES, WORKERS};
@@ -54,7 +54,7 @@ struct Arguments {
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
     /// Run seeds A to B (exclusive) in parallel.
-    #[arg(long, value_name = "A..B", value_parser = many::range)]
+    #[arg(long, value_name = "A..B", value_parser = parallel::range)]
     seeds: Option<std::ops::Range<u64>>,
     /// Run the first N seeds twice to check determinism.
     #[arg(long, value_name = "N", default_value_t = 0, requires = "seeds")]
@@ -74,10 +74,10 @@ fn main() -> ExitCode {
     subscriber.with_env_filter(filter).init();
     let scenario = arguments.scenario;
     match arguments.seeds {
-        Some(seeds) => many::run(scenario, &seeds, arguments.twice),
+        Some(seeds) => parallel::run(scenario, &seeds, arguments.twice),
         None => {
             let seed = arguments.seed.unwrap_or_else(rand::random);
-            standstill::watch(scenario, seed, move |steps| {
+            watchdog::watch(scenario, seed, move |steps| {
                 run::run(scenario, seed, arguments.trace, steps)
             })
         }

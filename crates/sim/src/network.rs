@@ -1,6 +1,6 @@
-//! The simulated network, as members and clients use it.
+//! The simulated network of nodes and clients.
 
-use crate::trace::{Kind, Trace};
+use crate::trace::{EventKind, Trace};
 use fermata_replica::environment::{Accept, Later, Stream, Transport};
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
 use turmoil::net::{TcpListener, TcpStream};
 
-/// Connections of one host; what it sends is noted.
+/// The connections of one host. Sent bytes go into the trace.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     pub(crate) host: String,
@@ -38,17 +38,17 @@ impl Transport for Network {
         Box::pin(async move {
             let listener = TcpListener::bind(address).await?;
             let network = self.clone();
-            Ok(Box::new(Listening { listener, network }) as Box<dyn Accept>)
+            Ok(Box::new(Listener { listener, network }) as Box<dyn Accept>)
         })
     }
 }
 
-struct Listening {
+struct Listener {
     listener: TcpListener,
     network: Network,
 }
 
-impl Accept for Listening {
+impl Accept for Listener {
     fn address(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
@@ -61,7 +61,7 @@ impl Accept for Listening {
     }
 }
 
-/// Notes what is written.
+/// Traces written bytes.
 struct Traced {
     write: turmoil::net::tcp::OwnedWriteHalf,
     network: Network,
@@ -76,7 +76,11 @@ impl AsyncWrite for Traced {
         let written = Pin::new(&mut self.write).poll_write(context, bytes);
         if let Poll::Ready(Ok(length)) = &written {
             let Network { host, trace } = &self.network;
-            trace.note(Kind::Message, host, bytes.get(..*length).unwrap_or(bytes));
+            trace.record(
+                EventKind::Message,
+                host,
+                bytes.get(..*length).unwrap_or(bytes),
+            );
         }
         written
     }

@@ -1,12 +1,12 @@
-//! One node: the real member over a simulated disk, network and clock, with a small edge.
+//! A node: the real replica on a simulated disk, network and clock.
 
-use crate::clock::Wall;
+use crate::clock::SimClock;
 use crate::disk::Disk;
-use crate::edge;
-use crate::invariants::Seen;
+use crate::invariants::Observer;
 use crate::network::Network;
 use crate::peers::Peers;
-use crate::trace::Kind;
+use crate::protocol;
+use crate::trace::EventKind;
 use fermata_replica::environment::Environment;
 use fermata_replica::{
     Config, CopyEvent, FORMAT_LATEST, Options, Replica, Start, Timers, Timing, Zone,
@@ -15,8 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The zones of the nodes, by their numbers: whoever leads stamps by its own, and all must have the
-/// same state all the same (F17).
+/// Each node has another time zone. Leaders use their own, and the states must still agree (F17).
 const ZONES: [&str; 4] = [
     "Europe/Berlin",
     "Asia/Kolkata",
@@ -24,42 +23,48 @@ const ZONES: [&str; 4] = [
     "Australia/Lord_Howe",
 ];
 
-/// A node, through all its lives.
+/// The parts of a node that survive its restarts.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) number: u64,
     pub(crate) disk: Disk,
-    pub(crate) wall: Wall,
+    pub(crate) clock: SimClock,
     pub(crate) network: Network,
     pub(crate) peers: Peers,
     pub(crate) timers: Timers,
-    pub(crate) seen: Seen,
-    pub(crate) program: Program,
+    pub(crate) observer: Observer,
+    pub(crate) binary: Binary,
 }
 
-/// The program that a node runs from its next start on; a clone is the same.
+/// The binary that a node runs from its next start. Clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct Program {
+pub(crate) struct Binary {
     initial: u32,
     current: Arc<AtomicU32>,
 }
 
-impl Program {
-    /// Even seeds start on the previous format, so that their upgrades cross a real format change.
-    pub(crate) fn for_seed(seed: u64) -> Program {
-        let initial = FORMAT_LATEST - u32::from(seed.is_multiple_of(2));
-        Program {
+impl Binary {
+    /// Even seeds start on a released format, so that their upgrades cross a real format change.
+    pub(crate) fn for_seed(seed: u64) -> Binary {
+        let initial = match seed % 4 {
+            0 => 2,
+            2 => 1,
+            _ => FORMAT_LATEST,
+        };
+        Binary {
             initial,
             current: Arc::new(AtomicU32::new(initial)),
         }
     }
 
-    /// Installs a binary that supports one more format than the initial one.
-    pub(crate) fn replace(&self) {
-        self.current.store(self.initial + 1, Ordering::Relaxed);
+    /// Installs the current binary, or a simulated future one if the node began with the current
+    /// one.
+    pub(crate) fn upgrade(&self) {
+        let format_max = FORMAT_LATEST.max(self.initial + 1);
+        self.current.store(format_max, Ordering::Relaxed);
     }
 
-    /// The newest format that it knows.
+    /// The newest format that it supports.
     pub(crate) fn format_max(&self) -> u32 {
         self.current.load(Ordering::Relaxed)
     }
@@ -87,16 +92,16 @@ impl Node {
             time_zone: Zone::built_in(zone).ok()?,
             timing: Timing::Fast,
             start,
-            format_max: self.program.format_max(),
+            format_max: self.binary.format_max(),
         })
     }
 
-    /// One life, from start to crash.
-    pub(crate) async fn live(self) -> turmoil::Result {
+    /// Runs the node from startup until it crashes.
+    pub(crate) async fn run(self) -> turmoil::Result {
         let config = self.config().ok_or("time zone not found")?;
         let environment = Environment {
             transport: self.peers.transport(self.network.clone()),
-            wall: Arc::new(self.wall.clone()),
+            wall: Arc::new(self.clock.clone()),
         };
         let options = Options::default().with_timers(self.timers);
         let opening = Replica::open_in_with(config, options, environment, self.disk.clone());
@@ -104,43 +109,44 @@ impl Node {
             Ok(replica) => replica,
             Err(error) => {
                 tracing::warn!(node = self.number, %error, "node failed to start");
-                self.seen.stopped(self.number, &error.to_string());
+                self.observer.stopped(self.number, &error.to_string());
                 return std::future::pending().await;
             }
         };
         tokio::spawn(watch(replica.clone(), self.clone()));
-        tokio::spawn(edge::serve(replica.clone(), self.network.clone()));
+        tokio::spawn(protocol::serve(replica.clone(), self.network.clone()));
         let error = replica.failed().await;
-        self.seen.stopped(self.number, &error.to_string());
-        // It serves no more; what is left of it goes when it is started again.
+        self.observer.stopped(self.number, &error.to_string());
+        // The host's tasks are dropped at the restart.
         std::future::pending().await
     }
 }
 
-/// Notes the state after every entry.
+/// Reports the node's state after every entry.
 async fn watch(replica: Replica, node: Node) {
     let mut applied = replica.applied();
     let mut events = replica.events();
     loop {
         let status = replica.status();
-        node.seen
-            .format(node.number, status.format, node.program.format_max());
+        node.observer
+            .format(node.number, status.format, node.binary.format_max());
         let stamp = replica.read(|pool| pool.stamp().at.us());
         if let Some(index) = status.applied {
-            let told = format!("{index} {:016x} {stamp}", status.digest);
+            let message = format!("{index} {:016x} {stamp}", status.digest);
             node.network
                 .trace
-                .note(Kind::Entry, &node.network.host, told.as_bytes());
-            node.seen.state(node.number, index, status.digest, stamp);
+                .record(EventKind::Entry, &node.network.host, message.as_bytes());
+            node.observer
+                .state(node.number, index, status.digest, stamp);
         }
-        node.seen.status(status);
+        node.observer.status(status);
         while let Ok(event) = events.try_recv() {
             if let CopyEvent::Applied(entry) = event {
-                node.seen.entry(node.number, &entry);
+                node.observer.entry(node.number, &entry);
             }
         }
-        let claim = replica.leadership();
-        node.seen.leads(node.number, &claim.borrow());
+        let leadership = replica.leadership();
+        node.observer.leads(node.number, &leadership.borrow());
         if applied.changed().await.is_err() {
             return;
         }

@@ -1,18 +1,18 @@
 //! Sets up one run, steps through it and reports the result.
 
-use crate::clock::Wall;
+use crate::clock::SimClock;
 use crate::disk::Disk;
-use crate::edge::{Answer, Question, ask, ask_node};
 use crate::faults::{self, Cluster, Fault, Faults};
-use crate::invariants::Seen;
+use crate::invariants::Observer;
 use crate::network::Network;
-use crate::node::{Node, Program};
+use crate::node::{Binary, Node};
 use crate::peers::Peers;
+use crate::protocol::{Request, Response, send, send_to_node};
 use crate::scenario::Scenario;
-use crate::trace::{Kind, Trace};
+use crate::trace::{EventKind, Trace};
 use crate::users::{self, User};
 use crate::worker::Worker;
-use crate::{availability, quotas, ration};
+use crate::{availability, linearizability, quotas};
 use fermata_audit::Record;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -22,33 +22,31 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use turmoil::Sim;
 
-/// Nodes that ever belong to the cluster; the last one may be taken out.
+/// The last node may be removed during a run.
 pub(crate) const NODES: u64 = 4;
-/// Workers.
 pub(crate) const WORKERS: u64 = 3;
-/// Users who launch, and callers.
+/// Clients that launch jobs for workers, and clients that run their own.
 const USERS: u64 = 3;
 const CALLERS: u64 = 2;
-/// Clients of the pool whose answers are searched for an order.
-const RATIONERS: u64 = 3;
-/// Those who look at jobs, on any node that takes itself for the leader.
+/// Clients whose operations are checked for linearizability.
+const LINEARIZABLE_CLIENTS: u64 = 3;
+/// Clients that read jobs from any node.
 const READERS: u64 = 2;
-/// How long a message takes at most while nothing is wrong.
+/// The longest latency of a healthy link.
 pub(crate) const LATENCY_MAX: Duration = Duration::from_millis(4);
-/// The first thing goes wrong then.
-const BREAKS_FROM: Duration = Duration::from_secs(4);
-/// From here on nothing new goes wrong.
-const HEALED: Duration = Duration::from_secs(40);
+/// The time of the first fault.
+const FAULTS_BEGIN: Duration = Duration::from_secs(4);
+/// No fault begins after this time.
+const FAULTS_END: Duration = Duration::from_secs(40);
 /// The same in the `quotas` scenario, whose faults are more frequent.
-const QUOTAS_HEALED: Duration = Duration::from_secs(30);
-/// By then everything has ended.
-const OVER: Duration = Duration::from_secs(120);
+const QUOTAS_FAULTS_END: Duration = Duration::from_secs(30);
+/// The time limit of a run.
+const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Questions that wait to be asked by the one who breaks things.
-const WISHES_MAX: usize = 64;
+/// The capacity of the queue of admin requests.
+const ADMIN_REQUESTS_MAX: usize = 64;
 
-/// How long a wish is tried to be granted.
-const WISH_PATIENCE: Duration = Duration::from_secs(2);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs one seed and prints the result.
 pub(crate) fn run(scenario: Scenario, seed: u64, prints: bool, steps: &AtomicU64) -> ExitCode {
@@ -60,7 +58,7 @@ pub(crate) fn run(scenario: Scenario, seed: u64, prints: bool, steps: &AtomicU64
     };
     if let Err(error) = result {
         run.cluster
-            .seen
+            .observer
             .violate(format!("simulation stopped: {error}"));
     }
     run.report()
@@ -80,28 +78,28 @@ pub(crate) struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn new(scenario: Scenario, seed: u64, prints: bool, steps: &'a AtomicU64) -> Self {
-        let seen = Seen::default();
+        let observer = Observer::default();
         for expectation in users::expectations() {
-            seen.record(Record::Expect(expectation));
+            observer.record(Record::Expect(expectation));
         }
-        seen.record(ration::ration());
+        observer.record(linearizability::expectation());
         fermata_replica::runtime::seed(seed);
         let sim = turmoil::Builder::new()
             .rng_seed(seed)
-            .simulation_duration(OVER * 2)
+            .simulation_duration(DEADLINE * 2)
             .min_message_latency(Duration::from_micros(200))
             .max_message_latency(LATENCY_MAX)
             .tcp_capacity(4_096)
             .build();
         let cluster = Cluster {
             disks: Vec::new(),
-            walls: Vec::new(),
+            clocks: Vec::new(),
             skews: Vec::new(),
-            programs: Vec::new(),
+            binaries: Vec::new(),
             workers: Vec::new(),
             peers: Peers::default(),
             trace: Trace::new(prints),
-            seen,
+            observer,
         };
         Run {
             scenario,
@@ -123,7 +121,7 @@ impl<'a> Run<'a> {
     pub(crate) fn step(&mut self) -> turmoil::Result<bool> {
         self.steps.fetch_add(1, Ordering::Relaxed);
         let finished = self.sim.step()?;
-        if !finished && self.sim.elapsed() > OVER {
+        if !finished && self.sim.elapsed() > DEADLINE {
             return Err("timed out".into());
         }
         Ok(finished)
@@ -143,92 +141,102 @@ impl<'a> Run<'a> {
             let node = Node {
                 number,
                 disk: Disk::new(&host, self.cluster.trace.clone(), self.random.random()),
-                wall: Wall::default(),
+                clock: SimClock::default(),
                 network: self.network(host.clone()),
                 peers: self.cluster.peers.clone(),
                 timers: self.scenario.timers(),
-                seen: self.cluster.seen.clone(),
-                program: Program::for_seed(self.seed),
+                observer: self.cluster.observer.clone(),
+                binary: Binary::for_seed(self.seed),
             };
             let skew = self
                 .random
                 .random_range(-faults::SKEW_US_MAX..=faults::SKEW_US_MAX);
-            node.wall.set_ahead_us(skew);
+            node.clock.set_ahead_us(skew);
             self.cluster.disks.push(node.disk.clone());
-            self.cluster.walls.push(node.wall.clone());
+            self.cluster.clocks.push(node.clock.clone());
             self.cluster.skews.push(skew);
-            self.cluster.programs.push(node.program.clone());
-            self.sim.host(host, move || node.clone().live());
+            self.cluster.binaries.push(node.binary.clone());
+            self.sim.host(host, move || node.clone().run());
         }
     }
 
     /// Starts at most `hosts_max` workers, and as many clients of each kind, for about `duration`.
     pub(crate) fn start_workload(&mut self, hosts_max: u64, duration: Duration) {
-        let healed = self.sim.elapsed() + duration;
+        let faults_end = self.sim.elapsed() + duration;
         for number in 1..=WORKERS.min(hosts_max) {
             let network = self.network(format!("w{number}"));
-            let seen = self.cluster.seen.clone();
-            let worker = Worker::new(number, network, seen, self.random.random());
+            let observer = self.cluster.observer.clone();
+            let worker = Worker::new(number, network, observer, self.random.random());
             self.cluster.workers.push(worker.clone());
             self.sim
-                .host(worker.server.clone(), move || worker.clone().live());
+                .host(worker.server.clone(), move || worker.clone().run());
         }
-        let admin = self.user("admin".to_owned(), healed);
-        self.sim.client("admin", admin.administer());
+        let admin = self.user("admin".to_owned(), faults_end);
+        self.sim.client("admin", admin.run_admin());
         if self.scenario != Scenario::Quotas {
-            self.start_users(hosts_max, healed);
+            self.start_users(hosts_max, faults_end);
         }
         if self.scenario.has_quotas() {
-            let user = self.user("tenants".to_owned(), healed);
+            let user = self.user("tenants".to_owned(), faults_end);
             self.sim.client("tenants", quotas::run(user));
         }
     }
 
-    fn start_users(&mut self, hosts_max: u64, healed: Duration) {
+    fn start_users(&mut self, hosts_max: u64, faults_end: Duration) {
         for number in 1..=USERS.min(hosts_max) {
-            let user = self.user(format!("u{number}"), healed);
-            self.sim.client(user.name.clone(), user.launch());
+            let user = self.user(format!("u{number}"), faults_end);
+            self.sim.client(user.name.clone(), user.run_launcher());
         }
         for number in 1..=CALLERS.min(hosts_max) {
-            let user = self.user(format!("c{number}"), healed);
-            self.sim.client(user.name.clone(), user.call());
+            let user = self.user(format!("c{number}"), faults_end);
+            self.sim.client(user.name.clone(), user.run_caller());
         }
-        for number in 1..=RATIONERS.min(hosts_max) {
-            let user = self.user(format!("r{number}"), healed);
-            self.sim.client(user.name.clone(), user.ration());
+        for number in 1..=LINEARIZABLE_CLIENTS.min(hosts_max) {
+            let user = self.user(format!("r{number}"), faults_end);
+            self.sim
+                .client(user.name.clone(), user.run_linearizable_client());
         }
         for number in 1..=READERS.min(hosts_max) {
-            let user = self.user(format!("l{number}"), healed);
-            self.sim.client(user.name.clone(), user.look());
+            let user = self.user(format!("l{number}"), faults_end);
+            self.sim.client(user.name.clone(), user.run_reader());
         }
     }
 
-    fn user(&mut self, name: String, healed: Duration) -> User {
+    fn user(&mut self, name: String, faults_end: Duration) -> User {
         User {
             network: self.network(name.clone()),
             name,
-            seen: self.cluster.seen.clone(),
+            observer: self.cluster.observer.clone(),
             seed: self.random.random(),
-            healed,
-            over: OVER,
+            faults_end,
+            deadline: DEADLINE,
             // On a slow network, launching every job would take far longer than the faults.
-            last_launch: self.scenario.round_trip().map_or(OVER, |_| healed),
+            last_launch: self.scenario.round_trip().map_or(DEADLINE, |_| faults_end),
         }
     }
 
     fn inject_random_faults(&mut self) -> turmoil::Result {
-        let (hosts_max, healed) = match self.scenario {
-            Scenario::Quotas => (2, QUOTAS_HEALED),
-            _ => (u64::MAX, HEALED),
+        let (hosts_max, faults_end) = match self.scenario {
+            Scenario::Quotas => (2, QUOTAS_FAULTS_END),
+            _ => (u64::MAX, FAULTS_END),
         };
-        self.start_workload(hosts_max, healed);
-        let (sender, requests) = mpsc::channel(WISHES_MAX);
+        self.start_workload(hosts_max, faults_end);
+        let (sender, requests) = mpsc::channel(ADMIN_REQUESTS_MAX);
         let requests = std::rc::Rc::new(tokio::sync::Mutex::new(requests));
-        let (network, seen) = (self.network("faults".to_owned()), self.cluster.seen.clone());
+        let (network, observer) = (
+            self.network("faults".to_owned()),
+            self.cluster.observer.clone(),
+        );
         self.sim.host("faults", move || {
-            grant(network.clone(), seen.clone(), requests.clone())
+            send_admin_requests(network.clone(), observer.clone(), requests.clone())
         });
-        let mut faults = Faults::new(self.scenario, self.seed ^ 1, BREAKS_FROM, healed, sender);
+        let mut faults = Faults::new(
+            self.scenario,
+            self.seed ^ 1,
+            FAULTS_BEGIN,
+            faults_end,
+            sender,
+        );
         loop {
             faults.step(&mut self.sim, &self.cluster);
             self.faults = faults.count;
@@ -239,9 +247,11 @@ impl<'a> Run<'a> {
     }
 
     fn report(&self) -> ExitCode {
-        let Cluster { trace, seen, .. } = &self.cluster;
-        let formats = self.cluster.programs.iter().map(Program::format_max);
-        let violations = seen.judge(formats.min().unwrap_or_default());
+        let Cluster {
+            trace, observer, ..
+        } = &self.cluster;
+        let formats = self.cluster.binaries.iter().map(Binary::format_max);
+        let violations = observer.check(formats.min().unwrap_or_default());
         let passed = violations.is_empty();
         println!(
             "seed {}: {} hash {} faults {} entries {} operations {} messages {} writes {} \
@@ -250,14 +260,14 @@ impl<'a> Run<'a> {
             if passed { "passed" } else { "FAILED" },
             trace.hash(),
             self.faults,
-            trace.count(Kind::Entry),
-            seen.operations(),
-            trace.count(Kind::Message),
-            trace.count(Kind::Write),
+            trace.count(EventKind::Entry),
+            observer.operations(),
+            trace.count(EventKind::Message),
+            trace.count(EventKind::Write),
             self.sim.elapsed().as_secs_f64(),
         );
         if self.scenario.has_quotas() {
-            println!("{}", seen.coverage());
+            println!("{}", observer.coverage());
         }
         if passed {
             return ExitCode::SUCCESS;
@@ -270,32 +280,36 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Asks nodes for what the one who breaks things wishes.
-async fn grant(
+/// Sends the admin requests that faults need.
+async fn send_admin_requests(
     network: Network,
-    seen: Seen,
-    wished: std::rc::Rc<tokio::sync::Mutex<mpsc::Receiver<Fault>>>,
+    observer: Observer,
+    faults: std::rc::Rc<tokio::sync::Mutex<mpsc::Receiver<Fault>>>,
 ) -> turmoil::Result {
-    let mut wished = wished.lock().await;
-    while let Some(fault) = wished.recv().await {
-        let answer = match fault {
-            Fault::Transfer => ask(&network, &seen, 1, &Question::Transfer, WISH_PATIENCE).await,
-            Fault::Remove(node) => {
-                let question = Question::Remove(node);
-                ask(&network, &seen, 1, &question, WISH_PATIENCE).await
+    let mut faults = faults.lock().await;
+    while let Some(fault) = faults.recv().await {
+        let response = match fault {
+            Fault::Transfer => {
+                send(&network, &observer, 1, &Request::Transfer, ADMIN_TIMEOUT).await
             }
-            Fault::LostTransfer(node) => ask_node(&network, &seen, node, &Question::Transfer)
+            Fault::Remove(node) => {
+                let request = Request::Remove(node);
+                send(&network, &observer, 1, &request, ADMIN_TIMEOUT).await
+            }
+            Fault::LostTransfer(node) => {
+                send_to_node(&network, &observer, node, &Request::Transfer)
+                    .await
+                    .unwrap_or(Response::Unknown)
+            }
+            Fault::Snapshot(node) => send_to_node(&network, &observer, node, &Request::Snapshot)
                 .await
-                .unwrap_or(Answer::Unknown),
-            Fault::Snapshot(node) => ask_node(&network, &seen, node, &Question::Snapshot)
-                .await
-                .unwrap_or(Answer::Unknown),
+                .unwrap_or(Response::Unknown),
             _ => continue,
         };
-        network.trace.note(
-            Kind::Outcome,
+        network.trace.record(
+            EventKind::Outcome,
             "faults",
-            format!("{fault:?} {answer:?}").as_bytes(),
+            format!("{fault:?} {response:?}").as_bytes(),
         );
     }
     Ok(())

@@ -1,12 +1,12 @@
-//! Those who use the cluster: an admin who defines things, users who launch and wait for ends, and
-//! callers who execute their jobs themselves.
+//! The cluster's clients: an admin, users that launch jobs for workers, and callers that run their
+//! own jobs.
 
 use crate::clock::true_us;
-use crate::edge::{Answer, Question, Shown, ask};
-use crate::invariants::Seen;
+use crate::invariants::Observer;
+use crate::linearizability::{self, RATIONED};
 use crate::network::Network;
-use crate::ration::{self, RATIONED};
-use crate::trace::Kind;
+use crate::protocol::{JobInfo, Request, Response, send};
+use crate::trace::EventKind;
 use fermata_audit::{
     End, Ended, Expectation, Launch as LaunchRecord, LaunchPlace, Lost, LostReason, Rate, Record,
     Windows,
@@ -35,33 +35,31 @@ pub(crate) const PACED: &str = "paced";
 pub(crate) const PACED_RATE: u64 = 3;
 pub(crate) const PACED_WINDOW_S: u32 = 1;
 pub(crate) const PACED_BURST: u64 = 4;
-/// A pool that shares a bucket, and has its window reset now and then.
+/// A pool that uses a shared rate and is reset at random.
 pub(crate) const SHARED: &str = "shared";
 /// A pool of callers.
 pub(crate) const CALLED: &str = "called";
 const CALLED_AMOUNT: u64 = 2;
-/// How long a caller may be silent, in seconds.
 const CALLER_LEASE_S: u64 = 3;
-/// Silent for so long, a server is offline; and for so long again, its jobs are lost.
+/// A silent server goes offline after this time, and loses its jobs after twice this time.
 const SERVER_TIMEOUT_S: u32 = 2;
 
-/// How long a user tries to get an answer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Jobs that one user launches.
 const JOBS_PER_USER: u32 = 40;
 /// Jobs that one caller launches.
 const JOBS_PER_CALLER: u32 = 8;
 
-/// One who uses the cluster.
+/// A client of the cluster.
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) network: Network,
-    pub(crate) seen: Seen,
+    pub(crate) observer: Observer,
     pub(crate) seed: u64,
-    /// When nothing goes wrong any more, and when all must be over.
-    pub(crate) healed: Duration,
-    pub(crate) over: Duration,
+    /// When the last fault may begin, and when the run must end.
+    pub(crate) faults_end: Duration,
+    pub(crate) deadline: Duration,
     /// When to stop launching, even if jobs are left.
     pub(crate) last_launch: Duration,
 }
@@ -69,7 +67,7 @@ pub(crate) struct User {
 /// The limits of the event whose jobs make up a pool.
 fn limits_of(pool: &str) -> Vec<Limit> {
     if pool == RATIONED {
-        return ration::limits();
+        return linearizability::limits();
     }
     let job = JobLimit {
         cap_key: Some(pool.into()),
@@ -127,26 +125,33 @@ fn limits_of(pool: &str) -> Vec<Limit> {
 
 impl User {
     /// Whether the time for new faults is over.
-    pub(crate) fn is_healed(&self) -> bool {
-        turmoil::sim_elapsed().unwrap_or_default() >= self.healed
+    pub(crate) fn faults_have_ended(&self) -> bool {
+        turmoil::sim_elapsed().unwrap_or_default() >= self.faults_end
     }
 
     fn may_launch(&self) -> bool {
         turmoil::sim_elapsed().unwrap_or_default() < self.last_launch
     }
 
-    pub(crate) async fn ask(&self, question: Question) -> Answer {
+    pub(crate) async fn send(&self, request: Request) -> Response {
         let first = self.seed % crate::NODES + 1;
-        let answer = ask(&self.network, &self.seen, first, &question, PATIENCE).await;
-        let told = format!("{question:?} {answer:?}");
+        let response = send(
+            &self.network,
+            &self.observer,
+            first,
+            &request,
+            REQUEST_TIMEOUT,
+        )
+        .await;
+        let message = format!("{request:?} {response:?}");
         self.network
             .trace
-            .note(Kind::Outcome, &self.name, told.as_bytes());
-        answer
+            .record(EventKind::Outcome, &self.name, message.as_bytes());
+        response
     }
 
-    /// Defines everything, again until it is there; then changes limits now and then.
-    pub(crate) async fn administer(self) -> turmoil::Result {
+    /// Creates the definitions, then changes limits at random until the faults end.
+    pub(crate) async fn run_admin(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         let settings = Settings {
             start_timeout_s: 2,
@@ -155,13 +160,13 @@ impl User {
             job_timeout_s: SERVER_TIMEOUT_S,
             ..Settings::default()
         };
-        self.have(Command::PutSettings {
+        self.commit(Command::PutSettings {
             settings: Box::new(settings),
             if_revision: None,
         })
         .await;
         for server in 1..=crate::WORKERS {
-            self.have(Command::PutServer {
+            self.commit(Command::PutServer {
                 server: ServerDefinition {
                     id: format!("w{server}").into(),
                     max_jobs: Some(10),
@@ -173,7 +178,7 @@ impl User {
             .await;
         }
         for pool in [STEADY, ROLLING, PACED, SHARED, CALLED, RATIONED] {
-            self.have(Command::PutEvent {
+            self.commit(Command::PutEvent {
                 event: Box::new(Event {
                     id: pool.into(),
                     enabled: true,
@@ -184,7 +189,7 @@ impl User {
             })
             .await;
         }
-        while !self.is_healed() {
+        while !self.faults_have_ended() {
             sleep(Duration::from_millis(random.random_range(500..4_000))).await;
             let scope = format!("cap:{STEADY}").into();
             let command = match random.random_range(0..4) {
@@ -202,31 +207,31 @@ impl User {
                 },
                 _ => Command::DeleteOverride { scope },
             };
-            self.ask(Question::Propose(command)).await;
+            self.send(Request::Propose(command)).await;
         }
-        self.have(Command::DeleteOverride {
+        self.commit(Command::DeleteOverride {
             scope: format!("cap:{STEADY}").into(),
         })
         .await;
         Ok(())
     }
 
-    /// Has a command committed, however long it takes.
-    pub(crate) async fn have(&self, command: Command) -> Answer {
+    /// Retries a command until its outcome is known.
+    pub(crate) async fn commit(&self, command: Command) -> Response {
         loop {
-            match self.ask(Question::Propose(command.clone())).await {
-                Answer::Unknown => {}
-                answer => return answer,
+            match self.send(Request::Propose(command.clone())).await {
+                Response::Unknown => {}
+                response => return response,
             }
         }
     }
 
-    /// Launches jobs over the time in which things go wrong, then waits for all of them to end.
-    pub(crate) async fn launch(self) -> turmoil::Result {
+    /// Launches jobs during the faults, then waits for all of them to end.
+    pub(crate) async fn run_launcher(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         sleep(Duration::from_secs(3)).await;
         let mut launched = Vec::new();
-        let pause_ms = self.healed.as_millis() as u64 / u64::from(JOBS_PER_USER);
+        let pause_ms = self.faults_end.as_millis() as u64 / u64::from(JOBS_PER_USER);
         for number in (1..=JOBS_PER_USER).take_while(|_| self.may_launch()) {
             sleep(Duration::from_millis(random.random_range(1..pause_ms * 2))).await;
             let pool = [STEADY, STEADY, ROLLING, PACED, SHARED][random.random_range(0..5)];
@@ -237,11 +242,11 @@ impl User {
                 ..Launch::default()
             };
             let sent_us = true_us();
-            self.seen.launched(&launch.id, false);
-            let answer = self.ask_launch(&launch).await;
-            launched.push((launch.clone(), sent_us, answer));
+            self.observer.launched(&launch.id, false);
+            let response = self.send_launch(&launch).await;
+            launched.push((launch.clone(), sent_us, response));
             if random.random_bool(0.05) {
-                self.ask(Question::Propose(Command::Cancel { job: launch.id }))
+                self.send(Request::Propose(Command::Cancel { job: launch.id }))
                     .await;
             }
         }
@@ -251,18 +256,18 @@ impl User {
         Ok(())
     }
 
-    /// When the launch was answered, if it was. It is sent again under its id until that is known.
-    async fn ask_launch(&self, launch: &Launch) -> Option<i64> {
+    /// Returns the time of the acknowledgement, if there was one.
+    async fn send_launch(&self, launch: &Launch) -> Option<i64> {
         let command = Command::Launch(Box::new(launch.clone()));
-        let answer = self.ask(Question::Propose(command)).await;
-        match answer {
-            Answer::Done(Outcome::Job(_)) => {
-                self.seen.launched(&launch.id, true);
+        let response = self.send(Request::Propose(command)).await;
+        match response {
+            Response::Done(Outcome::Job(_)) => {
+                self.observer.launched(&launch.id, true);
                 Some(true_us())
             }
-            Answer::Unknown | Answer::Refused(Refusal::EventMissing { .. }) => None,
+            Response::Unknown | Response::Refused(Refusal::EventMissing { .. }) => None,
             other => {
-                self.seen
+                self.observer
                     .violate(format!("launch of {} returned {other:?}", launch.id));
                 None
             }
@@ -270,13 +275,13 @@ impl User {
     }
 
     /// Reads a job until it has ended. Returns `None` if it is missing or the run is over.
-    pub(crate) async fn read_end(&self, job: &str, must_exist: bool) -> Option<Shown> {
-        while turmoil::sim_elapsed().unwrap_or_default() <= self.over {
-            match self.ask(Question::Show(job.to_owned())).await {
-                Answer::Job(Some(shown)) if shown.standing.is_final() => return Some(shown),
-                Answer::Job(None) => {
+    pub(crate) async fn read_end(&self, job: &str, must_exist: bool) -> Option<JobInfo> {
+        while turmoil::sim_elapsed().unwrap_or_default() <= self.deadline {
+            match self.send(Request::Show(job.to_owned())).await {
+                Response::Job(Some(info)) if info.standing.is_final() => return Some(info),
+                Response::Job(None) => {
                     if must_exist {
-                        self.seen
+                        self.observer
                             .violate(format!("acknowledged job {job} is missing"));
                     }
                     return None;
@@ -290,11 +295,11 @@ impl User {
     /// Reads a job until it has ended, and records what was read.
     async fn wait_for_end(&self, launch: &Launch, sent_us: i64, answered_us: Option<i64>) {
         let job = launch.id.to_string();
-        let Some(shown) = self.read_end(&job, answered_us.is_some()).await else {
+        let Some(info) = self.read_end(&job, answered_us.is_some()).await else {
             return;
         };
         let pool = launch.event.as_deref().unwrap_or_default();
-        self.seen.record(Record::Launch(LaunchRecord {
+        self.observer.record(Record::Launch(LaunchRecord {
             job: job.clone(),
             pool: format!("cap:{pool}"),
             priority: launch.priority.unwrap_or(0),
@@ -302,17 +307,17 @@ impl User {
             answered_us,
             was_aborted: false,
             place: Some(LaunchPlace {
-                number: shown.number,
-                at_us: shown.launched_us,
+                number: info.number,
+                at_us: info.launched_us,
             }),
             due_us: None,
             retries: 0,
         }));
-        self.record_end(&job, &shown);
+        self.record_end(&job, &info);
     }
 
-    pub(crate) fn record_end(&self, job: &str, shown: &Shown) {
-        let (code, aborted) = match shown.standing {
+    pub(crate) fn record_end(&self, job: &str, info: &JobInfo) {
+        let (code, aborted) = match info.standing {
             Standing::Complete { code } => (Some(code), None),
             Standing::Aborted { reason } => (None, Some(reason)),
             _ => return,
@@ -322,24 +327,24 @@ impl User {
             Some(Reason::LeaseExpired) => Some(LostReason::LeaseExpired),
             _ => None,
         };
-        if let (Some(reason), Some(at_us)) = (lost, shown.ended_us) {
-            self.seen.record(Record::Lost(Lost {
+        if let (Some(reason), Some(at_us)) = (lost, info.ended_us) {
+            self.observer.record(Record::Lost(Lost {
                 job: job.to_owned(),
-                attempt: shown.attempt,
+                attempt: info.attempt,
                 reason,
                 at_us,
             }));
         }
-        self.seen.record(Record::Ended(Ended {
+        self.observer.record(Record::Ended(Ended {
             job: job.to_owned(),
-            attempt: shown.attempt,
+            attempt: info.attempt,
             code,
             aborted: aborted.map(|reason| reason.code().to_owned()),
         }));
     }
 
-    /// Launches permits one after the other, keeps each by renewing its lease, and gives it back.
-    pub(crate) async fn call(self) -> turmoil::Result {
+    /// Acquires, holds and releases permits, one at a time.
+    pub(crate) async fn run_caller(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         sleep(Duration::from_secs(3)).await;
         for number in (1..=JOBS_PER_CALLER).take_while(|_| self.may_launch()) {
@@ -352,8 +357,8 @@ impl User {
                 ..Launch::default()
             };
             let sent_us = true_us();
-            self.seen.launched(&launch.id, false);
-            if let Some(answered_us) = self.ask_launch(&launch).await {
+            self.observer.launched(&launch.id, false);
+            if let Some(answered_us) = self.send_launch(&launch).await {
                 self.hold(
                     &launch.id,
                     Duration::from_millis(random.random_range(100..1_500)),
@@ -365,71 +370,71 @@ impl User {
         Ok(())
     }
 
-    /// Waits for the start of a permit, uses it for a while, gives it back.
+    /// Waits for a permit, holds it for `length` and releases it.
     async fn hold(&self, job: &str, length: Duration) {
         let lease = Duration::from_secs(CALLER_LEASE_S);
-        let mut kept_until = Instant::now() + lease;
+        let mut lease_end = Instant::now() + lease;
         let mut using: Option<(u32, Instant)> = None;
         loop {
             let sent = Instant::now();
-            let beat = Question::Heartbeat(job.to_owned());
-            let answer = ask(
+            let heartbeat = Request::Heartbeat(job.to_owned());
+            let response = send(
                 &self.network,
-                &self.seen,
+                &self.observer,
                 self.seed % crate::NODES + 1,
-                &beat,
+                &heartbeat,
                 lease / 4,
             )
             .await;
-            match answer {
-                Answer::Job(Some(shown)) if !shown.standing.is_final() => {
-                    kept_until = sent + lease;
-                    if using.is_none() && self.begin(job, &shown, kept_until).await {
-                        using = Some((shown.attempt, Instant::now() + length));
+            match response {
+                Response::Job(Some(info)) if !info.standing.is_final() => {
+                    lease_end = sent + lease;
+                    if using.is_none() && self.begin(job, &info, lease_end).await {
+                        using = Some((info.attempt, Instant::now() + length));
                     }
                 }
-                Answer::Refused(_) => kept_until = Instant::now(),
+                Response::Refused(_) => lease_end = Instant::now(),
                 _ => {}
             }
             let now = Instant::now();
             if let Some((attempt, ends)) = using
-                && (now >= ends || now >= kept_until)
+                && (now >= ends || now >= lease_end)
             {
                 self.end(job, attempt);
                 self.complete(job, attempt).await;
                 return;
             }
-            if now >= kept_until {
+            if now >= lease_end {
                 return;
             }
             let next = now + lease / 10;
             let ends = using.map_or(next, |(_, ends)| ends);
-            sleep_until(next.min(ends).min(kept_until)).await;
+            sleep_until(next.min(ends).min(lease_end)).await;
         }
     }
 
-    /// Confirms a start, and begins only what was confirmed while the lease still stands.
-    async fn begin(&self, job: &str, shown: &Shown, kept_until: Instant) -> bool {
-        let (Standing::Starting { attempt, .. }, Some(offer)) = (&shown.standing, &shown.offer)
+    /// Confirms a start, and begins the execution only if the lease still holds.
+    async fn begin(&self, job: &str, info: &JobInfo, lease_end: Instant) -> bool {
+        let (Standing::Starting { attempt, .. }, Some(offer)) = (&info.standing, &info.offer)
         else {
             return false;
         };
-        let started = Question::Propose(Command::Started {
+        let started = Request::Propose(Command::Started {
             job: job.into(),
             attempt: *attempt,
             from: None,
         });
-        let left = kept_until.saturating_duration_since(Instant::now());
-        let answer = ask(&self.network, &self.seen, 1, &started, left).await;
-        if !matches!(answer, Answer::Done(_)) || Instant::now() >= kept_until {
+        let left = lease_end.saturating_duration_since(Instant::now());
+        let response = send(&self.network, &self.observer, 1, &started, left).await;
+        if !matches!(response, Response::Done(_)) || Instant::now() >= lease_end {
             return false;
         }
-        self.seen.record(offer.begun(&self.name, 0));
+        self.observer.record(offer.begin_record(&self.name, 0));
         true
     }
 
     fn end(&self, job: &str, attempt: u32) {
-        self.seen.record(Record::End(End {
+        self.observer.record(Record::End(End {
             job: job.to_owned(),
             attempt,
             worker: self.name.clone(),
@@ -440,7 +445,7 @@ impl User {
     }
 
     pub(crate) async fn complete(&self, job: &str, attempt: u32) {
-        self.ask(Question::Propose(Command::Completed {
+        self.send(Request::Propose(Command::Completed {
             job: job.into(),
             attempt,
             code: 0,
@@ -451,7 +456,7 @@ impl User {
     }
 }
 
-/// What the pools must keep, as recorded by whoever set the stage.
+/// The limits that the history checker expects.
 pub(crate) fn expectations() -> [Expectation; 2] {
     [
         Expectation {

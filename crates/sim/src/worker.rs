@@ -1,10 +1,9 @@
-//! A worker, through all its lives: polls, confirms, executes, reports, and stops what it runs when
-//! its lease is over.
+//! A worker: polls, confirms, executes and reports, and stops its jobs when its lease expires.
 
 use crate::clock::true_us;
-use crate::edge::{Answer, Offer, Question, ask};
-use crate::invariants::Seen;
+use crate::invariants::Observer;
 use crate::network::Network;
+use crate::protocol::{Offer, Request, Response, send};
 use crate::quotas;
 use fermata_audit::{End, Record};
 use fermata_pool::command::{Command, Holder};
@@ -17,38 +16,37 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How often it polls.
-const POLL_EVERY: Duration = Duration::from_millis(300);
-/// How long it tries to have something committed at a time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The timeout of one proposal.
+pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A worker; a clone is the same one.
+/// The parts of a worker that survive its restarts. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Worker {
     pub(crate) server: String,
     pub(crate) network: Network,
-    pub(crate) seen: Seen,
+    pub(crate) observer: Observer,
     inner: Arc<Mutex<Inner>>,
 }
 
 struct Inner {
     random: StdRng,
     incarnation: u64,
-    kept_until: Option<Instant>,
-    /// The attempts that it knows, and whether they run.
+    lease_end: Option<Instant>,
+    /// The offered attempts, and whether each is running.
     known: BTreeMap<(String, u32), bool>,
 }
 
 impl Worker {
-    pub(crate) fn new(number: u64, network: Network, seen: Seen, seed: u64) -> Worker {
+    pub(crate) fn new(number: u64, network: Network, observer: Observer, seed: u64) -> Worker {
         Worker {
             server: format!("w{number}"),
             network,
-            seen,
+            observer,
             inner: Arc::new(Mutex::new(Inner {
                 random: StdRng::seed_from_u64(seed),
                 incarnation: 0,
-                kept_until: None,
+                lease_end: None,
                 known: BTreeMap::new(),
             })),
         }
@@ -58,7 +56,7 @@ impl Worker {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Which life it is.
+    /// The number of times that it has started.
     pub(crate) fn incarnation(&self) -> u64 {
         self.lock().incarnation
     }
@@ -70,7 +68,7 @@ impl Worker {
         }
     }
 
-    /// What it ran ends with it, at this instant; for whoever kills it.
+    /// Records that its running attempts were killed at `at_us`.
     pub(crate) fn killed(&self, at_us: i64) {
         let running: Vec<(String, u32)> = {
             let mut inner = self.lock();
@@ -87,7 +85,7 @@ impl Worker {
     }
 
     fn record_end(&self, job: &str, attempt: u32, at_us: i64, code: i32) {
-        self.seen.record(Record::End(End {
+        self.observer.record(Record::End(End {
             job: job.to_owned(),
             attempt,
             worker: self.server.clone(),
@@ -97,36 +95,36 @@ impl Worker {
         }));
     }
 
-    /// One life.
-    pub(crate) async fn live(self) -> turmoil::Result {
+    /// Runs the worker from startup until it is killed.
+    pub(crate) async fn run(self) -> turmoil::Result {
         {
             let mut inner = self.lock();
             inner.incarnation += 1;
-            inner.kept_until = None;
+            inner.lease_end = None;
         }
         loop {
             let sent = Instant::now();
-            let poll = Question::Poll(self.holder());
-            if let Answer::Offers { lease_ms, offers } =
-                ask(&self.network, &self.seen, 1, &poll, POLL_EVERY * 4).await
+            let poll = Request::Poll(self.holder());
+            if let Response::Offers { lease_ms, offers } =
+                send(&self.network, &self.observer, 1, &poll, POLL_INTERVAL * 4).await
             {
-                // Counted from when it was sent (S41), with a little to spare for stopping.
+                // The lease counts from when the poll was sent (S41), less a margin for stopping.
                 let lease = Duration::from_millis(lease_ms.saturating_sub(100));
-                self.lock().kept_until = Some(sent + lease);
+                self.lock().lease_end = Some(sent + lease);
                 for offer in offers {
-                    self.take(offer);
+                    self.accept(offer);
                 }
             }
-            sleep(POLL_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Takes what it does not know yet: the same attempt is offered until it is confirmed.
-    fn take(&self, offer: Offer) {
+    /// Executes a new offer. An attempt is offered repeatedly until it is confirmed.
+    fn accept(&self, offer: Offer) {
         let attempt = (offer.job.clone(), offer.attempt);
         let is_new = match self.lock().known.entry(attempt) {
-            Entry::Vacant(place) => {
-                place.insert(false);
+            Entry::Vacant(entry) => {
+                entry.insert(false);
                 true
             }
             Entry::Occupied(_) => false,
@@ -137,24 +135,24 @@ impl Worker {
         }
     }
 
-    fn keeps_its_lease(&self) -> bool {
+    fn has_lease(&self) -> bool {
         self.lock()
-            .kept_until
+            .lease_end
             .is_some_and(|until| Instant::now() < until)
     }
 
     async fn execute(self, offer: Offer) {
-        let started = Question::Propose(Command::Started {
+        let started = Request::Propose(Command::Started {
             job: offer.job.as_str().into(),
             attempt: offer.attempt,
             from: Some(self.holder()),
         });
         loop {
-            match ask(&self.network, &self.seen, 1, &started, PATIENCE).await {
-                Answer::Done(_) if self.keeps_its_lease() => break,
-                // Once the lease is renewed it is asked again whether the attempt still stands.
-                Answer::Done(_) => sleep(POLL_EVERY).await,
-                Answer::Unknown => {}
+            match send(&self.network, &self.observer, 1, &started, PROPOSAL_TIMEOUT).await {
+                Response::Done(_) if self.has_lease() => break,
+                // Confirm again after the lease is renewed, in case the attempt was lost.
+                Response::Done(_) => sleep(POLL_INTERVAL).await,
+                Response::Unknown => {}
                 _ => return,
             }
         }
@@ -169,14 +167,22 @@ impl Worker {
             .known
             .insert((offer.job.clone(), offer.attempt), false);
         self.record_end(&offer.job, offer.attempt, true_us(), code);
-        let completed = Question::Propose(Command::Completed {
+        let completed = Request::Propose(Command::Completed {
             job: offer.job.as_str().into(),
             attempt: offer.attempt,
             code,
             description: "".into(),
             from: Some(self.holder()),
         });
-        while let Answer::Unknown = ask(&self.network, &self.seen, 1, &completed, PATIENCE).await {}
+        while let Response::Unknown = send(
+            &self.network,
+            &self.observer,
+            1,
+            &completed,
+            PROPOSAL_TIMEOUT,
+        )
+        .await
+        {}
     }
 
     /// Runs for a random time, or until the lease expires. Returns the exit code.
@@ -184,17 +190,17 @@ impl Worker {
         let length = Duration::from_millis(self.lock().random.random_range(length_ms));
         let ends = Instant::now() + length;
         loop {
-            let Some(kept_until) = self.lock().kept_until else {
+            let Some(lease_end) = self.lock().lease_end else {
                 return -15;
             };
             let now = Instant::now();
-            if now >= kept_until {
+            if now >= lease_end {
                 return -15;
             }
             if now >= ends {
                 return 0;
             }
-            sleep_until(ends.min(kept_until)).await;
+            sleep_until(ends.min(lease_end)).await;
         }
     }
 
@@ -203,6 +209,7 @@ impl Worker {
             .known
             .insert((offer.job.clone(), offer.attempt), true);
         let incarnation = self.lock().incarnation;
-        self.seen.record(offer.begun(&self.server, incarnation));
+        self.observer
+            .record(offer.begin_record(&self.server, incarnation));
     }
 }

@@ -1,24 +1,24 @@
-//! The format of the state never rises above what a member's program knows, and rises once all know
-//! a newer one.
+//! The state's format never exceeds what a node's binary supports, and rises once all support a
+//! newer one.
 //!
-//! That it never falls is seen by the digests, of which it is a part.
+//! The digests include the format, so they would reveal a decrease.
 
-use super::All;
+use super::Observations;
 
-pub(super) fn seen(all: &mut All, node: u64, format: u32, format_max: u32) {
-    all.format = all.format.max(format);
+pub(super) fn observe(observed: &mut Observations, node: u64, format: u32, format_max: u32) {
+    observed.format = observed.format.max(format);
     if format > format_max {
-        all.violate(format!(
+        observed.violate(format!(
             "node {node} runs format {format} but supports only {format_max}"
         ));
     }
 }
 
-pub(super) fn judge(all: &mut All, known_to_all: u32) {
-    if all.format < known_to_all {
-        all.violate(format!(
-            "all nodes support format {known_to_all}, but the cluster is still at {}",
-            all.format
+pub(super) fn check(observed: &mut Observations, supported_by_all: u32) {
+    if observed.format < supported_by_all {
+        observed.violate(format!(
+            "all nodes support format {supported_by_all}, but the cluster is still at {}",
+            observed.format
         ));
     }
 }

@@ -1,16 +1,16 @@
-//! What users and workers recorded, judged by the project's one checker: launches exist, attempts
-//! are executed once, never more at once or in a window than allowed, in the queue's order.
+//! The recorded history passes `fermata-audit`: acknowledged launches exist, attempts run once,
+//! limits hold, and jobs start in queue order.
 
-use super::All;
+use super::Observations;
 
-pub(super) fn judge(all: &mut All) {
-    let report = fermata_audit::check(&all.history);
-    let told: Vec<String> = report
+pub(super) fn check(observed: &mut Observations) {
+    let report = fermata_audit::check(&observed.history);
+    let violations: Vec<String> = report
         .violations
         .iter()
         .map(|it| format!("{it:?}"))
         .collect();
-    for violation in told {
-        all.violate(violation);
+    for violation in violations {
+        observed.violate(violation);
     }
 }

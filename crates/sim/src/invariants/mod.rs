@@ -1,52 +1,50 @@
-//! What must hold, one file each, and what was seen of the run to judge it by.
+//! The invariants, one per file, and the observations that they check.
 //!
-//! Members are watched from inside: every entry that each applies, the digest of its state, who
-//! leads under which claim. Users and workers record what they themselves saw; those records are
-//! judged by the project's one checker of histories ([`history`]).
+//! Nodes report each applied entry, their digest and their leadership. Clients and workers record
+//! what they see, and [`history`] checks those records.
 
 mod formats;
-mod fresh;
+mod fresh_reads;
 mod history;
+mod liveness;
 mod one_leader;
 mod quotas;
-mod rolling;
+mod rate_limits;
 mod same_state;
-mod settled;
-mod stamps;
+mod timestamps;
 
 use crate::clock;
 use crate::coverage::Coverage;
-use crate::edge::{Answer, Question};
+use crate::protocol::{Request, Response};
 use fermata_audit::{History, Record, quota};
 use fermata_pool::outcome::{Applied, Standing};
 use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Most violations that are told of one run.
+/// The most violations that one run reports.
 const VIOLATIONS_MAX: usize = 20;
 
-/// What was seen; a clone is the same.
+/// Collects the observations of a run. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Seen(Arc<Mutex<All>>);
+pub(crate) struct Observer(Arc<Mutex<Observations>>);
 
 #[derive(Debug, Default)]
-pub(crate) struct All {
-    /// The digest of the state after an entry, and who showed it first.
+pub(crate) struct Observations {
+    /// The digest after each entry, and the node that reported it first.
     digests: BTreeMap<u64, (u64, u64)>,
-    /// What came of each entry, and who applied it first.
+    /// The node that applied each entry first, and the result.
     entries: BTreeMap<u64, (u64, Arc<Applied>)>,
-    /// Stamps, with the true time at which they were first seen.
-    stamps: BTreeMap<u64, (i64, i64)>,
-    /// Who led under a claim.
-    claims: BTreeMap<u64, u64>,
-    /// Jobs that were launched, and whether the launch was answered.
+    /// Each entry's timestamp, and the true time at which it was first applied.
+    timestamps: BTreeMap<u64, (i64, i64)>,
+    /// The leader of each term.
+    leaders: BTreeMap<u64, u64>,
+    /// Launched jobs, and whether each launch was acknowledged.
     launched: BTreeMap<String, bool>,
-    /// Jobs of which a client read the end.
+    /// Jobs that a client saw finished.
     ended: BTreeSet<String>,
-    /// What was told of jobs.
-    told: fresh::Told,
-    /// The newest format that a state was seen to have.
+    progress: fresh_reads::ProgressLog,
+    /// The newest format that any node has applied.
     format: u32,
     statuses: BTreeMap<u64, Status>,
     history: History,
@@ -56,21 +54,21 @@ pub(crate) struct All {
     violations: Vec<String>,
 }
 
-impl Seen {
-    fn lock(&self) -> MutexGuard<'_, All> {
+impl Observer {
+    fn lock(&self) -> MutexGuard<'_, Observations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A member's state after an entry.
+    /// Records a node's digest and timestamp after an entry.
     pub(crate) fn state(&self, node: u64, index: u64, digest: u64, stamp_us: i64) {
-        let mut all = self.lock();
-        same_state::digest(&mut all, node, index, digest);
-        stamps::seen(&mut all, index, stamp_us, clock::true_us());
+        let mut observed = self.lock();
+        same_state::digest(&mut observed, node, index, digest);
+        timestamps::observe(&mut observed, index, stamp_us, clock::true_us());
     }
 
-    /// The format of a member's state, and the newest one that its program knows.
+    /// Records a node's format, and the newest one that its binary supports.
     pub(crate) fn format(&self, node: u64, format: u32, format_max: u32) {
-        formats::seen(&mut self.lock(), node, format, format_max);
+        formats::observe(&mut self.lock(), node, format, format_max);
     }
 
     /// The newest format that any node has applied.
@@ -81,8 +79,9 @@ impl Seen {
     /// The newest timestamp that any node has applied. It is no earlier than that of any acknowledged
     /// command, and no later than that of any command sent from now on (S36).
     pub(crate) fn committed_us(&self) -> i64 {
-        let all = self.lock();
-        all.stamps
+        let observed = self.lock();
+        observed
+            .timestamps
             .last_key_value()
             .map_or(0, |(_, (at_us, _))| *at_us)
     }
@@ -92,20 +91,20 @@ impl Seen {
         access(&mut self.lock().quotas)
     }
 
-    /// What that history exercised. Set by [`Seen::judge`].
+    /// What that history exercised. Set by [`Observer::check`].
     pub(crate) fn coverage(&self) -> Coverage {
         self.lock().coverage
     }
 
-    /// What came of an entry on a member.
+    /// Records the result of an entry on a node.
     pub(crate) fn entry(&self, node: u64, entry: &Arc<Applied>) {
         same_state::entry(&mut self.lock(), node, entry);
     }
 
-    /// Who leads, as a member says.
+    /// Records a node's view of its leadership.
     pub(crate) fn leads(&self, node: u64, leadership: &Leadership) {
         if let Leadership::Leader { claim } = leadership {
-            one_leader::claimed(&mut self.lock(), node, claim.0);
+            one_leader::observe(&mut self.lock(), node, claim.0);
         }
     }
 
@@ -118,99 +117,103 @@ impl Seen {
         self.lock().statuses.values().cloned().collect()
     }
 
-    /// Who led last, as far as was seen.
+    /// The leader of the latest observed term.
     pub(crate) fn leader(&self) -> Option<u64> {
-        let all = self.lock();
-        all.claims.last_key_value().map(|(_, node)| *node)
+        let observed = self.lock();
+        observed.leaders.last_key_value().map(|(_, node)| *node)
     }
 
-    /// A member has stopped by itself: only a disk that fails may do that.
+    /// Records that a node halted. Only a disk failure may cause that.
     pub(crate) fn stopped(&self, node: u64, why: &str) {
-        let mut all = self.lock();
-        all.stopped.push(node);
+        let mut observed = self.lock();
+        observed.stopped.push(node);
         if !why.contains("simulated disk fails") {
-            all.violate(format!("node {node} stopped: {why}"));
+            observed.violate(format!("node {node} stopped: {why}"));
         }
     }
 
-    /// The members that have stopped since this was asked last: their processes are over.
+    /// The nodes that have halted since the last call.
     pub(crate) fn take_stopped(&self) -> Vec<u64> {
         std::mem::take(&mut self.lock().stopped)
     }
 
-    /// A launch was sent, and perhaps answered.
-    pub(crate) fn launched(&self, job: &str, is_answered: bool) {
-        let mut all = self.lock();
-        let answered = all.launched.entry(job.to_owned()).or_default();
-        *answered |= is_answered;
+    /// Records a launch, and whether it was acknowledged.
+    pub(crate) fn launched(&self, job: &str, is_acknowledged: bool) {
+        let mut observed = self.lock();
+        let acknowledged = observed.launched.entry(job.to_owned()).or_default();
+        *acknowledged |= is_acknowledged;
     }
 
-    /// A record of a user or worker.
+    /// Adds a client's or worker's record to the history.
     pub(crate) fn record(&self, mut record: Record) {
-        let mut all = self.lock();
+        let mut observed = self.lock();
         if let Record::Lost(lost) = &mut record {
-            lost.at_us = all.true_us_of(lost.at_us);
+            lost.at_us = observed.true_us_of(lost.at_us);
         }
         if let Record::Ended(ended) = &record {
-            all.ended.insert(ended.job.clone());
+            observed.ended.insert(ended.job.clone());
         }
-        if let Err(contradiction) = all.history.add(record) {
-            all.violate(format!("inconsistent history: {contradiction}"));
+        if let Err(contradiction) = observed.history.add(record) {
+            observed.violate(format!("inconsistent history: {contradiction}"));
         }
     }
 
-    /// What somebody was answered to a question that was sent then.
-    pub(crate) fn answered(&self, sent_us: i64, question: &Question, answer: &Answer) {
-        fresh::answered(&mut self.lock(), sent_us, question, answer);
+    /// Checks the response to a request that was sent at `sent_us`.
+    pub(crate) fn response(&self, sent_us: i64, request: &Request, response: &Response) {
+        fresh_reads::observe(&mut self.lock(), sent_us, request, response);
     }
 
-    /// Jobs of which something new was told a moment ago.
-    pub(crate) fn told_lately(&self) -> Vec<String> {
-        self.lock().told.lately()
+    /// The jobs whose progress changed most recently.
+    pub(crate) fn recent_jobs(&self) -> Vec<String> {
+        self.lock().progress.recent()
     }
 
-    /// Something that no user may see.
+    /// Records a violation.
     pub(crate) fn violate(&self, what: String) {
         self.lock().violate(what);
     }
 
-    /// Everything that does not hold; judged at the end of a run, in which every node's program knew
-    /// this format at last.
-    pub(crate) fn judge(&self, format_known_to_all: u32) -> Vec<String> {
-        let mut all = self.lock();
-        formats::judge(&mut all, format_known_to_all);
-        rolling::judge(&mut all);
-        settled::judge(&mut all);
-        history::judge(&mut all);
-        quotas::judge(&mut all);
-        all.violations.clone()
+    /// Runs the end-of-run checks and returns all violations.
+    pub(crate) fn check(&self, format_supported_by_all: u32) -> Vec<String> {
+        let mut observed = self.lock();
+        formats::check(&mut observed, format_supported_by_all);
+        rate_limits::check(&mut observed);
+        liveness::check(&mut observed);
+        history::check(&mut observed);
+        quotas::check(&mut observed);
+        observed.violations.clone()
     }
 
     /// Commands with an outcome, over all entries.
     pub(crate) fn operations(&self) -> u64 {
-        let all = self.lock();
-        let outcomes = all.entries.values().map(|(_, applied)| &applied.outcomes);
+        let observed = self.lock();
+        let outcomes = observed
+            .entries
+            .values()
+            .map(|(_, applied)| &applied.outcomes);
         outcomes
             .map(|it| it.as_ref().map_or(0, Vec::len) as u64)
             .sum()
     }
 }
 
-impl All {
+impl Observations {
     fn violate(&mut self, what: String) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(what);
         }
     }
 
-    /// The true time at which the entry of a stamp was applied first.
+    /// The true time at which an entry with this timestamp was first applied.
     fn true_us_of(&self, stamp_us: i64) -> i64 {
-        let seen = self.stamps.values().find(|(stamp, _)| *stamp >= stamp_us);
-        seen.map_or(stamp_us, |(_, true_us)| *true_us)
+        let first = self
+            .timestamps
+            .values()
+            .find(|(stamp, _)| *stamp >= stamp_us);
+        first.map_or(stamp_us, |(_, true_us)| *true_us)
     }
 
-    /// The committed starts of a pool's jobs that were confirmed, in microseconds, in order. Jobs
-    /// are named after their pool.
+    /// The sorted start times of a pool's confirmed attempts. Job ids begin with their pool's name.
     fn confirmed_starts(&self, pool: &str) -> Vec<i64> {
         let mut starts = BTreeMap::new();
         let mut confirmed = Vec::new();

@@ -1,12 +1,12 @@
-//! A claim has one leader (S39).
+//! Each term has at most one leader (S39).
 
-use super::All;
+use super::Observations;
 
-pub(super) fn claimed(all: &mut All, node: u64, claim: u64) {
-    let first = *all.claims.entry(claim).or_insert(node);
+pub(super) fn observe(observed: &mut Observations, node: u64, term: u64) {
+    let first = *observed.leaders.entry(term).or_insert(node);
     if first != node {
-        all.violate(format!(
-            "nodes {first} and {node} both led under claim {claim}"
+        observed.violate(format!(
+            "nodes {first} and {node} both led under claim {term}"
         ));
     }
 }

@@ -2,27 +2,27 @@
 //!
 //! Starts come from the applied entries, so that the checker also sees those that no worker received.
 
-use super::All;
+use super::Observations;
 use crate::coverage::Coverage;
 use crate::quotas::{expected_quotas, is_metered};
 use fermata_audit::LogPlace;
-use fermata_audit::quota::{Start, check};
+use fermata_audit::quota::{self, Start};
 use fermata_pool::outcome::Standing;
 use std::collections::BTreeMap;
 
-pub(super) fn judge(all: &mut All) {
-    all.quotas.quotas = expected_quotas();
-    all.quotas.starts = starts(all);
-    let report = check(&all.quotas);
-    all.coverage = Coverage::of(&report.counts);
+pub(super) fn check(observed: &mut Observations) {
+    observed.quotas.quotas = expected_quotas();
+    observed.quotas.starts = starts(observed);
+    let report = quota::check(&observed.quotas);
+    observed.coverage = Coverage::of(&report.counts);
     for violation in report.violations {
-        all.violate(violation.to_string());
+        observed.violate(violation.to_string());
     }
 }
 
-fn starts(all: &All) -> Vec<Start> {
+fn starts(observed: &Observations) -> Vec<Start> {
     let mut starts = BTreeMap::new();
-    for (&index, (_, applied)) in &all.entries {
+    for (&index, (_, applied)) in &observed.entries {
         // Positions among the moves are in the same order as the ordinals of starts.
         let moves = (0..).zip(&applied.moves);
         for (ordinal, moved) in moves.filter(|(_, moved)| is_metered(&moved.job)) {

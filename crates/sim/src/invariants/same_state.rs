@@ -1,29 +1,28 @@
-//! Every member that applies the same log has the same state, and says the same of every entry
-//! (S37): with clocks and zones that differ (F17), and after a snapshot of another was installed
-//! (F22).
+//! Nodes that apply the same log have the same state and outcomes (S37), even with different clocks
+//! and time zones (F17), and after installing a snapshot (F22).
 
-use super::All;
+use super::Observations;
 use fermata_pool::outcome::Applied;
 use std::sync::Arc;
 
-pub(super) fn digest(all: &mut All, node: u64, index: u64, digest: u64) {
-    let (theirs, first) = *all.digests.entry(index).or_insert((digest, node));
+pub(super) fn digest(observed: &mut Observations, node: u64, index: u64, digest: u64) {
+    let (theirs, first) = *observed.digests.entry(index).or_insert((digest, node));
     if theirs != digest {
-        all.violate(format!(
+        observed.violate(format!(
             "digests differ at entry {index}: {digest:016x} on node {node}, {theirs:016x} on \
              node {first}"
         ));
     }
 }
 
-pub(super) fn entry(all: &mut All, node: u64, entry: &Arc<Applied>) {
-    let known = all
+pub(super) fn entry(observed: &mut Observations, node: u64, entry: &Arc<Applied>) {
+    let known = observed
         .entries
         .entry(entry.index)
         .or_insert_with(|| (node, Arc::clone(entry)));
     if known.1 != *entry {
         let (first, index) = (known.0, entry.index);
-        all.violate(format!(
+        observed.violate(format!(
             "entry {index} had different results on nodes {first} and {node}"
         ));
     }

@@ -1,11 +1,12 @@
 //! Completes attempts with random settlements, throttles and failures.
 
-use crate::edge::{Answer, Offer, Question, ask};
-use crate::worker::{PATIENCE, Worker};
+use crate::protocol::{Offer, Request, Response, send};
+use crate::worker::{PROPOSAL_TIMEOUT, Worker};
 use fermata_audit::quota::{Completion, Disposition, Span, Throttle};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::{Outcome, Standing};
-use fermata_pool::quota::{self, Cost, Report};
+use fermata_pool::quota::{self, Cost};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
@@ -13,32 +14,32 @@ use std::collections::BTreeMap;
 
 /// Reports the end of an attempt that exited with `code`, and records the report.
 pub(crate) async fn complete(worker: &Worker, offer: &Offer, code: i32, seed: u64) {
-    let (seen, mut random) = (&worker.seen, StdRng::seed_from_u64(seed));
-    let charged = seen.quotas(|it| it.jobs.get(&offer.job).map(|job| job.costs.clone()));
-    let when = Span::since(seen.committed_us());
+    let (observer, mut random) = (&worker.observer, StdRng::seed_from_u64(seed));
+    let charged = observer.quotas(|it| it.jobs.get(&offer.job).map(|job| job.costs.clone()));
+    let when = Span::since(observer.committed_us());
     let mut completion = draw(&mut random, &charged.unwrap_or_default(), code, when);
-    let request = Question::Propose(Command::CompletedWithReport {
+    let command = Command::Completed {
         job: offer.job.as_str().into(),
         attempt: offer.attempt,
         code: completion.code,
         description: "".into(),
         from: Some(worker.holder()),
-        report: Box::new(report_of(&completion)),
-    });
+    };
+    let request = Request::Propose(command.with(attributes_of(&completion)));
     // Record it before sending, because the worker may be killed while it waits.
     let key = (offer.job.clone(), offer.attempt);
-    seen.quotas(|it| it.completions.insert(key.clone(), completion.clone()));
-    let send = || ask(&worker.network, seen, 1, &request, PATIENCE);
-    let mut answer = send().await;
-    while answer == Answer::Unknown {
-        answer = send().await;
+    observer.quotas(|it| it.completions.insert(key.clone(), completion.clone()));
+    let propose = || send(&worker.network, observer, 1, &request, PROPOSAL_TIMEOUT);
+    let mut response = propose().await;
+    while response == Response::Unknown {
+        response = propose().await;
     }
-    completion.when.latest_us = seen.committed_us();
-    completion.disposition = disposition_of(&answer);
-    seen.quotas(|it| it.completions.insert(key, completion));
+    completion.when.latest_us = observer.committed_us();
+    completion.disposition = disposition_of(&response);
+    observer.quotas(|it| it.completions.insert(key, completion));
     // A repeat must settle nothing (S65).
     if random.random_bool(0.1) {
-        send().await;
+        propose().await;
     }
 }
 
@@ -65,23 +66,25 @@ fn draw(random: &mut StdRng, charged: &BTreeMap<String, u64>, code: i32, when: S
     }
 }
 
-fn report_of(completion: &Completion) -> Report {
+fn attributes_of(completion: &Completion) -> Vec<Attribute> {
     let costs = completion.costs.iter().map(|(window, &amount)| Cost {
         window: window.as_str().into(),
         amount,
     });
-    Report {
-        costs: costs.collect(),
-        throttle: completion.throttle.as_ref().map(|it| quota::Throttle {
-            retry_after_s: it.retry_after_s.into(),
-            window: it.window.as_deref().map(Into::into),
-        }),
-    }
+    let costs = (!completion.costs.is_empty()).then(|| Attribute::Costs(costs.collect()));
+    let throttle = completion.throttle.as_ref().map(|it| quota::Throttle {
+        retry_after_s: it.retry_after_s.into(),
+        window: it.window.as_deref().map(Into::into),
+    });
+    costs
+        .into_iter()
+        .chain(throttle.map(Attribute::Throttle))
+        .collect()
 }
 
 /// A stale attempt says nothing: an earlier copy of the request may have ended it, or a lost lease.
-fn disposition_of(answer: &Answer) -> Option<Disposition> {
-    let Answer::Done(Outcome::Job(outcome)) = answer else {
+fn disposition_of(response: &Response) -> Option<Disposition> {
+    let Response::Done(Outcome::Job(outcome)) = response else {
         return None;
     };
     match outcome.standing {

@@ -22,14 +22,14 @@ use tokio::time::sleep;
 /// Runs all clients of the workload. They share a host, because every host slows the simulation.
 pub(crate) async fn run(user: User) -> turmoil::Result {
     sleep(Duration::from_secs(3)).await;
-    while user.seen.cluster_format() < QUOTAS {
-        if user.is_healed() {
+    while user.observer.cluster_format() < QUOTAS {
+        if user.faults_have_ended() {
             return Ok(());
         }
         sleep(Duration::from_millis(100)).await;
     }
     for event in &plan::EVENTS {
-        user.have(event.definition()).await;
+        user.commit(event.definition()).await;
     }
     let mut random = StdRng::seed_from_u64(user.seed);
     let mut client = || User {

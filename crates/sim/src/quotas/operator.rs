@@ -1,7 +1,7 @@
 //! Clients that act on windows directly: backoffs, clears and takes.
 
 use super::plan::{REQUESTS, TOKENS, WINDOWS};
-use crate::edge::{Answer, Question};
+use crate::protocol::{Request, Response};
 use crate::users::User;
 use fermata_audit::quota::{Backoff, Clear, Span, Take};
 use fermata_pool::command::Command;
@@ -15,7 +15,11 @@ use tokio::time::sleep;
 /// Backs off each window in turn, and sometimes clears one.
 pub(super) async fn back_off(user: User) {
     let mut random = StdRng::seed_from_u64(user.seed);
-    for window in WINDOWS.iter().cycle().take_while(|_| !user.is_healed()) {
+    for window in WINDOWS
+        .iter()
+        .cycle()
+        .take_while(|_| !user.faults_have_ended())
+    {
         sleep(Duration::from_millis(random.random_range(1_000..3_000))).await;
         let (scope, for_s) = (window.id, random.random_range(1..=2_u32));
         let command = Command::BackOff {
@@ -28,7 +32,7 @@ pub(super) async fn back_off(user: User) {
                 for_s,
                 when,
             };
-            user.seen.quotas(|it| it.backoffs.push(backoff));
+            user.observer.quotas(|it| it.backoffs.push(backoff));
         }
         // A clear with an unknown outcome excuses all later backoffs, so only one window gets any.
         if scope == REQUESTS.id && random.random_bool(0.5) {
@@ -38,7 +42,7 @@ pub(super) async fn back_off(user: User) {
 }
 
 async fn clear(user: &User, scope: &str) {
-    let unknown = Span::since(user.seen.committed_us());
+    let unknown = Span::since(user.observer.committed_us());
     let command = Command::ClearBackoff {
         scope: scope.into(),
     };
@@ -46,13 +50,13 @@ async fn clear(user: &User, scope: &str) {
         window: scope.to_owned(),
         when: propose(user, command).await.unwrap_or(unknown),
     };
-    user.seen.quotas(|it| it.clears.push(clear));
+    user.observer.quotas(|it| it.clears.push(clear));
 }
 
 /// Takes from the buckets that jobs also use.
 pub(super) async fn take(user: User) {
     let mut random = StdRng::seed_from_u64(user.seed);
-    while !user.is_healed() {
+    while !user.faults_have_ended() {
         sleep(Duration::from_millis(random.random_range(100..700))).await;
         // Jobs nearly always wait for tokens, so most takes from that bucket are denied (S72).
         let window = if random.random_bool(0.8) {
@@ -66,19 +70,20 @@ pub(super) async fn take(user: User) {
         if let Some(when) = propose(&user, command).await {
             let window = window.id.to_owned();
             let take = Take { window, cost, when };
-            user.seen.quotas(|it| it.takes.push(take));
+            user.observer.quotas(|it| it.takes.push(take));
         }
     }
 }
 
 /// Returns when the command took effect, if it is known to have.
 async fn propose(user: &User, command: Command) -> Option<Span> {
-    let earliest_us = user.seen.committed_us();
-    match user.ask(Question::Propose(command.clone())).await {
-        Answer::Done(_) => Some(Span::new(earliest_us, user.seen.committed_us())),
-        Answer::Unknown | Answer::Refused(Refusal::RateLimited) => None,
+    let earliest_us = user.observer.committed_us();
+    match user.send(Request::Propose(command.clone())).await {
+        Response::Done(_) => Some(Span::new(earliest_us, user.observer.committed_us())),
+        Response::Unknown | Response::Refused(Refusal::RateLimited) => None,
         other => {
-            user.seen.violate(format!("{command:?} returned {other:?}"));
+            user.observer
+                .violate(format!("{command:?} returned {other:?}"));
             None
         }
     }

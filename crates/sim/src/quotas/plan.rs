@@ -1,6 +1,7 @@
 //! The workload's windows, events and tenants.
 
 use fermata_audit::quota::{self, Quota};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event};
 use fermata_pool::limits::{
     Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style,
@@ -153,7 +154,7 @@ impl MeteredEvent {
             enabled: true,
             kind,
         };
-        Command::PutEvent {
+        let command = Command::PutEvent {
             event: Box::new(Event {
                 id: self.id.into(),
                 enabled: true,
@@ -161,6 +162,8 @@ impl MeteredEvent {
                 ..Event::default()
             }),
             if_revision: None,
-        }
+        };
+        // No rate is inherited anyway. This puts rows of definition attributes into the state.
+        command.with(vec![Attribute::NoInheritedRates])
     }
 }

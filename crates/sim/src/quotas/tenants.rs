@@ -1,18 +1,26 @@
 //! Tenants that keep a backlog of jobs with random costs.
 
 use super::plan::{MeteredEvent, RETRIES};
-use crate::edge::Answer;
+use crate::protocol::Response;
 use crate::users::User;
 use fermata_audit::LaunchPlace;
 use fermata_audit::quota::{Job, JobEnd};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Launch};
-use fermata_pool::quota::{Cost, LaunchOptions};
+use fermata_pool::quota::Cost;
+use fermata_pool::trace::TraceContext;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::VecDeque;
 
 /// Unfinished jobs of one tenant in one pool.
 const BACKLOG: usize = 3;
+/// Puts rows of job attributes into the snapshots and digests.
+const TRACE: TraceContext = TraceContext {
+    trace_id: [1; 16],
+    span_id: [2; 8],
+    flags: 1,
+};
 
 /// Launches a job whenever the oldest one ends, until the faults stop.
 pub(super) async fn launch(user: User, event: &MeteredEvent, tenant: &str) {
@@ -20,7 +28,7 @@ pub(super) async fn launch(user: User, event: &MeteredEvent, tenant: &str) {
     let mut numbers = 1..;
     let mut unfinished = VecDeque::new();
     loop {
-        while unfinished.len() < BACKLOG && !user.is_healed() {
+        while unfinished.len() < BACKLOG && !user.faults_have_ended() {
             let id = format!("{}-{tenant}-{}", event.id, numbers.next().unwrap_or(0));
             let costs = event.windows.iter();
             let costs = costs.map(|it| (it.id.to_owned(), it.random_cost(&mut random)));
@@ -47,44 +55,39 @@ async fn submit(user: &User, event: &MeteredEvent, id: &str, job: Job) {
         window: window.as_str().into(),
         amount,
     });
-    let command = Command::LaunchWithOptions {
-        launch: Box::new(Launch {
-            id: id.into(),
-            event: Some(event.id.into()),
-            priority: Some(job.priority),
-            ..Launch::default()
-        }),
-        options: Box::new(LaunchOptions {
-            costs: costs.collect(),
-            tenant: job.tenant.as_deref().map(Into::into),
-            ..LaunchOptions::default()
-        }),
-        key: None,
-        trace: None,
+    let mut attributes = vec![Attribute::Trace(TRACE), Attribute::Costs(costs.collect())];
+    attributes.extend(job.tenant.as_deref().map(|it| Attribute::Tenant(it.into())));
+    let launch = Launch {
+        id: id.into(),
+        event: Some(event.id.into()),
+        priority: Some(job.priority),
+        ..Launch::default()
     };
-    user.seen.quotas(|it| it.jobs.insert(id.to_owned(), job));
-    match user.have(command).await {
-        Answer::Done(_) => user.seen.launched(id, true),
+    let command = Command::Launch(Box::new(launch)).with(attributes);
+    user.observer
+        .quotas(|it| it.jobs.insert(id.to_owned(), job));
+    match user.commit(command).await {
+        Response::Done(_) => user.observer.launched(id, true),
         other => user
-            .seen
+            .observer
             .violate(format!("launch of {id} returned {other:?}")),
     }
 }
 
 async fn record_end(user: &User, id: &str) {
-    let Some(shown) = user.read_end(id, true).await else {
+    let Some(info) = user.read_end(id, true).await else {
         return;
     };
-    user.record_end(id, &shown);
-    user.seen.quotas(|history| {
+    user.record_end(id, &info);
+    user.observer.quotas(|history| {
         let job = history.jobs.get_mut(id)?;
         job.launched = Some(LaunchPlace {
-            number: shown.number,
-            at_us: shown.launched_us,
+            number: info.number,
+            at_us: info.launched_us,
         });
         job.end.replace(JobEnd {
-            attempts: shown.attempt,
-            at_us: shown.ended_us?,
+            attempts: info.attempt,
+            at_us: info.ended_us?,
         })
     });
 }

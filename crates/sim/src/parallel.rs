@@ -1,5 +1,4 @@
-//! Many seeds, each in a process of its own: what one leaves behind in its process must not be seen
-//! by the next.
+//! Runs seeds in parallel, each in its own process so that no state leaks between them.
 
 use crate::coverage::Coverage;
 use crate::scenario::Scenario;
@@ -12,7 +11,7 @@ use std::thread;
 /// Fewer runs of the `faults` scenario may by chance exercise too little.
 const COVERAGE_RUNS_MIN: u64 = 7;
 
-/// Reads `A..B`.
+/// Parses `A..B`.
 pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
     let parts = text.split_once("..");
     let numbers = parts.map(|(from, to)| (from.parse(), to.parse()));
@@ -24,19 +23,19 @@ pub(crate) fn range(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-/// Runs them, as many at a time as there are processors; fails if any does, or if one of the first
-/// so many does not come to the same a second time.
+/// Runs one seed per processor at a time. Fails if a seed fails, or if one of the first `twice`
+/// seeds gives different output when repeated.
 pub(crate) fn run(scenario: Scenario, seeds: &Range<u64>, twice: u64) -> ExitCode {
-    let Ok(program) = std::env::current_exe() else {
+    let Ok(binary) = std::env::current_exe() else {
         eprintln!("fermata-sim: cannot find the path of this binary");
         return ExitCode::from(2);
     };
     let next = AtomicU64::new(seeds.start);
     let failed = Mutex::new(Vec::new());
     let coverage = Mutex::new(Coverage::default());
-    let at_once = thread::available_parallelism().map_or(1, usize::from);
+    let parallelism = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
-        for _ in 0..at_once {
+        for _ in 0..parallelism {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -44,7 +43,7 @@ pub(crate) fn run(scenario: Scenario, seeds: &Range<u64>, twice: u64) -> ExitCod
                         return;
                     }
                     let run = || {
-                        let mut command = Command::new(&program);
+                        let mut command = Command::new(&binary);
                         command.args(["--scenario", scenario.name()]);
                         command.args(["--seed", &seed.to_string()]).output()
                     };
@@ -97,7 +96,7 @@ fn has_coverage(scenario: Scenario, runs: u64, coverage: Coverage) -> bool {
     shortfalls.is_empty()
 }
 
-/// Whether two runs of a seed said the same, with the hash of all that happened.
+/// Whether two runs printed the same output, which includes the trace hash.
 fn is_same(one: &std::io::Result<Output>, other: &std::io::Result<Output>) -> bool {
     match (one, other) {
         (Ok(one), Ok(other)) => one.stdout == other.stdout,

@@ -1,11 +1,10 @@
-//! What a node answers to those who use the cluster, and how they ask.
+//! The simulation's client protocol and the server that handles it.
 //!
-//! The real edge speaks HTTP and knows JSON; this one does what it does for launches, workers and
-//! callers in a few messages, over the same replica. A question is one connection: a frame there, a
-//! frame back.
+//! It replaces the HTTP server with a few messages over the same replica. Each request uses its own
+//! connection, with one frame in each direction.
 
 use crate::clock::true_us;
-use crate::invariants::Seen;
+use crate::invariants::Observer;
 use crate::network::Network;
 use bincode::Options;
 use fermata_audit::{Begin, LogPlace, Record};
@@ -23,39 +22,36 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// Where nodes listen for those who use the cluster.
 pub(crate) const CLIENT_PORT: u16 = 7400;
-/// Most bytes of a frame.
 const FRAME_BYTES_MAX: u32 = 1 << 20;
-/// How long one node may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait before the next node is asked.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The timeout for one node.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay before trying the next node.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
-    /// Have this committed.
+pub(crate) enum Request {
+    /// Commits a command.
     Propose(Command),
-    /// A worker is there: what is for it?
+    /// Renews a worker's lease and fetches its offers.
     Poll(Holder),
-    /// A caller is there.
+    /// Renews a caller's lease.
     Heartbeat(String),
-    /// How does a job stand?
+    /// Reads a job.
     Show(String),
-    /// How many starts does the window of a pool count?
+    /// Reads the count of a pool's window.
     Count(String),
-    /// Give leadership away.
+    /// Transfers leadership.
     Transfer,
-    /// Take a snapshot, on the node that is asked.
+    /// Takes a snapshot on the receiving node.
     Snapshot,
-    /// Take a member out.
+    /// Removes a member.
     Remove(u64),
 }
 
-impl Question {
-    /// A repeated reset or clear would undo what came since, and a repeated take is charged again.
-    fn is_harmless_to_repeat(&self) -> bool {
+impl Request {
+    /// A repeated reset or clear would undo later changes, and a repeated take is charged again.
+    fn is_idempotent(&self) -> bool {
         !matches!(
             self,
             Self::Propose(Command::Reset { .. } | Command::ClearBackoff { .. } | Command::Take(_))
@@ -63,28 +59,28 @@ impl Question {
     }
 }
 
-/// What is answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Answer {
-    /// It is committed.
+pub(crate) enum Response {
+    /// The command was committed.
     Done(Outcome),
-    /// What a worker is to do, and for how long it may count on its lease, from when it asked.
-    Offers { lease_ms: u64, offers: Vec<Offer> },
-    /// How a job stands.
-    Job(Option<Shown>),
-    /// Starts that a window counts.
+    /// A worker's offers, and its lease, counted from when it sent the poll.
+    Offers {
+        lease_ms: u64,
+        offers: Vec<Offer>,
+    },
+    Job(Option<JobInfo>),
+    /// A window's count.
     Count(u64),
-    /// It was refused.
     Refused(Refusal),
-    /// Ask another node.
+    /// The node is not the leader. Names the leader, if known.
     NotLeader(Option<u64>),
-    /// It may happen or not.
+    /// The outcome is unknown.
     Unknown,
-    /// Not now.
+    /// Nothing was changed, and the client may retry.
     Later,
 }
 
-/// An attempt, with the committed place of its start.
+/// An attempt and the log position of its start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
     pub(crate) job: String,
@@ -107,8 +103,8 @@ impl Offer {
         }
     }
 
-    /// That its execution begins now, as whoever executes it records it.
-    pub(crate) fn begun(&self, worker: &str, incarnation: u64) -> Record {
+    /// The history record of an execution that begins now.
+    pub(crate) fn begin_record(&self, worker: &str, incarnation: u64) -> Record {
         Record::Begin(Begin {
             job: self.job.clone(),
             attempt: self.attempt,
@@ -125,9 +121,8 @@ impl Offer {
     }
 }
 
-/// How a job stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shown {
+pub(crate) struct JobInfo {
     pub(crate) standing: Standing,
     pub(crate) attempt: u32,
     pub(crate) number: u64,
@@ -142,7 +137,7 @@ fn codec() -> impl Options {
         .with_limit(u64::from(FRAME_BYTES_MAX))
 }
 
-async fn send<T: Serialize>(stream: &mut Stream, message: &T) -> io::Result<()> {
+async fn write_frame<T: Serialize>(stream: &mut Stream, message: &T) -> io::Result<()> {
     let body = codec().serialize(message).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
     stream.write.write_all(&length.to_le_bytes()).await?;
@@ -150,7 +145,7 @@ async fn send<T: Serialize>(stream: &mut Stream, message: &T) -> io::Result<()> 
     stream.write.flush().await
 }
 
-async fn receive<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> {
+async fn read_frame<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> {
     let length = stream.read.read_u32_le().await?;
     if length > FRAME_BYTES_MAX {
         return Err(io::Error::other("a frame is too long"));
@@ -160,89 +155,95 @@ async fn receive<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> {
     codec().deserialize(&body).map_err(io::Error::other)
 }
 
-/// Answers questions for as long as it is polled.
+/// Serves requests until it is dropped.
 pub(crate) async fn serve(replica: Replica, network: Network) -> io::Result<()> {
     let listener = network.listen(([0, 0, 0, 0], CLIENT_PORT).into()).await?;
     loop {
         let mut stream = listener.accept().await?;
         let replica = replica.clone();
         tokio::spawn(async move {
-            // Who asked and is gone gets no answer.
-            let answering = async {
-                let question = receive(&mut stream).await?;
-                let answer = answer(&replica, question).await;
-                send(&mut stream, &answer).await
+            // An error means that the client is gone.
+            let exchange = async {
+                let request = read_frame(&mut stream).await?;
+                let response = handle(&replica, request).await;
+                write_frame(&mut stream, &response).await
             };
-            let _: Result<io::Result<()>, _> = timeout(ANSWER_TIMEOUT * 2, answering).await;
+            let _: Result<io::Result<()>, _> = timeout(RESPONSE_TIMEOUT * 2, exchange).await;
         });
     }
 }
 
-async fn answer(replica: &Replica, question: Question) -> Answer {
-    match question {
-        Question::Propose(command) => match replica.propose(command).await {
-            Ok(Outcome::Refused(refusal)) => Answer::Refused(refusal),
-            Ok(outcome) => Answer::Done(outcome),
-            Err(error) => not_proposed(&error),
-        },
-        Question::Poll(holder) => poll(replica, holder).await,
-        Question::Heartbeat(job) => match replica.caller_heard(&job).await {
+async fn handle(replica: &Replica, request: Request) -> Response {
+    match request {
+        Request::Propose(command) => propose(replica, command).await,
+        Request::Poll(holder) => poll(replica, holder).await,
+        Request::Heartbeat(job) => match replica.caller_heard(&job).await {
             Ok(()) => show(replica, &job),
-            Err(error) => not_heard(error),
+            Err(error) => renewal_error(error),
         },
-        Question::Show(job) => match replica.confirm().await {
+        Request::Show(job) => match replica.confirm().await {
             Ok(()) => show(replica, &job),
-            Err(error) => not_proposed(&error),
+            Err(error) => propose_error(&error),
         },
-        Question::Count(pool) => match replica.confirm().await {
+        Request::Count(pool) => match replica.confirm().await {
             Ok(()) => {
                 let now = replica.now();
                 let window = |state: &Pool| state.window(&pool, now).map(|window| window.count);
-                Answer::Count(replica.read(window).unwrap_or(0).into())
+                Response::Count(replica.read(window).unwrap_or(0).into())
             }
-            Err(error) => not_proposed(&error),
+            Err(error) => propose_error(&error),
         },
-        Question::Transfer => match replica.transfer(None).await {
-            Ok(_) => Answer::Done(Outcome::Done),
-            Err(_) => Answer::Later,
+        Request::Transfer => match replica.transfer(None).await {
+            Ok(_) => Response::Done(Outcome::Done),
+            Err(_) => Response::Later,
         },
-        Question::Snapshot => match replica.take_snapshot().await {
-            Ok(_) => Answer::Done(Outcome::Done),
-            Err(_) => Answer::Later,
+        Request::Snapshot => match replica.take_snapshot().await {
+            Ok(_) => Response::Done(Outcome::Done),
+            Err(_) => Response::Later,
         },
-        Question::Remove(node) => match replica.remove_member(node).await {
-            Ok(()) => Answer::Done(Outcome::Done),
+        Request::Remove(node) => match replica.remove_member(node).await {
+            Ok(()) => Response::Done(Outcome::Done),
             Err(_) => match &*replica.leadership().borrow() {
-                Leadership::Follower { leader } => Answer::NotLeader(Some(leader.node)),
-                _ => Answer::Later,
+                Leadership::Follower { leader } => Response::NotLeader(Some(leader.node)),
+                _ => Response::Later,
             },
         },
     }
 }
 
-fn not_proposed(error: &ProposeError) -> Answer {
+/// Like the HTTP server, proposes the form of the command that the cluster's format needs.
+async fn propose(replica: &Replica, command: Command) -> Response {
+    let command = command.for_format(replica.read(Pool::format));
+    match replica.propose(command).await {
+        Ok(Outcome::Refused(refusal)) => Response::Refused(refusal),
+        Ok(outcome) => Response::Done(outcome),
+        Err(error) => propose_error(&error),
+    }
+}
+
+fn propose_error(error: &ProposeError) -> Response {
     match error {
         ProposeError::NotLeader { leader } => {
-            Answer::NotLeader(leader.as_ref().map(|leader| leader.node))
+            Response::NotLeader(leader.as_ref().map(|leader| leader.node))
         }
-        ProposeError::Unknown => Answer::Unknown,
-        _ => Answer::Later,
+        ProposeError::Unknown => Response::Unknown,
+        _ => Response::Later,
     }
 }
 
-fn not_heard(error: HeardError) -> Answer {
+fn renewal_error(error: HeardError) -> Response {
     match error {
-        HeardError::Propose(error) => not_proposed(&error),
-        HeardError::Refused(refusal) => Answer::Refused(refusal),
-        HeardError::Gone => Answer::Later,
+        HeardError::Propose(error) => propose_error(&error),
+        HeardError::Refused(refusal) => Response::Refused(refusal),
+        HeardError::Gone => Response::Later,
     }
 }
 
-async fn poll(replica: &Replica, holder: Holder) -> Answer {
+async fn poll(replica: &Replica, holder: Holder) -> Response {
     let server = holder.server.clone();
     let lease = match replica.server_heard(holder).await {
         Ok(lease) => lease,
-        Err(error) => return not_heard(error),
+        Err(error) => return renewal_error(error),
     };
     let offers = replica.read(|pool| {
         let held = pool.held_by(&server);
@@ -252,14 +253,14 @@ async fn poll(replica: &Replica, holder: Holder) -> Answer {
         })
         .collect()
     });
-    Answer::Offers {
+    Response::Offers {
         lease_ms: u64::try_from(lease.whole().as_millis()).unwrap_or(u64::MAX),
         offers,
     }
 }
 
-fn show(replica: &Replica, job: &str) -> Answer {
-    Answer::Job(replica.read(|pool| {
+fn show(replica: &Replica, job: &str) -> Response {
+    Response::Job(replica.read(|pool| {
         let view = pool.job(job)?;
         let standing = pool.standing(job)?;
         let attempt = view.job.current();
@@ -268,7 +269,7 @@ fn show(replica: &Replica, job: &str) -> Answer {
             State::Ended(end) => Some(end.at.us()),
             _ => None,
         };
-        Some(Shown {
+        Some(JobInfo {
             standing,
             attempt: view.job.attempt,
             number: view.number.0,
@@ -279,50 +280,51 @@ fn show(replica: &Replica, job: &str) -> Answer {
     }))
 }
 
-/// Asks one node. What it answers is held against what was told before.
-pub(crate) async fn ask_node(
+/// Sends a request to one node, and checks the response for staleness.
+pub(crate) async fn send_to_node(
     network: &Network,
-    seen: &Seen,
+    observer: &Observer,
     node: u64,
-    question: &Question,
-) -> io::Result<Answer> {
+    request: &Request,
+) -> io::Result<Response> {
     let sent_us = true_us();
-    let asking = async {
+    let exchange = async {
         let address = format!("n{node}:{CLIENT_PORT}");
         let mut stream = network.connect(&address).await?;
-        send(&mut stream, question).await?;
-        receive(&mut stream).await
+        write_frame(&mut stream, request).await?;
+        read_frame(&mut stream).await
     };
-    let answer = timeout(ANSWER_TIMEOUT, asking)
+    let response = timeout(RESPONSE_TIMEOUT, exchange)
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
-    seen.answered(sent_us, question, &answer);
-    Ok(answer)
+    observer.response(sent_us, request, &response);
+    Ok(response)
 }
 
-/// Asks the cluster until there is a definite answer, or the time is over: then nobody knows. What is
-/// not harmless to repeat is not asked again once it may have been done, as by the real client.
-pub(crate) async fn ask(
+/// Tries the nodes in turn until one gives a definite response, or returns `Unknown` at the
+/// deadline. Like the real client, it repeats a request with an unknown outcome only if that is
+/// safe.
+pub(crate) async fn send(
     network: &Network,
-    seen: &Seen,
+    observer: &Observer,
     first: u64,
-    question: &Question,
-    within: Duration,
-) -> Answer {
-    let until = Instant::now() + within;
+    request: &Request,
+    limit: Duration,
+) -> Response {
+    let until = Instant::now() + limit;
     let mut node = first;
     while Instant::now() < until {
-        let answer = timeout_at(until, ask_node(network, seen, node, question)).await;
+        let response = timeout_at(until, send_to_node(network, observer, node, request)).await;
         let next = node % crate::NODES + 1;
-        node = match answer {
-            Ok(Ok(Answer::NotLeader(Some(leader)))) if leader != node => leader,
-            Ok(Ok(Answer::NotLeader(_) | Answer::Later)) => next,
+        node = match response {
+            Ok(Ok(Response::NotLeader(Some(leader)))) if leader != node => leader,
+            Ok(Ok(Response::NotLeader(_) | Response::Later)) => next,
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => next,
-            Ok(Ok(Answer::Unknown) | Err(_)) if question.is_harmless_to_repeat() => next,
-            Ok(Ok(Answer::Unknown) | Err(_)) | Err(_) => break,
+            Ok(Ok(Response::Unknown) | Err(_)) if request.is_idempotent() => next,
+            Ok(Ok(Response::Unknown) | Err(_)) | Err(_) => break,
             Ok(Ok(definite)) => return definite,
         };
-        sleep(ASK_AGAIN_AFTER).await;
+        sleep(RETRY_DELAY).await;
     }
-    Answer::Unknown
+    Response::Unknown
 }

@@ -3,41 +3,39 @@
 //! Any change in behaviour can move the seeds at which a planted fault shows. If `cargo xtask faults`
 //! misses one, apply its patch, run the scenario with `--seeds 1..11` and use a seed that fails.
 
-#![expect(clippy::expect_used, reason = "these are tests")]
-
 use std::process::Command;
 
-fn passes(scenario: &str, seed: u64) {
+fn assert_passes(scenario: &str, seed: u64) {
     // A range of seeds also checks that the workload exercised its features.
     let seeds = format!("{seed}..{}", seed + 1);
-    let ran = Command::new(env!("CARGO_BIN_EXE_fermata-sim"))
+    let output = Command::new(env!("CARGO_BIN_EXE_fermata-sim"))
         .args(["--scenario", scenario, "--seeds", &seeds])
         .output()
         .expect("the simulation runs");
-    let told = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success(), "{told}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{stdout}");
 }
 
 /// F27: a cut-off leader served old state.
 ///
 /// Clients read jobs from deposed leaders that have not heard of their successors.
 #[test]
-fn f27_a_leader_that_does_not_hear_of_the_next_one_shows_nothing_old() {
-    passes("stale-leader", 2);
+fn f27_deposed_leader_serves_no_stale_read() {
+    assert_passes("stale-leader", 2);
 }
 
-/// An even seed starts on format 1, so the run also crosses a format change.
+/// Seed 2 starts on format 1, so the run also crosses a format change.
 #[test]
 fn costs_settlements_backoffs_and_turns_survive_failovers() {
-    passes("quotas", 2);
+    assert_passes("quotas", 2);
 }
 
 #[test]
 fn the_standard_profile_stays_available_at_a_50_ms_round_trip() {
-    passes("standard", 1);
+    assert_passes("standard", 1);
 }
 
 #[test]
 fn the_wan_profile_stays_available_at_a_200_ms_round_trip() {
-    passes("wan", 2);
+    assert_passes("wan", 2);
 }

@@ -1,4 +1,4 @@
-//! Ends a run in which a host keeps busy and lets no time pass: it would never end by itself.
+//! Fails a run in which a host spins without letting simulated time pass.
 
 use crate::scenario::Scenario;
 use std::process::ExitCode;
@@ -8,12 +8,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-/// Real time within which a step, a millisecond of the simulation, must be over.
+/// The real time allowed for one step, which simulates a millisecond.
 const STEP_MAX: Duration = Duration::from_secs(10);
-/// Bytes of stack for a run: as much as a main thread has.
+/// The size of a main thread's stack.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Does a run, which counts its steps, and gives it up when they stand still.
+/// Runs `run` on a thread, and fails if its step counter stops advancing.
 pub(crate) fn watch(
     scenario: Scenario,
     seed: u64,
@@ -33,7 +33,7 @@ pub(crate) fn watch(
     loop {
         match ended.recv_timeout(STEP_MAX) {
             Ok(code) => return code,
-            // It panicked, and said so.
+            // The panic has already been printed.
             Err(RecvTimeoutError::Disconnected) => return ExitCode::FAILURE,
             Err(RecvTimeoutError::Timeout) => {}
         }
