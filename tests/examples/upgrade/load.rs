@@ -1,29 +1,36 @@
 //! The load that runs throughout the upgrade: recorded launches for released workers, and released
-//! `exec` commands. No launch, job or command may fail.
+//! `exec` commands, and permits with costs if the release has them. None of them may fail.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 
-use fermata_api::jobs::LaunchRequest;
-use fermata_api::params::Params;
-use fermata_e2e::{Cluster, DEADLINE, Rated, Recorder, Worker, WorkerOptions, fleet, wait_for};
+use fermata_client::Client;
+use fermata_e2e::{
+    Cluster, DEADLINE, RatedPool, Recorder, Worker, WorkerOptions, fleet, sleep_job, wait_for,
+};
 use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
 
+use crate::quotas::{self, TENANTS};
+use crate::release::Release;
 use crate::version::Version::Released;
 
 pub(crate) const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
 pub(crate) const EXEC_KEY: &str = "exclusive";
 const EVENT: &str = "sync";
 /// The launchers ask for more than this, so both limits bind.
-const LIMITS: Rated = Rated {
+const LIMITS: RatedPool = RatedPool {
     amount: 3,
     starts_per_window: 10,
     window_s: 1,
 };
 const LAUNCHERS: usize = 6;
 const EXEC_LOOPS: u64 = 2;
+/// No limit binds these jobs, so the load paces them itself.
+const METERED_JOB_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) struct Load {
     recorder: Arc<Recorder>,
@@ -37,6 +44,7 @@ struct Progress {
     stopping: AtomicBool,
     jobs: AtomicU64,
     execs: AtomicU64,
+    metered_jobs: AtomicU64,
 }
 
 impl Load {
@@ -44,10 +52,10 @@ impl Load {
         cluster.define_event(EVENT, LIMITS.event(Some("crm"))).await;
         let workers = WORKERS.map(|server| {
             let options = WorkerOptions::sleeping(server, cluster.urls());
-            Worker::start_binary(&Released.binary(), options, cluster.folder())
+            Worker::start_binary(&Released.binary(), options, cluster.directory())
         });
         for server in WORKERS {
-            fleet::online(&cluster.client(), server).await;
+            fleet::wait_until_online(&cluster.client(), server).await;
         }
         let recorder = Arc::new(Recorder::new(
             cluster.client(),
@@ -59,8 +67,18 @@ impl Load {
             tasks.spawn(launch_jobs(Arc::clone(&recorder), Arc::clone(&progress)));
         }
         for _ in 0..EXEC_LOOPS {
-            let lock = cluster.folder().join("exec.lock");
+            let lock = cluster.directory().join("exec.lock");
             tasks.spawn(run_execs(cluster.urls(), lock, Arc::clone(&progress)));
+        }
+        if Release::under_test().has_quotas() {
+            quotas::define_event(cluster).await;
+            for tenant in TENANTS {
+                tasks.spawn(run_metered_jobs(
+                    cluster.client(),
+                    tenant,
+                    Arc::clone(&progress),
+                ));
+            }
         }
         let mut load = Self {
             recorder,
@@ -74,9 +92,17 @@ impl Load {
 
     /// Waits for more completions than the work already in flight can account for.
     pub(crate) async fn wait_for_progress(&mut self) {
-        let Progress { jobs, execs, .. } = &*self.progress;
+        let Progress {
+            jobs,
+            execs,
+            metered_jobs,
+            ..
+        } = &*self.progress;
         let jobs_target = jobs.load(Relaxed) + 2 * LIMITS.starts_per_window;
         let execs_target = execs.load(Relaxed) + EXEC_LOOPS + 1;
+        let has_quotas = Release::under_test().has_quotas();
+        let metered_target =
+            has_quotas.then(|| metered_jobs.load(Relaxed) + TENANTS.len() as u64 + 1);
         wait_for(
             "jobs and exec commands complete",
             2 * DEADLINE,
@@ -84,8 +110,10 @@ impl Load {
                 if let Some(result) = self.tasks.try_join_next() {
                     panic!("a load task ended early: {result:?}");
                 }
-                (jobs.load(Relaxed) >= jobs_target && execs.load(Relaxed) >= execs_target)
-                    .then_some(())
+                (jobs.load(Relaxed) >= jobs_target
+                    && execs.load(Relaxed) >= execs_target
+                    && metered_target.is_none_or(|target| metered_jobs.load(Relaxed) >= target))
+                .then_some(())
             },
         )
         .await;
@@ -95,8 +123,9 @@ impl Load {
     pub(crate) async fn finish(self, cluster: &Cluster) {
         self.progress.stopping.store(true, Relaxed);
         self.tasks.join_all().await;
-        self.recorder.read_ends(DEADLINE).await;
-        self.recorder.save(&cluster.folder().join("clients.jsonl"));
+        self.recorder.wait_for_jobs(DEADLINE).await;
+        self.recorder
+            .save(&cluster.directory().join("clients.jsonl"));
         let mut journals = Vec::new();
         for worker in self.workers {
             journals.push(worker.journal().to_owned());
@@ -111,21 +140,32 @@ impl Load {
         );
         assert!(report.holds(), "the history check failed");
         assert!(report.counts.ends >= self.progress.jobs.load(Relaxed));
+        if Release::under_test().has_quotas() {
+            let jobs = self.progress.metered_jobs.load(Relaxed);
+            quotas::assert_charged_for(&cluster.client(), jobs).await;
+            println!("{jobs} jobs with costs were each charged once");
+        }
     }
 }
 
 async fn launch_jobs(recorder: Arc<Recorder>, progress: Arc<Progress>) {
     while !progress.stopping.load(Relaxed) {
-        let request = LaunchRequest {
-            event: Some(EVENT.to_owned()),
-            params: Some(Params::from_json("0.1").expect("a number of seconds")),
-            ..LaunchRequest::default()
-        };
+        let request = sleep_job(EVENT, "0.1");
         let job = recorder.launch(request).await.expect("the launch succeeds");
-        let job = recorder.read_end(&job.id, 4 * DEADLINE).await;
+        let job = recorder.wait_for_job(&job.id, 4 * DEADLINE).await;
         let job = job.expect("an accepted job exists");
         assert_eq!(job.code, Some(0), "{job:?}");
         progress.jobs.fetch_add(1, Relaxed);
+    }
+}
+
+async fn run_metered_jobs(client: Client, tenant: &str, progress: Arc<Progress>) {
+    let mut interval = tokio::time::interval(METERED_JOB_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !progress.stopping.load(Relaxed) {
+        interval.tick().await;
+        quotas::run_job(&client, tenant).await;
+        progress.metered_jobs.fetch_add(1, Relaxed);
     }
 }
 

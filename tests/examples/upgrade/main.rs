@@ -1,9 +1,11 @@
-//! Rolling upgrade from the released binary to the current one. Run it with `scripts/upgrade-test`.
+//! Rolling upgrade from a released binary to the current one. Run it with `scripts/upgrade-test`.
 
 #![expect(clippy::expect_used, reason = "a test fails by panicking")]
 
 mod load;
 mod nodes;
+mod quotas;
+mod release;
 mod requests;
 mod snapshots;
 mod version;
@@ -16,12 +18,17 @@ use serde_json::json;
 
 use load::Load;
 use nodes::NODES;
+use release::{CURRENT_FORMAT, Release};
 use version::Version::{Current, Released};
 
 #[tokio::main]
 async fn main() {
-    println!("step: start three released nodes, released workers and released exec");
+    let Release {
+        version, format, ..
+    } = Release::under_test();
+    println!("step: start three nodes, workers and exec of release {version}");
     let mut cluster = nodes::start_released().await;
+    nodes::wait_for_format(&cluster, *format).await;
     let settings = Settings {
         params_bytes_max: PARAMS_BYTES_MAX as u64,
         ..Settings::default()
@@ -37,22 +44,27 @@ async fn main() {
 
     println!("step: check the history and the final digests");
     load.finish(&cluster).await;
-    cluster.same_state().await;
+    cluster.assert_same_state().await;
 
     println!("step: upgrade a second cluster without --hold-format");
     upgrade_automatically().await;
-    println!("upgrade test passed");
+    println!("upgrade test from {version} passed");
 }
 
 /// Both peers of a node that catches up run the same version, so an unplanned election cannot
 /// change the direction of the snapshot transfer.
 async fn upgrade_nodes(cluster: &mut Cluster, load: &mut Load) {
+    let release = Release::under_test();
     println!("step: upgrade node 3, which catches up from a released snapshot");
     nodes::stop_and_compare_digests(cluster, 3).await;
     snapshots::catch_up(cluster, 3, Current).await;
     requests::check_leader(cluster, load, 1).await;
     let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
-    upgrade.expect_err("a released leader cannot raise the format");
+    if !release.has_upgrade_route() {
+        upgrade.expect_err("the leader has no upgrade route");
+    }
+    // A released leader raises the format no higher than its own.
+    nodes::wait_for_format(cluster, release.format).await;
     requests::check_leader(cluster, load, 3).await;
     assert_upgrade_blocked(cluster, 3, &[1, 2]).await;
 
@@ -72,40 +84,48 @@ async fn upgrade_nodes(cluster: &mut Cluster, load: &mut Load) {
     for leader in [1, 3] {
         requests::check_leader(cluster, load, leader).await;
     }
-    nodes::wait_for_format(cluster, 1).await;
+    nodes::wait_for_format(cluster, release.format).await;
 }
 
 /// The current binary wrote both the snapshot and the log of node 3.
 async fn roll_back_one_node(cluster: &mut Cluster, load: &mut Load) {
+    let release = Release::under_test();
     println!("step: roll node 3 back, then upgrade it again");
     nodes::stop_and_compare_digests(cluster, 3).await;
     assert_upgrade_blocked(cluster, 2, &[3]).await;
-    nodes::start(cluster, 3, Released, &[]).await;
+    nodes::start(cluster, 3, Released, release.rollback_flags).await;
     assert_upgrade_blocked(cluster, 2, &[3]).await;
     requests::check_leader(cluster, load, 3).await;
     nodes::stop_and_compare_digests(cluster, 3).await;
     nodes::start(cluster, 3, Current, &[]).await;
-    nodes::wait_for_format(cluster, 1).await;
+    nodes::wait_for_format(cluster, release.format).await;
 }
 
 async fn raise_format(cluster: &mut Cluster, load: &mut Load) {
+    let release = Release::under_test();
     println!("step: raise the format");
     let before_rise = nodes::applied(cluster, 3).await;
     let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
-    upgrade.expect("every node supports format 2");
-    nodes::wait_for_format(cluster, 2).await;
+    upgrade.expect("every node supports the current format");
+    nodes::wait_for_format(cluster, CURRENT_FORMAT).await;
     let after_rise = nodes::applied(cluster, 3).await;
     requests::check_leader(cluster, load, 2).await;
 
-    println!("step: the released binary refuses a format 2 log");
-    let snapshot = nodes::assert_rollback_refused(cluster, 3, "has the format 2").await;
-    assert!(snapshot <= before_rise, "the snapshot must be in format 1");
+    println!("step: the released binary refuses a log in the current format");
+    let snapshot = nodes::assert_rollback_refused(cluster, 3, release.newer_log_error).await;
+    assert!(
+        snapshot <= before_rise,
+        "the snapshot must be in the old format"
+    );
     assert_audit_has_values(cluster, 3).await;
 
-    println!("step: the released binary refuses a format 2 snapshot");
+    println!("step: the released binary refuses a snapshot in the current format");
     snapshots::compact_logs(cluster, &[3]).await;
-    let snapshot = nodes::assert_rollback_refused(cluster, 3, "written by a newer one").await;
-    assert!(snapshot >= after_rise, "the snapshot must be in format 2");
+    let snapshot = nodes::assert_rollback_refused(cluster, 3, release.newer_snapshot_error).await;
+    assert!(
+        snapshot >= after_rise,
+        "the snapshot must be in the current format"
+    );
     assert_audit_has_values(cluster, 3).await;
     requests::check_leader(cluster, load, 3).await;
 }
@@ -113,12 +133,12 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load) {
 async fn upgrade_automatically() {
     let mut cluster = nodes::start_released().await;
     for id in NODES {
-        nodes::wait_for_format(&cluster, 1).await;
+        nodes::wait_for_format(&cluster, Release::under_test().format).await;
         nodes::stop_and_compare_digests(&mut cluster, id).await;
         nodes::start(&mut cluster, id, Current, &[]).await;
     }
-    nodes::wait_for_format(&cluster, 2).await;
-    cluster.same_state().await;
+    nodes::wait_for_format(&cluster, CURRENT_FORMAT).await;
+    cluster.assert_same_state().await;
 }
 
 async fn assert_upgrade_blocked(cluster: &Cluster, leader: u64, blockers: &[u64]) {
@@ -128,8 +148,14 @@ async fn assert_upgrade_blocked(cluster: &Cluster, leader: u64, blockers: &[u64]
         (upgrade, Current.run(&urls, &["audit", "--values"]).await)
     })
     .await;
-    for result in [upgrade, values] {
-        let error = result.expect_err("the cluster must stay on format 1");
+    let mut blocked = vec![upgrade];
+    if Release::under_test().has_audit_values() {
+        values.expect("the release's format has audit values");
+    } else {
+        blocked.push(values);
+    }
+    for result in blocked {
+        let error = result.expect_err("the cluster must stay on the release's format");
         for id in blockers {
             assert!(error.contains(&format!("node {id}")), "{error}");
         }

@@ -53,8 +53,8 @@ pub(crate) async fn assert_rollback_refused(cluster: &mut Cluster, id: u64, mess
     let before = Current.inspect(&cluster.node(id).data).await;
     cluster.set_binary(id, &Released.binary(), &[]);
     let name = format!("refused-at-{}", before["state"]["applied"]["index"]);
-    let process = Process::start(&name, cluster.serve_command(id), cluster.folder());
-    let exit = process.ended(DEADLINE).await;
+    let process = Process::start(&name, cluster.serve_command(id), cluster.directory());
+    let exit = process.wait_for_exit(DEADLINE).await;
     assert!(exit.output.contains(message), "{}", exit.output);
     assert_eq!(exit.status.code(), Some(1), "{}", exit.output);
     assert_eq!(Current.inspect(&cluster.node(id).data).await, before);

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::load::{self, Load};
 use crate::nodes::{self, NODES};
+use crate::release::Release;
 use crate::version::Version::{self, Current, Released};
 
 /// Format 1 hashes the escaped note into the digest, so both versions must escape it alike:
@@ -54,17 +55,23 @@ pub(crate) async fn send(
     body: Option<&Value>,
 ) -> Value {
     let what = format!("{method} {path} on node {id}");
-    let reply = wait_for(&what, DEADLINE, async || {
-        let mut request = cluster.http().ask(method.clone(), &cluster.url(id, path));
+    let response = wait_for(&what, DEADLINE, async || {
+        let mut request = cluster
+            .http()
+            .request(method.clone(), &cluster.url(id, path));
         if let Some(body) = body {
             request = request.json(body);
         }
-        let reply = request.send().await;
-        (!matches!(reply.code(), "no_leader" | "not_leader" | "unknown_outcome")).then_some(reply)
+        let response = request.send().await;
+        (!matches!(
+            response.code(),
+            "no_leader" | "not_leader" | "unknown_outcome"
+        ))
+        .then_some(response)
     })
     .await;
-    assert!(reply.status.is_success(), "{what}: {}", reply.json);
-    reply.json
+    assert!(response.status.is_success(), "{what}: {}", response.json);
+    response.json
 }
 
 async fn edit_through(cluster: &Cluster, id: u64) {
@@ -86,16 +93,20 @@ async fn edit_through(cluster: &Cluster, id: u64) {
         {"type": "time", "duration": 60},
         {"type": "retry", "amount": 2, "duration": 5},
     ]);
+    let mut event = json!({"title": NOTE, "targets": ["offline"], "limits": limits});
+    let mut sizes = json!({"amount": 0, "note": note});
+    if Release::under_test().has_quotas() {
+        // Formats 2 and 3 encode these in different commands.
+        event["inherit_rates"] = json!(false);
+        sizes["count"] = json!(10_000_000_000_u64);
+    }
     for (path, body) in [
         ("/v1/settings", settings),
         ("/v1/categories/edited", json!({"title": "plain"})),
         ("/v1/categories/edited", json!({"title": NOTE})),
         ("/v1/servers/offline", json!({"max_jobs": id})),
-        (
-            "/v1/events/paused",
-            json!({"title": NOTE, "targets": ["offline"], "limits": limits}),
-        ),
-        (paused, json!({"amount": 0, "note": note})),
+        ("/v1/events/paused", event),
+        (paused, sizes),
     ] {
         send(cluster, id, Method::PUT, path, Some(&body)).await;
     }

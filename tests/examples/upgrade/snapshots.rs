@@ -1,5 +1,5 @@
-//! Forces snapshots and snapshot transfers. The released binary takes a snapshot only after 64 MiB
-//! of log, so the test has to write that much.
+//! Forces snapshots and snapshot transfers. Release 0.1.0 takes a snapshot only after 64 MiB of
+//! log, so the test has to write that much.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,7 @@ const INSTALLED: &str = "Done install complete snapshot";
 pub(crate) async fn catch_up(cluster: &mut Cluster, id: u64, version: Version) {
     let peers: Vec<u64> = NODES.into_iter().filter(|peer| *peer != id).collect();
     compact_logs(cluster, &peers).await;
-    let log = cluster.folder().join(format!("node-{id}.log"));
+    let log = cluster.directory().join(format!("node-{id}.log"));
     let installs = || {
         let text = std::fs::read_to_string(&log).expect("the node has a log file");
         text.matches(INSTALLED).count()
@@ -43,10 +43,14 @@ pub(crate) async fn compact_logs(cluster: &Cluster, ids: &[u64]) {
     let write = async || {
         let request = cluster
             .http()
-            .ask(Method::PUT, &url)
+            .request(Method::PUT, &url)
             .bytes(body.clone().into_bytes());
-        let reply = request.header("if-match", "\"1\"").send().await;
-        assert!(matches!(reply.status.as_u16(), 412 | 503), "{}", reply.json);
+        let response = request.header("if-match", "\"1\"").send().await;
+        assert!(
+            matches!(response.status.as_u16(), 412 | 503),
+            "{}",
+            response.json
+        );
     };
     wait_for("the logs are compacted", 8 * DEADLINE, async || {
         tokio::join!(write(), write(), write(), write());

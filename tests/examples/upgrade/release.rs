@@ -1,0 +1,55 @@
+//! The release that the test upgrades from, and how it differs from the others.
+
+/// The format of a fully upgraded cluster.
+pub(crate) const CURRENT_FORMAT: u32 = 3;
+
+pub(crate) struct Release {
+    pub(crate) version: &'static str,
+    /// The newest format that it supports.
+    pub(crate) format: u32,
+    /// The flags of a node that is rolled back. Release 0.1.0 rejects `--hold-format`.
+    pub(crate) rollback_flags: &'static [&'static str],
+    /// Part of its error about a log in [`CURRENT_FORMAT`].
+    pub(crate) newer_log_error: &'static str,
+    /// Part of its error about a snapshot in [`CURRENT_FORMAT`].
+    pub(crate) newer_snapshot_error: &'static str,
+}
+
+static RELEASES: [Release; 2] = [
+    Release {
+        version: "0.1.0",
+        format: 1,
+        rollback_flags: &[],
+        newer_log_error: "has the format 3",
+        newer_snapshot_error: "written by a newer one",
+    },
+    Release {
+        version: "0.2.0",
+        format: 2,
+        rollback_flags: &["--hold-format"],
+        newer_log_error: "has format 3",
+        newer_snapshot_error: "has format 3",
+    },
+];
+
+impl Release {
+    /// The release that the program's argument names.
+    pub(crate) fn under_test() -> &'static Self {
+        let version = std::env::args().nth(1).unwrap_or_default();
+        let release = RELEASES.iter().find(|release| release.version == version);
+        release.expect("the argument must name a release; run scripts/upgrade-test")
+    }
+
+    /// Costs, tenants, large counts and `inherit_rates`.
+    pub(crate) fn has_quotas(&self) -> bool {
+        self.format >= 2
+    }
+
+    pub(crate) fn has_audit_values(&self) -> bool {
+        self.format >= 2
+    }
+
+    pub(crate) fn has_upgrade_route(&self) -> bool {
+        self.format >= 2
+    }
+}
