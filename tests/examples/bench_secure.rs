@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use fermata_e2e::http::Http;
-use fermata_e2e::{Cluster, load};
+use fermata_e2e::{Cluster, load_average};
 use http::Method;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -30,7 +30,7 @@ struct Subject {
 async fn main() {
     let seconds = std::env::args().nth(1).map_or(Ok(1.0), |text| text.parse());
     let time = Duration::from_secs_f64(seconds.expect("a number of seconds"));
-    println!("load before: {}", load());
+    println!("load before: {}", load_average());
     println!("connections   plain/s  secure/s  ratio  rounds: min  median    max");
     for connections in CONNECTIONS {
         let mut plain = Subject::new(Cluster::start().await, connections).await;
@@ -59,7 +59,7 @@ async fn main() {
             println!("    refused {:>9} {:>9}", plain.refused, secure.refused);
         }
     }
-    println!("load after: {}", load());
+    println!("load after: {}", load_average());
 }
 
 impl Subject {
@@ -124,7 +124,7 @@ async fn launch_until(http: Http, url: String, ends: Instant) -> (u32, u32) {
     let body = json!({"event": "waiting", "params": "x".repeat(PAYLOAD_BYTES)}).to_string();
     let (mut accepted, mut refused) = (0, 0);
     while Instant::now() < ends {
-        let request = http.ask(Method::POST, &url).bytes(body.clone().into());
+        let request = http.request(Method::POST, &url).bytes(body.clone().into());
         match request.send().await.status.is_success() {
             true => accepted += 1,
             false => refused += 1,

@@ -1,12 +1,10 @@
-//! The command of the jobs that `bench_start` measures: tells a socket, which is its argument, when it
-//! was there, and for which job.
+//! The job command of `bench_start`. It sends its job id and start time to the socket in its
+//! argument.
 //!
-//! By the shortest way, as its own start is measured too: a program of its own, without a runtime.
+//! It is a separate binary without an async runtime, because its startup is part of the
+//! measurement.
 
-#![expect(
-    clippy::expect_used,
-    reason = "a measurement that cannot go on says where"
-)]
+#![expect(clippy::expect_used, reason = "a failed step ends the benchmark")]
 
 use std::os::unix::net::UnixDatagram;
 
@@ -15,14 +13,14 @@ use fermata_e2e::now_us;
 fn main() {
     let at_us = now_us();
     let variable = |name| std::env::var(name).unwrap_or_default();
-    let word = format!(
+    let message = format!(
         "{} {} {at_us}",
         variable("FERMATA_JOB"),
         variable("FERMATA_START_AT_US")
     );
     let socket = std::env::args_os().nth(1).expect("a socket");
-    let teller = UnixDatagram::unbound().expect("a socket");
-    teller
-        .send_to(word.as_bytes(), socket)
-        .expect("it is heard");
+    let sender = UnixDatagram::unbound().expect("a socket");
+    sender
+        .send_to(message.as_bytes(), socket)
+        .expect("the benchmark is listening");
 }

@@ -1,36 +1,32 @@
-//! From the start of a job to its process: one at a time on an idle cluster, and a released window
-//! of 1,000 jobs over four workers.
+//! Measures the time from a job's start to its process: for single jobs on an idle cluster, and for
+//! a window that releases 1,000 jobs to four workers.
 //!
-//! `scripts/bench/start` builds what this needs, says what it measures and what its caveats are, and
-//! runs it. The command of the jobs is `bench_stamp`, which lies beside it.
+//! Run it with `scripts/bench/start`, which describes the method. The jobs run `bench_stamp`.
 
-#![expect(
-    clippy::expect_used,
-    reason = "a measurement that cannot go on says where"
-)]
+#![expect(clippy::expect_used, reason = "a failed step ends the benchmark")]
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
-use fermata_api::jobs::{JobView, JobsQuery, LaunchRequest};
+use fermata_api::jobs::{Job, JobsQuery, Wait};
 use fermata_client::Client;
 use fermata_e2e::{
-    Cluster, ClusterOptions, DEADLINE, Worker, WorkerOptions, load, now_us, wait_for,
+    Cluster, ClusterOptions, DEADLINE, Worker, WorkerOptions, load_average, now_us, wait_for,
 };
 use serde_json::json;
 use tokio::net::UnixDatagram;
 use tokio::time::timeout;
 
-/// Jobs of the released window.
+/// Jobs per window.
 const WINDOW_JOBS: usize = 1_000;
-/// Its length in seconds: the jobs of the window before have ended by then.
+/// Long enough for the jobs of the previous window to finish.
 const WINDOW_S: i64 = 20;
 const WORKERS: usize = 4;
-/// Longest word of a command.
-const WORD_BYTES_MAX: usize = 256;
+/// The longest message from `bench_stamp`.
+const MESSAGE_BYTES_MAX: usize = 256;
 
-/// When a job's process was there, and when its start was stamped.
+/// A job's start timestamp, and the time at which its process ran.
 struct Spawned {
     job: String,
     start_us: i64,
@@ -41,14 +37,14 @@ struct Spawned {
 async fn main() {
     let rounds = std::env::args().nth(1).map_or(Ok(200), |text| text.parse());
     let rounds = rounds.expect("a number of jobs");
-    println!("load before: {}", load());
+    println!("load before: {}", load_average());
     let cluster = Cluster::start_with(ClusterOptions {
         flags: ["--profile", "fast"].map(str::to_owned).to_vec(),
         ..ClusterOptions::default()
     })
     .await;
-    let socket = cluster.folder().join("stamps");
-    let stamps = UnixDatagram::bind(&socket).expect("a socket");
+    let socket = cluster.directory().join("stamps");
+    let reports = UnixDatagram::bind(&socket).expect("a socket");
     let workers: Vec<Worker> = (1..=WORKERS)
         .map(|number| worker(&cluster, number, &socket))
         .collect();
@@ -58,16 +54,16 @@ async fn main() {
         (servers.iter().filter(|server| server.online).count() == WORKERS).then_some(())
     })
     .await;
-    one_by_one(&client, &stamps, rounds).await;
-    window(&cluster, &client, &stamps).await;
-    println!("load after: {}", load());
+    one_by_one(&client, &reports, rounds).await;
+    window(&cluster, &client, &reports).await;
+    println!("load after: {}", load_average());
     for worker in workers {
         worker.stop(DEADLINE).await;
     }
 }
 
 fn worker(cluster: &Cluster, number: usize, socket: &Path) -> Worker {
-    let program = std::env::current_exe().expect("this program");
+    let program = std::env::current_exe().expect("the path of this binary");
     let program = program.with_file_name("bench_stamp");
     let words = [program.as_path(), socket];
     let options = WorkerOptions {
@@ -76,16 +72,18 @@ fn worker(cluster: &Cluster, number: usize, socket: &Path) -> Worker {
         has_journal: false,
         ..WorkerOptions::sleeping(&format!("w{number}"), cluster.urls())
     };
-    Worker::start(options, cluster.folder())
+    Worker::start(options, cluster.directory())
 }
 
-async fn next(stamps: &UnixDatagram) -> Spawned {
-    let mut word = [0; WORD_BYTES_MAX];
-    let length = timeout(DEADLINE, stamps.recv(&mut word)).await;
-    let length = length.expect("a process in time").expect("a word");
-    let word = String::from_utf8_lossy(&word[..length]);
-    let mut parts = word.split(' ');
-    let mut part = || parts.next().expect("three parts");
+async fn next(reports: &UnixDatagram) -> Spawned {
+    let mut message = [0; MESSAGE_BYTES_MAX];
+    let length = timeout(DEADLINE, reports.recv(&mut message)).await;
+    let length = length
+        .expect("a process starts in time")
+        .expect("a message");
+    let message = String::from_utf8_lossy(&message[..length]);
+    let mut parts = message.split(' ');
+    let mut part = || parts.next().expect("three fields");
     Spawned {
         job: part().to_owned(),
         start_us: part().parse().expect("microseconds"),
@@ -93,31 +91,36 @@ async fn next(stamps: &UnixDatagram) -> Spawned {
     }
 }
 
-/// One job after the other, each when the one before has ended.
-async fn one_by_one(client: &Client, stamps: &UnixDatagram, rounds: usize) {
-    let (mut from_stamp, mut from_answer) = (Vec::new(), Vec::new());
+/// Runs one job at a time.
+async fn one_by_one(client: &Client, reports: &UnixDatagram, rounds: usize) {
+    let (mut from_timestamp, mut from_response) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let job = client.launch(LaunchRequest::default()).await;
-        let answered_us = now_us();
+        let job = client.submit_ad_hoc().send().await;
+        let responded_us = now_us();
         let job = job.expect("a launch");
-        let spawned = next(stamps).await;
+        let spawned = next(reports).await;
         assert_eq!(spawned.job, job.id);
-        from_stamp.push(spawned.at_us - spawned.start_us);
-        from_answer.push(spawned.at_us - answered_us);
+        from_timestamp.push(spawned.at_us - spawned.start_us);
+        from_response.push(spawned.at_us - responded_us);
         client
-            .job_and_wait(&job.id, fermata_api::jobs::Wait::End, DEADLINE)
+            .wait_for_job(&job.id, Wait::End)
+            .timeout(DEADLINE)
+            .send()
             .await
-            .expect("an end");
+            .expect("the job finishes");
     }
-    tell(
-        "stamp of the start → process (the commit is in it)",
-        from_stamp,
+    print_percentiles(
+        "start timestamp → process (includes the commit)",
+        from_timestamp,
     );
-    tell("launch answered, so committed → process", from_answer);
+    print_percentiles(
+        "launch response (after the commit) → process",
+        from_response,
+    );
 }
 
-/// A window of 1,000 starts opens for 1,000 jobs that wait for it.
-async fn window(cluster: &Cluster, client: &Client, stamps: &UnixDatagram) {
+/// Measures a window of 1,000 starts that opens for 1,000 queued jobs.
+async fn window(cluster: &Cluster, client: &Client, reports: &UnixDatagram) {
     let limits = json!([
         {"type": "job", "rate": WINDOW_JOBS, "window": WINDOW_S, "align": "utc"},
         {"type": "queue", "amount": WINDOW_JOBS},
@@ -126,28 +129,31 @@ async fn window(cluster: &Cluster, client: &Client, stamps: &UnixDatagram) {
         .define_event("burst", json!({"limits": limits}))
         .await;
     let window_us = WINDOW_S * 1_000_000;
-    // Early in a window, so that the first half has ended before it is over.
-    wait_for("the begin of a window", DEADLINE, async || {
+    // Launch early in a window, so that the first batch finishes within it.
+    wait_for("a window begins", DEADLINE, async || {
         (now_us() % window_us < window_us / 4).then_some(())
     })
     .await;
     for half in ["first", "second"] {
-        let jobs = (0..WINDOW_JOBS).map(|number| LaunchRequest {
-            id: Some(format!("{half}-{number}")),
-            event: Some("burst".to_owned()),
-            ..LaunchRequest::default()
+        let jobs = (0..WINDOW_JOBS).map(|number| {
+            let id = format!("{half}-{number}");
+            client.submit("burst").id(id).into_launch()
         });
-        client.launch_batch(jobs.collect()).await.expect("a batch");
+        client
+            .submit_batch(jobs.collect())
+            .send()
+            .await
+            .expect("a batch");
     }
     let mut spawned = HashMap::new();
     while spawned.len() < 2 * WINDOW_JOBS {
-        let process = next(stamps).await;
+        let process = next(reports).await;
         spawned.insert(process.job.clone(), process);
     }
     let second = |job: &str| job.starts_with("second-");
     let ends = spawned.values().filter(|it| second(&it.job));
     let ends: Vec<&Spawned> = ends.collect();
-    let opened_us = ends.iter().map(|it| it.start_us).min().expect("some");
+    let opened_us = ends.iter().map(|it| it.start_us).min().expect("a start");
     println!(
         "window of {WINDOW_JOBS} over {WORKERS} workers, from its boundary: first start {} ms",
         (opened_us - opened_us / window_us * window_us) / 1_000
@@ -163,21 +169,21 @@ async fn window(cluster: &Cluster, client: &Client, stamps: &UnixDatagram) {
         spawned_ms(100)
     );
     let confirmed = confirmed(client).await;
-    let mut handed: Vec<i64> = confirmed
+    let mut dispatched: Vec<i64> = confirmed
         .iter()
         .filter(|job| second(&job.id))
         .filter_map(|job| Some(job.active_at?.unix_us() - opened_us))
         .collect();
-    handed.sort_unstable();
+    dispatched.sort_unstable();
     println!(
-        "all handed out and confirmed by {} ms (half by {} ms): an upper bound of the hand-out",
-        handed[handed.len() - 1] / 1_000,
-        handed[handed.len() / 2] / 1_000
+        "all dispatched and confirmed by {} ms (half by {} ms): an upper bound for dispatch",
+        dispatched[dispatched.len() - 1] / 1_000,
+        dispatched[dispatched.len() / 2] / 1_000
     );
 }
 
 /// All jobs of the event.
-async fn confirmed(client: &Client) -> Vec<JobView> {
+async fn confirmed(client: &Client) -> Vec<Job> {
     let mut jobs = Vec::new();
     let mut after = None;
     loop {
@@ -186,7 +192,12 @@ async fn confirmed(client: &Client) -> Vec<JobView> {
             after: after.take(),
             ..JobsQuery::default()
         };
-        let page = client.jobs(&query).await.expect("a page");
+        let page = client
+            .list_jobs()
+            .query(query)
+            .send()
+            .await
+            .expect("a page");
         jobs.extend(page.items);
         after = page.after;
         if after.is_none() {
@@ -195,7 +206,7 @@ async fn confirmed(client: &Client) -> Vec<JobView> {
     }
 }
 
-fn tell(what: &str, mut times_us: Vec<i64>) {
+fn print_percentiles(what: &str, mut times_us: Vec<i64>) {
     times_us.sort_unstable();
     let at = |percent: usize| {
         let us = times_us[percent * (times_us.len() - 1) / 100];

@@ -1,32 +1,28 @@
-//! What idle workers cost the leader.
+//! Measures the leader's CPU and memory use with many idle workers.
 //!
-//! `scripts/bench/workers` builds what this needs, says what it measures and what its caveats are,
-//! and runs it.
+//! Run it with `scripts/bench/workers`, which describes the method.
 
-#![expect(
-    clippy::expect_used,
-    reason = "a measurement that cannot go on says where"
-)]
+#![expect(clippy::expect_used, reason = "a failed step ends the benchmark")]
 
 use std::time::{Duration, Instant};
 
 use fermata_api::servers::ServerBody;
 use fermata_client::worker::{Ending, Run, WorkerOptions};
 use fermata_client::{Client, ClientOptions};
-use fermata_e2e::{Cluster, DEADLINE, load, wait_for};
+use fermata_e2e::{Cluster, DEADLINE, load_average, wait_for};
 use tokio::task::JoinSet;
 
-/// Kernel ticks of processor time in a second (`USER_HZ`, the same on all Linux).
+/// `USER_HZ`, which is the same on every Linux system.
 const TICKS_PER_S: f64 = 100.0;
-/// How long all workers may take to be there.
-const ARRIVE_MAX: Duration = Duration::from_secs(180);
+/// The time limit for all workers to connect.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(180);
 
 #[tokio::main]
 async fn main() {
     let mut counts = std::env::args().skip(1).map(|text| text.parse::<u64>());
     let workers = counts.next().unwrap_or(Ok(2_000)).expect("a number");
     let seconds = counts.next().unwrap_or(Ok(60)).expect("seconds");
-    println!("load before: {}", load());
+    println!("load before: {}", load_average());
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let pid = cluster.node(leader).process().id();
@@ -42,7 +38,7 @@ async fn main() {
             ..ServerBody::default()
         };
         client.put_server(&server, &body).await.expect("a server");
-        // As separate processes would be: each with connections of its own.
+        // Each worker has its own connections, like a separate process.
         let own = ClientOptions {
             connections_max: 2,
             ..ClientOptions::default()
@@ -52,13 +48,15 @@ async fn main() {
         let worker = own.worker(WorkerOptions::new(server));
         polling.spawn(worker.run(execute));
     }
-    cluster.holds(leader, workers, ARRIVE_MAX).await;
+    cluster
+        .wait_for_long_polls(leader, workers, CONNECT_DEADLINE)
+        .await;
     let busy = cpu_over(pid, seconds).await;
     let rss_after = rss_kib(pid);
     assert_eq!(
         cluster.leader().await,
         leader,
-        "the leader of the measurement"
+        "the leader changed during the measurement"
     );
     println!(
         "leader without workers: {:.2}% of a core; with {workers} idle workers: {:.2}%; \
@@ -73,24 +71,24 @@ async fn main() {
         rss_after / 1_024.0,
         (rss_after - rss_before) / 1_024.0
     );
-    println!("load after: {}", load());
+    println!("load after: {}", load_average());
     polling.shutdown().await;
 }
 
-/// The part of a core that a process used, over so many seconds.
+/// The share of one core that a process uses during the next `seconds`.
 async fn cpu_over(pid: u32, seconds: u64) -> f64 {
-    let (begun, ticks) = (Instant::now(), cpu_ticks(pid));
-    wait_for("the measurement's time", DEADLINE * 100, async || {
-        (begun.elapsed() >= Duration::from_secs(seconds)).then_some(())
+    let (started_at, ticks) = (Instant::now(), cpu_ticks(pid));
+    wait_for("the measurement ends", DEADLINE * 100, async || {
+        (started_at.elapsed() >= Duration::from_secs(seconds)).then_some(())
     })
     .await;
-    (cpu_ticks(pid) - ticks) / TICKS_PER_S / begun.elapsed().as_secs_f64()
+    (cpu_ticks(pid) - ticks) / TICKS_PER_S / started_at.elapsed().as_secs_f64()
 }
 
 /// User and system time of a process, in ticks.
 fn cpu_ticks(pid: u32) -> f64 {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
-    // The name in brackets may hold spaces.
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("a running process");
+    // The process name can contain spaces.
     let (_, numbers) = stat.rsplit_once(')').expect("a name");
     let ticks = numbers.split_whitespace().skip(11).take(2);
     ticks
@@ -100,7 +98,7 @@ fn cpu_ticks(pid: u32) -> f64 {
 
 /// The resident set of a process.
 fn rss_kib(pid: u32) -> f64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it lives");
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a running process");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.split_whitespace().next());
     number.expect("a size").parse().expect("a number")

@@ -4,10 +4,12 @@ use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use fermata_e2e::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, load, secure_chaos};
+use fermata_e2e::{
+    ChaosOptions, ChaosReport, FaultScenario, NetworkScenario, chaos, load_average, secure_chaos,
+};
 
 enum Scenario {
-    Fault(Story),
+    Fault(FaultScenario),
     Network(NetworkScenario),
 }
 
@@ -23,7 +25,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let name = words
         .next()
         .ok_or("missing scenario; see scripts/chaos/run --help")?;
-    let scenario = Story::named(&name)
+    let scenario = FaultScenario::named(&name)
         .map(Scenario::Fault)
         .or_else(|| NetworkScenario::named(&name).map(Scenario::Network))
         .ok_or_else(|| format!("unknown scenario {name:?}; see scripts/chaos/run --help"))?;
@@ -36,14 +38,15 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     };
     while let Some(flag) = words.next() {
         if flag == "--secure" {
-            if !matches!(arguments.scenario, Scenario::Fault(story) if story.needs().is_empty()) {
+            if !matches!(arguments.scenario, Scenario::Fault(scenario) if scenario.needs().is_empty())
+            {
                 return Err("--secure needs a scenario without requirements; see --help".to_owned());
             }
             arguments.is_secure = true;
             continue;
         }
         let value = words.next().unwrap_or_default();
-        let place = match flag.as_str() {
+        let field = match flag.as_str() {
             "--seconds" => &mut arguments.seconds,
             "--seed" => &mut arguments.seed,
             _ => {
@@ -53,7 +56,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             }
         };
         let number = value.parse();
-        *place = number.map_err(|_| format!("{flag}: expected an integer, got {value:?}"))?;
+        *field = number.map_err(|_| format!("{flag}: expected an integer, got {value:?}"))?;
     }
     Ok(arguments)
 }
@@ -62,8 +65,13 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
 async fn main() -> ExitCode {
     let mut words = std::env::args().skip(1).peekable();
     if words.peek().is_some_and(|word| word == "--list") {
-        for story in Story::ALL {
-            println!("{}\t{}\t{}", story.name(), story.injects(), story.needs());
+        for scenario in FaultScenario::ALL {
+            println!(
+                "{}\t{}\t{}",
+                scenario.name(),
+                scenario.injects(),
+                scenario.needs()
+            );
         }
         for scenario in NetworkScenario::ALL {
             // `cargo xtask verify` runs scenarios with this requirement alone.
@@ -84,24 +92,24 @@ async fn main() -> ExitCode {
         "REPRODUCE WITH: scripts/chaos/{name} --seconds {} --seed {}{secure}",
         arguments.seconds, arguments.seed
     );
-    println!("system load before: {}", load());
+    println!("system load before: {}", load_average());
     let options = ChaosOptions {
         rounds_min: 1,
         duration: Duration::from_secs(arguments.seconds),
         seed: arguments.seed,
     };
     match arguments.scenario {
-        Scenario::Fault(story) if arguments.is_secure => {
-            finish(&secure_chaos(story, options).await)
+        Scenario::Fault(scenario) if arguments.is_secure => {
+            finish(&secure_chaos(scenario, options).await)
         }
-        Scenario::Fault(story) => finish(&chaos(story, options).await),
+        Scenario::Fault(scenario) => finish(&chaos(scenario, options).await),
         Scenario::Network(scenario) => finish(&scenario.run(options).await),
     }
 }
 
 fn finish(report: &ChaosReport<impl Display>) -> ExitCode {
     println!("{report}");
-    println!("system load after: {}", load());
+    println!("system load after: {}", load_average());
     if report.holds() {
         ExitCode::SUCCESS
     } else {

@@ -1,7 +1,7 @@
-//! Ten thousand jobs over eight workers that are killed, paused past their lease and started again,
-//! while leaders are killed: `scripts/bench/soak` builds what this needs and runs it.
+//! Runs 10,000 jobs on eight workers while workers are killed or paused and leaders are killed. Run
+//! it with `scripts/bench/soak`.
 
-#![expect(clippy::expect_used, reason = "a run that cannot go on says where")]
+#![expect(clippy::expect_used, reason = "a failed step ends the run")]
 
 use std::process::ExitCode;
 
@@ -26,11 +26,11 @@ async fn main() -> ExitCode {
     let report = soak(options).await;
     println!("{report}");
     let holds = report.audit.holds()
-        && report.left_behind.is_empty()
-        && report.following == options.amount
+        && report.leftover_processes.is_empty()
+        && report.active_afterwards == options.amount
         && report.succeeded + report.lost == jobs as u64;
-    for left in &report.left_behind {
-        println!("left behind {left}");
+    for left in &report.leftover_processes {
+        println!("leftover process: {left}");
     }
     if holds {
         ExitCode::SUCCESS

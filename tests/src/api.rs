@@ -1,12 +1,12 @@
-//! Plain calls of one node: what a test says and what it is answered, without a client that helps.
+//! Raw API requests to one node, without retries or leader discovery.
 
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::http::{Http, Reply};
+use crate::http::{Http, Response};
 
-/// The calls of one node.
+/// The HTTP API of one node.
 #[derive(Clone, Debug)]
 pub struct Api {
     http: Http,
@@ -14,7 +14,7 @@ pub struct Api {
 }
 
 impl Cluster {
-    /// The calls of a node.
+    /// The HTTP API of a node.
     #[must_use]
     pub fn api(&self, id: u64) -> Api {
         Api {
@@ -26,99 +26,84 @@ impl Cluster {
 
 impl Api {
     /// `GET`.
-    pub async fn get(&self, path: &str) -> Reply {
-        self.http.get(&self.at(path)).await
+    pub async fn get(&self, path: &str) -> Response {
+        self.http.get(&self.url_of(path)).await
     }
 
     /// `POST`.
-    pub async fn post(&self, path: &str, body: &Value) -> Reply {
-        self.http.post(&self.at(path), body).await
+    pub async fn post(&self, path: &str, body: &Value) -> Response {
+        self.http.post(&self.url_of(path), body).await
     }
 
     /// `PUT`.
-    pub async fn put(&self, path: &str, body: &Value) -> Reply {
-        self.http.put(&self.at(path), body).await
+    pub async fn put(&self, path: &str, body: &Value) -> Response {
+        self.http.put(&self.url_of(path), body).await
     }
 
-    /// `PUT` of what must be taken.
-    ///
-    /// # Panics
-    /// It is not.
+    /// A `PUT` that must succeed.
     pub async fn must_put(&self, path: &str, body: &Value) {
-        let reply = self.put(path, body).await;
-        let is_taken = reply.status.is_success();
-        assert!(is_taken, "{path}: {} {}", reply.status, reply.json);
+        let response = self.put(path, body).await;
+        let succeeded = response.status.is_success();
+        assert!(succeeded, "{path}: {} {}", response.status, response.json);
     }
 
-    /// `DELETE` of what must go.
-    ///
-    /// # Panics
-    /// It does not.
+    /// A `DELETE` that must succeed.
     pub async fn must_delete(&self, path: &str) {
-        let reply = self.http.ask(Method::DELETE, &self.at(path)).send().await;
-        let is_gone = reply.status.is_success();
-        assert!(is_gone, "{path}: {} {}", reply.status, reply.json);
+        let response = self
+            .http
+            .request(Method::DELETE, &self.url_of(path))
+            .send()
+            .await;
+        let succeeded = response.status.is_success();
+        assert!(succeeded, "{path}: {} {}", response.status, response.json);
     }
 
-    /// Launches a job which whoever launched it executes; it keeps its lease for an hour.
-    pub async fn launch_by_caller(&self, id: &str, event: &str) -> Reply {
+    /// Launches a job that the caller executes, with a lease of one hour.
+    pub async fn launch_by_caller(&self, id: &str, event: &str) -> Response {
         let body = json!({"id": id, "event": event, "executor": "caller", "lease_s": 3_600});
         self.post("/v1/jobs", &body).await
     }
 
-    /// Says something about a job: `started`, `completed`, `cancel`.
-    pub async fn say(&self, job: &str, what: &str, body: &Value) -> Reply {
-        self.post(&format!("/v1/jobs/{job}/{what}"), body).await
+    /// Posts to a job's subresource, such as `started`, `completed` or `cancel`.
+    pub async fn post_job(&self, job: &str, action: &str, body: &Value) -> Response {
+        self.post(&format!("/v1/jobs/{job}/{action}"), body).await
     }
 
-    /// Says what must be taken.
-    ///
-    /// # Panics
-    /// It is not.
-    pub async fn must_say(&self, job: &str, what: &str, body: &Value) {
-        let reply = self.say(job, what, body).await;
-        assert_eq!(reply.status, 200, "{job} {what}: {}", reply.json);
+    /// Like [`Api::post_job`], but must succeed.
+    pub async fn must_post_job(&self, job: &str, action: &str, body: &Value) {
+        let response = self.post_job(job, action, body).await;
+        assert_eq!(response.status, 200, "{job} {action}: {}", response.json);
     }
 
-    /// What became of a job, as `queued`, `starting#ATTEMPT`, `active#ATTEMPT`, `complete:CODE` or
-    /// `aborted:REASON`.
-    ///
-    /// # Panics
-    /// It is not there.
-    pub async fn standing(&self, job: &str) -> String {
-        let reply = self.get(&format!("/v1/jobs/{job}")).await;
-        assert_eq!(reply.status, 200, "{job}: {}", reply.json);
-        standing(&reply.json)
+    /// The [`job_status`] of a job that must exist.
+    pub async fn job_status(&self, job: &str) -> String {
+        let response = self.get(&format!("/v1/jobs/{job}")).await;
+        assert_eq!(response.status, 200, "{job}: {}", response.json);
+        job_status(&response.json)
     }
 
-    /// What became of some jobs.
-    pub async fn standings(&self, jobs: &[&str]) -> Vec<String> {
-        let mut standings = Vec::new();
+    /// The [`job_status`] of each job.
+    pub async fn job_statuses(&self, jobs: &[&str]) -> Vec<String> {
+        let mut job_statuses = Vec::new();
         for job in jobs {
-            standings.push(self.standing(job).await);
+            job_statuses.push(self.job_status(job).await);
         }
-        standings
+        job_statuses
     }
 
-    /// How many of a pool's jobs run, and how many wait.
-    ///
-    /// # Panics
-    /// There is no such pool.
+    /// The numbers of running and waiting jobs in a pool that must exist.
     pub async fn running_and_waiting(&self, pool: &str) -> (u64, u64) {
-        let reply = self.get(&format!("/v1/pools/{pool}")).await;
-        let number = |field: &str| reply.json[field].as_u64();
+        let response = self.get(&format!("/v1/pools/{pool}")).await;
+        let number = |field: &str| response.json[field].as_u64();
         let numbers = number("running").zip(number("waiting"));
-        numbers.unwrap_or_else(|| panic!("{pool}: {}", reply.json))
+        numbers.unwrap_or_else(|| panic!("{pool}: {}", response.json))
     }
 
-    /// How many starts an open window or bucket has given away; 0 where none is open.
-    ///
-    /// # Panics
-    /// The windows are not told.
-    pub async fn used(&self, window: &str) -> u64 {
-        let reply = self.get("/v1/windows").await;
-        let items = reply.json["items"].as_array();
-        let mut items = items.unwrap_or_else(|| panic!("{}", reply.json)).iter();
+    /// The starts that a window or bucket has used, or 0 if it is not open.
+    pub async fn quota_used(&self, window: &str) -> u64 {
+        let response = self.get("/v1/windows").await;
+        let items = response.json["items"].as_array();
+        let mut items = items.unwrap_or_else(|| panic!("{}", response.json)).iter();
         items.find(|item| item["id"] == window).map_or(0, |window| {
             let number = |field: &str| window[field].as_u64().unwrap_or_default();
             if window["style"] == "token_bucket" {
@@ -129,24 +114,25 @@ impl Api {
         })
     }
 
-    /// One poll of a worker that says nothing by itself.
-    pub async fn poll(&self, server: &str, body: &Value) -> Reply {
+    /// Sends one worker poll.
+    pub async fn poll(&self, server: &str, body: &Value) -> Response {
         self.post(&format!("/v1/servers/{server}/poll"), body).await
     }
 
-    fn at(&self, path: &str) -> String {
+    fn url_of(&self, path: &str) -> String {
         format!("{}{path}", self.url)
     }
 }
 
-/// What became of a job that is shown.
+/// Summarizes a job as `queued`, `starting#ATTEMPT`, `active#ATTEMPT`, `complete:CODE` or
+/// `aborted:REASON`.
 #[must_use]
-pub fn standing(job: &Value) -> String {
-    let word = |field: &str| job[field].as_str().unwrap_or_default().to_owned();
-    match word("state").as_str() {
+pub fn job_status(job: &Value) -> String {
+    let text = |field: &str| job[field].as_str().unwrap_or_default().to_owned();
+    match text("state").as_str() {
         state @ ("starting" | "active") => format!("{state}#{}", job["attempt"]),
         "complete" => format!("complete:{}", job["code"]),
-        "aborted" => format!("aborted:{}", word("reason")),
+        "aborted" => format!("aborted:{}", text("reason")),
         state => state.to_owned(),
     }
 }

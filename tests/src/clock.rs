@@ -1,14 +1,12 @@
-//! A wall clock of its own for a process, which can be set while it runs.
+//! A wall clock for one process, which a test can step.
 //!
-//! Debian's `libfaketime` stands between the process and the C library: it adds to the wall clock
-//! what a file says, which it reads at every look. The monotonic clock is left alone, as it is by
-//! whoever sets a real clock.
+//! `libfaketime` adds the offset in a file to every reading of the wall clock. The monotonic clock
+//! is unchanged, as it is when a real clock is set.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where Debian's package `faketime` puts the library for programs with threads: in the folder of
-/// the machine's architecture.
+/// Debian installs the thread-safe library in a per-architecture directory below this one.
 const LIBRARIES: &str = "/usr/lib";
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
@@ -19,20 +17,17 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// A clock that shows what the machine's does; it is set by a file in `folder`.
+    /// A clock with no offset, controlled by a file in `directory`.
     #[must_use]
-    pub fn new(folder: &Path, name: &str) -> Self {
+    pub fn new(directory: &Path, name: &str) -> Self {
         let clock = Self {
-            file: folder.join(format!("{name}.clock")),
+            file: directory.join(format!("{name}.clock")),
         };
         clock.set(0);
         clock
     }
 
-    /// The variables that a process has whose clock it is.
-    ///
-    /// # Panics
-    /// The library is not there.
+    /// The environment that gives a process this clock. Panics if libfaketime is missing.
     #[must_use]
     pub fn environment(&self) -> Vec<(String, String)> {
         let library = library().unwrap_or_else(|| {
@@ -42,7 +37,7 @@ impl WallClock {
             ("LD_PRELOAD", library.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", self.file.display().to_string()),
             ("FAKETIME_NO_CACHE", "1".to_owned()),
-            // Its name, and its name in releases before 0.9.9.
+            // Releases before 0.9.9 use the second name.
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("DONT_FAKE_MONOTONIC", "1".to_owned()),
         ]
@@ -50,16 +45,13 @@ impl WallClock {
         .to_vec()
     }
 
-    /// Sets it to so many seconds ahead of the machine's clock; less than 0: behind.
-    ///
-    /// # Panics
-    /// The file cannot be written.
+    /// Sets the offset from the system clock. A negative offset puts the clock behind.
     #[expect(
         clippy::disallowed_methods,
-        reason = "whole at any moment for whoever reads it; it need not outlive the machine"
+        reason = "the rename must be atomic, but need not be durable"
     )]
     pub fn set(&self, ahead_s: i64) {
-        // Whole at any moment: it is read all the time.
+        // The process reads the file constantly, so replace it atomically.
         let next = self.file.with_extension("next");
         let set = fs::write(&next, format!("{ahead_s:+}\n"));
         let set = set.and_then(|()| fs::rename(&next, &self.file));
@@ -68,7 +60,7 @@ impl WallClock {
 }
 
 fn library() -> Option<PathBuf> {
-    let folders = fs::read_dir(LIBRARIES).ok()?.filter_map(Result::ok);
-    let mut libraries = folders.map(|folder| folder.path().join(LIBRARY));
+    let directories = fs::read_dir(LIBRARIES).ok()?.filter_map(Result::ok);
+    let mut libraries = directories.map(|directory| directory.path().join(LIBRARY));
     libraries.find(|library| library.is_file())
 }

@@ -16,22 +16,23 @@ use tokio::process::Command;
 
 use crate::http::Http;
 use crate::process::{Exit, Process, binary};
+use crate::slot::Slot;
 use crate::wait::{DEADLINE, wait_for};
 
 pub use security::{BOOTSTRAP_KEY, Security};
 
-/// How long a node may take to end in order: less than a change of leader may take that nobody can
-/// make.
+/// The time limit for a graceful shutdown. It is shorter than the timeout of an impossible
+/// leadership transfer.
 const STOP_DEADLINE: Duration = Duration::from_secs(9);
 
-/// How a cluster is laid out.
+/// The layout of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u64,
-    /// Where each node runs; empty: all on one loopback address of the cluster's own.
-    pub places: Vec<Place>,
-    /// Further flags of `fermata serve`.
+    /// The host of each node. If empty, all share a loopback address that is unique to the cluster.
+    pub hosts: Vec<Host>,
+    /// Extra flags for `fermata serve`.
     pub flags: Vec<String>,
 }
 
@@ -39,35 +40,35 @@ impl Default for ClusterOptions {
     fn default() -> Self {
         Self {
             nodes: 3,
-            places: Vec::new(),
+            hosts: Vec::new(),
             flags: Vec::new(),
         }
     }
 }
 
-/// Where a process runs.
+/// The address, network namespace and environment of a process.
 #[derive(Clone, Debug)]
-pub struct Place {
-    /// The address on which it listens.
+pub struct Host {
+    /// The listen address.
     pub address: IpAddr,
-    /// The network namespace in which it lives; absent = the test's own.
+    /// The network namespace, or `None` for the test's own.
     pub namespace: Option<String>,
-    /// Variables that it has beside the test's own.
+    /// Additional environment variables.
     pub environment: Vec<(String, String)>,
 }
 
-impl Place {
-    /// On a loopback address that no other place has, in the test's own namespace.
+impl Host {
+    /// A host with a unique loopback address.
     #[must_use]
-    pub fn own() -> Self {
+    pub fn loopback() -> Self {
         Self {
-            address: IpAddr::V4(own_address()),
+            address: IpAddr::V4(unique_address()),
             namespace: None,
             environment: Vec::new(),
         }
     }
 
-    /// A command for the binary there.
+    /// A command that runs the binary on this host.
     #[must_use]
     pub fn command(&self) -> Command {
         self.command_for(&binary())
@@ -88,18 +89,18 @@ impl Place {
     }
 }
 
-/// One node: its folder and ports stay, its process comes and goes.
+/// A node. It keeps its directory and ports across restarts.
 #[derive(Debug)]
 pub struct Node {
-    /// Its id, from 1.
+    /// The node id, starting at 1.
     pub id: u64,
-    /// Its state.
+    /// The data directory.
     pub data: PathBuf,
-    /// Where it runs.
-    pub place: Place,
-    /// Where clients reach it; chosen by the kernel at its first start.
+    /// The host that it runs on.
+    pub host: Host,
+    /// The client address. The kernel picks the port at the first start.
     pub client: SocketAddr,
-    /// Where peers reach it; chosen by the kernel at its first start.
+    /// The peer address. The kernel picks the port at the first start.
     pub peer: SocketAddr,
     peer_advertise: Option<SocketAddr>,
     is_https: bool,
@@ -110,18 +111,18 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(id: u64, folder: &Path, place: Place, binary: &Path) -> Self {
-        let any_port = SocketAddr::new(place.address, 0);
+    fn new(id: u64, directory: &Path, host: Host, binary: &Path) -> Self {
+        let any_port = SocketAddr::new(host.address, 0);
         Self {
             id,
-            data: folder.join(format!("node-{id}")),
-            place,
+            data: directory.join(format!("node-{id}")),
+            host,
             client: any_port,
             peer: any_port,
             peer_advertise: None,
             is_https: false,
             process: None,
-            ready_file: folder.join(format!("node-{id}.ready")),
+            ready_file: directory.join(format!("node-{id}.ready")),
             binary: binary.to_owned(),
             extra_flags: Vec::new(),
         }
@@ -134,35 +135,34 @@ impl Node {
         format!("{scheme}://{}", self.client)
     }
 
-    /// Its process.
-    ///
-    /// # Panics
-    /// It does not run.
+    /// The process. Panics if the node is not running.
     #[must_use]
     pub fn process(&self) -> &Process {
         let process = self.process.as_ref();
-        process.unwrap_or_else(|| panic!("node {} does not run", self.id))
+        process.unwrap_or_else(|| panic!("node {} is not running", self.id))
     }
 }
 
-/// Some nodes, each a process.
+/// A set of node processes.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
     options: ClusterOptions,
-    folder: Option<TempDir>,
+    directory: Option<TempDir>,
     http: Http,
     security: Option<Box<Security>>,
+    /// Last, so that it is released after the nodes are killed.
+    slot: Option<Slot>,
 }
 
 impl Cluster {
-    /// Three nodes that have a leader.
+    /// Starts three nodes and waits for a leader.
     pub async fn start() -> Self {
         Self::start_with(ClusterOptions::default()).await
     }
 
-    /// So many nodes that have a leader.
-    pub async fn of(nodes: u64) -> Self {
+    /// Starts `nodes` nodes and waits for a leader.
+    pub async fn with_nodes(nodes: u64) -> Self {
         Self::start_with(ClusterOptions {
             nodes,
             ..ClusterOptions::default()
@@ -170,27 +170,20 @@ impl Cluster {
         .await
     }
 
-    /// Starts the nodes, the first one as a new cluster, and waits until all of them vote.
-    ///
-    /// # Panics
-    /// They do not come up.
+    /// Bootstraps a cluster on the first node, joins the others, and waits until all are voters.
     pub async fn start_with(options: ClusterOptions) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        Self::start_in(folder, options).await
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        Self::start_in(directory, options).await
     }
 
-    /// As [`Cluster::start_with`], in a folder in which something was prepared. The state of node
-    /// `N` will be in `node-N`.
-    ///
-    /// # Panics
-    /// They do not come up.
-    pub async fn start_in(folder: TempDir, options: ClusterOptions) -> Self {
-        Self::start_binary(&binary(), folder, options).await
+    /// Like [`Cluster::start_with`], in a prepared directory. Node `N` keeps its data in `node-N`.
+    pub async fn start_in(directory: TempDir, options: ClusterOptions) -> Self {
+        Self::start_binary(&binary(), directory, options).await
     }
 
     /// Like [`Cluster::start_in`], but every node runs `binary`.
-    pub async fn start_binary(binary: &Path, folder: TempDir, options: ClusterOptions) -> Self {
-        let mut cluster = Self::new(binary, folder, options);
+    pub async fn start_binary(binary: &Path, directory: TempDir, options: ClusterOptions) -> Self {
+        let mut cluster = Self::new(binary, directory, options);
         cluster.bootstrap().await;
         cluster
     }
@@ -201,22 +194,28 @@ impl Cluster {
         Self::new(&binary(), directory, options)
     }
 
-    fn new(binary: &Path, folder: TempDir, options: ClusterOptions) -> Self {
-        let own = Place::own();
-        let places = options.places.iter().cloned().chain(std::iter::repeat(own));
-        let nodes = (1..=options.nodes).zip(places);
-        let nodes = nodes.map(|(id, place)| Node::new(id, folder.path(), place, binary));
+    fn new(binary: &Path, directory: TempDir, options: ClusterOptions) -> Self {
+        let shared = Host::loopback();
+        let hosts = options
+            .hosts
+            .iter()
+            .cloned()
+            .chain(std::iter::repeat(shared));
+        let nodes = (1..=options.nodes).zip(hosts);
+        let nodes = nodes.map(|(id, host)| Node::new(id, directory.path(), host, binary));
         Self {
             nodes: nodes.collect(),
             options,
-            folder: Some(folder),
+            directory: Some(directory),
             http: Http::default(),
             security: None,
+            slot: None,
         }
     }
 
     /// Starts the nodes in turn, and waits until each is a voter.
     pub(crate) async fn bootstrap(&mut self) {
+        self.slot = Some(Slot::shared().await);
         for id in 1..=self.options.nodes {
             self.start_node(id).await;
             self.wait_for_voters(id).await;
@@ -230,31 +229,30 @@ impl Cluster {
         node.peer_advertise = Some(advertise);
     }
 
-    /// The cluster's folder: of its nodes, its logs, and whatever the test puts there.
-    ///
-    /// # Panics
-    /// Never: the folder goes with the cluster.
+    /// The directory for node data, logs and the test's own files.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        let folder = self.folder.as_ref();
-        folder.expect("a folder that lives").path()
+    pub fn directory(&self) -> &Path {
+        let directory = self.directory.as_ref();
+        directory
+            .expect("the directory exists until the cluster is dropped")
+            .path()
     }
 
-    /// Keeps the folder, whatever becomes of the cluster; answers it.
-    ///
-    /// # Panics
-    /// Never: the folder goes with the cluster.
-    pub fn keep_folder(&mut self) -> PathBuf {
-        let folder = self.folder.as_mut().expect("a folder that lives");
-        folder.disable_cleanup(true);
-        folder.path().to_owned()
+    /// Disables the directory's cleanup and returns its path.
+    pub fn keep_directory(&mut self) -> PathBuf {
+        let directory = self
+            .directory
+            .as_mut()
+            .expect("the directory exists until the cluster is dropped");
+        directory.disable_cleanup(true);
+        directory.path().to_owned()
     }
 
-    /// The node.
+    /// The node with this id.
     #[must_use]
     pub fn node(&self, id: u64) -> &Node {
-        let place = self.nodes.iter().find(|node| node.id == id);
-        place.unwrap_or_else(|| panic!("there is no node {id}"))
+        let node = self.nodes.iter().find(|node| node.id == id);
+        node.unwrap_or_else(|| panic!("there is no node {id}"))
     }
 
     /// All nodes, by id.
@@ -278,65 +276,63 @@ impl Cluster {
         })
     }
 
-    /// As [`Cluster::client`], with options.
-    ///
-    /// # Panics
-    /// Never: the URLs are well-formed.
+    /// Like [`Cluster::client`], with options.
     #[must_use]
     pub fn client_with(&self, options: ClientOptions) -> Client {
         let client = self.client_builder().options(options).build();
         client.expect("the URLs are well-formed")
     }
 
-    /// Defines an event.
-    ///
-    /// # Panics
-    /// The definition is refused.
+    /// Defines an event, or panics.
     pub async fn define_event(&self, id: &str, definition: Value) {
-        let event = serde_json::from_value(definition).expect("an event of a test");
-        let defined = self.client().put_event(id, &event).await;
+        let event = serde_json::from_value(definition).expect("a valid event");
+        let defined = self.client().save_event(id, &event).await;
         defined.unwrap_or_else(|error| panic!("event {id}: {error}"));
     }
 
-    /// A URL of a node.
+    /// The URL of `path` on a node.
     #[must_use]
     pub fn url(&self, id: u64, path: &str) -> String {
         format!("{}{path}", self.node(id).url())
     }
 
-    /// Raw HTTP.
+    /// The raw HTTP client.
     #[must_use]
     pub fn http(&self) -> &Http {
         &self.http
     }
 
-    /// What the node says about the cluster; nothing while it does not answer.
+    /// A node's view of the cluster, or `None` if it does not respond.
     pub async fn view(&self, id: u64) -> Option<ClusterView> {
-        let asking = self
+        let request = self
             .http
-            .ask(http::Method::GET, &self.url(id, "/v1/cluster"));
-        let reply = tokio::time::timeout(Duration::from_secs(2), asking.try_send()).await;
-        let reply = reply.ok().flatten()?;
-        if reply.status != StatusCode::OK {
+            .request(http::Method::GET, &self.url(id, "/v1/cluster"));
+        let response = tokio::time::timeout(Duration::from_secs(2), request.try_send()).await;
+        let response = response.ok().flatten()?;
+        if response.status != StatusCode::OK {
             return None;
         }
-        serde_json::from_value(reply.json).ok()
+        serde_json::from_value(response.json).ok()
     }
 
-    /// Waits until the node holds so many polls and answers.
-    pub async fn holds(&self, id: u64, count: u64, deadline: Duration) {
+    /// Waits until the node has `count` open long polls.
+    pub async fn wait_for_long_polls(&self, id: u64, count: u64, deadline: Duration) {
         let metrics = self.url(id, "/metrics");
         let line = format!("\nfermata_edge_held {count}\n");
-        wait_for(&format!("node {id} holds {count}"), deadline, async || {
-            let asking = self.http.ask(http::Method::GET, &metrics);
-            let reply = asking.try_send().await?;
-            let is_there = String::from_utf8_lossy(&reply.body).contains(&line);
-            is_there.then_some(())
-        })
+        wait_for(
+            &format!("node {id} has {count} long polls"),
+            deadline,
+            async || {
+                let request = self.http.request(http::Method::GET, &metrics);
+                let response = request.try_send().await?;
+                let is_present = String::from_utf8_lossy(&response.body).contains(&line);
+                is_present.then_some(())
+            },
+        )
         .await;
     }
 
-    /// Waits until all nodes that run agree on a leader which a majority confirms.
+    /// Waits until all running nodes agree on a leader that has a quorum, and returns its id.
     pub async fn leader(&self) -> u64 {
         wait_for(
             "the running nodes agree on a leader",
@@ -357,7 +353,7 @@ impl Cluster {
         .await
     }
 
-    /// A node that runs and does not lead.
+    /// The id of a running follower.
     pub async fn follower(&self) -> u64 {
         let leader = self.leader().await;
         let mut running = self.nodes.iter().filter(|node| node.process.is_some());
@@ -365,17 +361,17 @@ impl Cluster {
         follower.expect("a second node").id
     }
 
-    /// Waits until the node has ended by itself, and answers how.
-    pub async fn ended(&mut self, id: u64) -> Exit {
-        self.take_process(id).ended(DEADLINE).await
+    /// Waits until the node exits by itself.
+    pub async fn wait_for_exit(&mut self, id: u64) -> Exit {
+        self.take_process(id).wait_for_exit(DEADLINE).await
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the exit.
     pub async fn kill(&mut self, id: u64) {
         self.take_process(id).kill().await;
     }
 
-    /// SIGTERM; answers how it ended.
+    /// Sends SIGTERM and waits for the exit.
     pub async fn stop(&mut self, id: u64) -> Exit {
         self.take_process(id).stop(STOP_DEADLINE).await
     }
@@ -387,23 +383,23 @@ impl Cluster {
         node.extra_flags = flags.iter().map(ToString::to_string).collect();
     }
 
-    /// Starts the node, with the ports that it had, and waits until it serves.
+    /// Starts the node on its previous ports, and waits until it responds.
     pub async fn start_node(&mut self, id: u64) {
         self.start_node_with(id, self.serve_command(id)).await;
     }
 
     pub(crate) async fn start_node_with(&mut self, id: u64, command: Command) {
-        let folder = self.folder().to_owned();
+        let directory = self.directory().to_owned();
         let http = self.http.clone();
         let node = self.node_mut(id);
-        // What is left of an earlier start would say that this one is ready.
+        // A file from an earlier start would signal readiness too early.
         let _ = std::fs::remove_file(&node.ready_file);
-        let process = Process::start(&format!("node-{id}"), command, &folder);
+        let process = Process::start(&format!("node-{id}"), command, &directory);
         let process = node.process.insert(process);
         let ready_file = node.ready_file.clone();
         let ready = wait_for(&format!("node {id} is ready"), DEADLINE, async || {
             assert!(
-                !process.has_ended(),
+                !process.has_exited(),
                 "node {id} exited; its log:\n{}",
                 process.log_tail()
             );
@@ -415,38 +411,38 @@ impl Cluster {
         node.is_https = ready.is_https;
         let livez = format!("{}/livez", node.url());
         wait_for(&format!("node {id} responds"), DEADLINE, async || {
-            http.ask(http::Method::GET, &livez).try_send().await
+            http.request(http::Method::GET, &livez).try_send().await
         })
         .await;
     }
 
-    /// Lets one more node in, under an id that no node had, and waits until it votes. Answers its id.
+    /// Starts a node with a new id, waits until it is a voter, and returns the id.
     pub async fn add_node(&mut self) -> u64 {
-        let last = self.nodes.last().expect("there is always one");
-        let (id, place) = (last.id + 1, last.place.clone());
-        let node = Node::new(id, self.folder(), place, &last.binary);
+        let last = self.nodes.last().expect("at least one node");
+        let (id, host) = (last.id + 1, last.host.clone());
+        let node = Node::new(id, self.directory(), host, &last.binary);
         self.nodes.push(node);
         self.start_node(id).await;
-        wait_for(&format!("node {id} votes"), DEADLINE, async || {
+        wait_for(&format!("node {id} is a voter"), DEADLINE, async || {
             let view = self.view(id).await?;
             let leader = self.view(view.leader?).await?;
-            let is_in = leader.nodes.iter().any(|node| node.id == id && node.voter);
-            is_in.then_some(())
+            let is_member = leader.nodes.iter().any(|node| node.id == id && node.voter);
+            is_member.then_some(())
         })
         .await;
         id
     }
 
-    /// Takes a node out of the cluster, dead or alive; its process goes on, and its folder stays.
+    /// Removes a node from the membership. Its process and directory remain.
     pub async fn remove_node(&self, id: u64) {
         let client = self.client();
-        wait_for(&format!("node {id} is taken out"), DEADLINE, async || {
-            // Whether it was done is known by the members alone: a leader that is told to take
-            // itself out hands over first.
+        wait_for(&format!("node {id} is removed"), DEADLINE, async || {
+            // Only the member list shows success, because a leader transfers leadership before it
+            // is removed.
             let _ = client.remove_member(id).await;
             let view = client.cluster().await.ok()?;
-            let is_in = view.nodes.iter().any(|node| node.id == id);
-            (!is_in).then_some(())
+            let is_member = view.nodes.iter().any(|node| node.id == id);
+            (!is_member).then_some(())
         })
         .await;
     }
@@ -465,16 +461,13 @@ impl Cluster {
         .await;
     }
 
-    /// Kills the nodes of an idle cluster, and checks that their disks hold the same state (S37).
-    ///
-    /// # Panics
-    /// Two nodes differ, or the cluster was not idle.
-    pub async fn same_state(&mut self) {
+    /// Kills the nodes of an idle cluster, and asserts that their disks hold the same state (S37).
+    pub async fn assert_same_state(&mut self) {
         // A node writes its commit index only with the next entry, so log one that changes no job.
         self.wait_until_all_applied().await;
-        let rejected = self.client().cancel("no-such-job").await;
+        let rejected = self.client().cancel_job("no-such-job").await;
         assert!(
-            matches!(rejected, Err(ClientError::Refused(_))),
+            rejected.as_ref().is_err_and(ClientError::is_refused),
             "{rejected:?}"
         );
         self.wait_until_all_applied().await;
@@ -488,17 +481,17 @@ impl Cluster {
             command.arg("inspect").arg(&self.node(id).data);
             let output = command.args(["--output", "json"]).output().await;
             let output = output.expect("the binary runs");
-            let told: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            let state = &told["state"];
+            let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+            let state = &report["state"];
             let state = (state["applied"]["index"].as_u64(), state["digest"].clone());
             states.push((id, state));
         }
-        let are_whole = states.iter().all(|(_, state)| state.0.is_some());
-        let are_one = states.iter().all(|(_, state)| *state == states[0].1);
-        assert!(are_whole && are_one, "{states:?}");
+        let are_readable = states.iter().all(|(_, state)| state.0.is_some());
+        let are_equal = states.iter().all(|(_, state)| *state == states[0].1);
+        assert!(are_readable && are_equal, "{states:?}");
     }
 
-    /// The command that starts the node: the first as a new cluster, the others to join.
+    /// The command that starts the node. Node 1 bootstraps, and the others join.
     #[must_use]
     pub fn serve_command(&self, id: u64) -> Command {
         if id != 1 {
@@ -509,17 +502,14 @@ impl Cluster {
         command
     }
 
-    /// The command that starts the node as one that joins: any other that is there shows the way.
-    ///
-    /// # Panics
-    /// There is no other node.
+    /// The command that makes the node join through another one, preferably a running one.
     #[must_use]
     pub fn join_command(&self, id: u64) -> Command {
         let others = || self.nodes.iter().filter(|other| other.id != id);
-        let guide = others().find(|other| other.process.is_some());
-        let guide = guide.or_else(|| others().next()).expect("another node");
+        let peer = others().find(|other| other.process.is_some());
+        let peer = peer.or_else(|| others().next()).expect("another node");
         let mut command = self.command_of(id);
-        let address = guide.peer_advertise.unwrap_or(guide.peer);
+        let address = peer.peer_advertise.unwrap_or(peer.peer);
         command.args(["--join", &address.to_string()]);
         command
     }
@@ -527,7 +517,7 @@ impl Cluster {
     /// The `serve` command without `--bootstrap` or `--join`.
     pub(crate) fn command_of(&self, id: u64) -> Command {
         let node = self.node(id);
-        let mut command = node.place.command_for(&node.binary);
+        let mut command = node.host.command_for(&node.binary);
         command.arg("serve");
         command.args(["--id", &id.to_string()]);
         command.arg("--data").arg(&node.data);
@@ -538,14 +528,14 @@ impl Cluster {
         }
         command.arg("--ready-file").arg(&node.ready_file);
         if let Some(security) = &self.security {
-            command.args(security.serve_flags(id, node.place.address));
+            command.args(security.serve_flags(id, node.host.address));
         }
         command.args(&self.options.flags).args(&node.extra_flags);
         command
     }
 
     async fn wait_for_voters(&self, count: u64) {
-        let what = format!("{count} nodes vote");
+        let what = format!("{count} nodes are voters");
         wait_for(&what, DEADLINE, async || {
             let view = self.view(count).await?;
             let leader = self.view(view.leader?).await?;
@@ -557,34 +547,34 @@ impl Cluster {
 
     fn take_process(&mut self, id: u64) -> Process {
         let process = self.node_mut(id).process.take();
-        process.unwrap_or_else(|| panic!("node {id} does not run"))
+        process.unwrap_or_else(|| panic!("node {id} is not running"))
     }
 
     fn node_mut(&mut self, id: u64) -> &mut Node {
-        let place = self.nodes.iter_mut().find(|node| node.id == id);
-        place.unwrap_or_else(|| panic!("there is no node {id}"))
+        let node = self.nodes.iter_mut().find(|node| node.id == id);
+        node.unwrap_or_else(|| panic!("there is no node {id}"))
     }
 }
 
 impl Drop for Cluster {
-    /// What a failed test left is worth reading.
+    /// Keeps the directory of a failed test.
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some(folder) = self.folder.take()
+            && let Some(directory) = self.directory.take()
         {
-            println!("kept: {}", folder.keep().display());
+            println!("kept: {}", directory.keep().display());
         }
     }
 }
 
-/// Where a node that is ready is reached.
+/// The contents of a ready file.
 struct Ready {
     is_https: bool,
     client: SocketAddr,
     peer: SocketAddr,
 }
 
-/// What a node's ready file says, once it is there.
+/// Returns `None` until the node has written the file.
 fn read_ready_file(path: &Path) -> Option<Ready> {
     let text = std::fs::read_to_string(path).ok()?;
     let value: Value = serde_json::from_str(&text).ok()?;
@@ -595,8 +585,9 @@ fn read_ready_file(path: &Path) -> Option<Ready> {
     })
 }
 
-/// An address of the loopback net that no other cluster has: its process has the id, and counts.
-fn own_address() -> Ipv4Addr {
+/// A loopback address that is unique among running clusters, made from the process id and a
+/// counter.
+fn unique_address() -> Ipv4Addr {
     static CLUSTERS: AtomicU8 = AtomicU8::new(1);
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed).max(1);

@@ -1,14 +1,8 @@
-//! Disks that are small, slow or broken, under one node.
+//! Full, slow and failing disks.
 //!
-//! A [`SmallDisk`] is a file system in memory of its own, which can be made as small as what lies
-//! on it: then it is full. [`FaultyDisk`] has `strace` stand between a running process and the
-//! kernel, and delay or refuse its syncs.
-//!
-//! # Caveats
-//!
-//! - Both need root, or what stands for it in a container; the first `mount`, the second `strace`
-//!   (Debian's packages of these names).
-//! - A traced process stops at each of its system calls: it is slower in everything.
+//! A [`SmallDisk`] is a tmpfs that can shrink to its contents. A [`FaultyDisk`] uses `strace` to
+//! delay or fail the syncs of a running process, which also slows its other system calls. Both need
+//! root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,11 +14,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::wait::{DEADLINE, wait_for};
 
-/// What is left of a full disk: less than the next write takes.
+/// The free space on a full disk: less than the next write needs.
 const LEFT_BYTES: u64 = 8 << 10;
 
-/// A file system of its own. Dropped, it goes with what is on it; where the test has failed, that
-/// is copied beside it before.
+/// A tmpfs that is unmounted on drop. After a failure, its contents are copied to `PATH.kept`.
 #[derive(Debug)]
 pub struct SmallDisk {
     path: PathBuf,
@@ -32,13 +25,10 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// A disk of so many bytes at `path`, which is made.
-    ///
-    /// # Panics
-    /// The machine does not permit it.
+    /// Creates `path` and mounts a tmpfs of `bytes` on it.
     #[must_use]
     pub fn mount(path: &Path, bytes: u64) -> Self {
-        fs::create_dir_all(path).expect("a folder");
+        fs::create_dir_all(path).expect("a directory");
         let size = format!("size={bytes}");
         run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs"], path);
         Self {
@@ -47,28 +37,25 @@ impl SmallDisk {
         }
     }
 
-    /// Makes it as small as what lies on it.
-    ///
-    /// # Panics
-    /// It does not say how full it is.
+    /// Shrinks the disk to its contents.
     pub fn fill(&self) {
         let now = statvfs(&self.path).expect("a file system");
         let used = (now.f_blocks - now.f_bfree) * now.f_frsize;
         self.resize(used + LEFT_BYTES);
     }
 
-    /// Gives it its whole size again.
-    pub fn widen(&self) {
+    /// Restores the original size.
+    pub fn restore_size(&self) {
         self.resize(self.bytes);
     }
 
-    /// Has nothing be written to it any more.
-    pub fn protect(&self) {
+    /// Remounts the disk read-only.
+    pub fn make_read_only(&self) {
         run("mount", &["-o", "remount,ro"], &self.path);
     }
 
-    /// Has it be written to again.
-    pub fn unprotect(&self) {
+    /// Remounts the disk writable.
+    pub fn make_writable(&self) {
         run("mount", &["-o", "remount,rw"], &self.path);
     }
 
@@ -83,14 +70,14 @@ impl Drop for SmallDisk {
         if std::thread::panicking() {
             let mut kept = self.path.clone().into_os_string();
             kept.push(".kept");
-            // What failed first is what matters.
+            // An error here must not hide the test's failure.
             let _ = Command::new("cp")
                 .arg("-a")
                 .arg(&self.path)
                 .arg(&kept)
                 .status();
         }
-        // Whoever works there yet keeps it until then.
+        // Unmount lazily, because a process may still use the disk.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
 }
@@ -107,16 +94,16 @@ fn run(program: &str, arguments: &[&str], path: &Path) {
     );
 }
 
-/// What is wrong with a disk.
+/// A fault of a disk.
 #[derive(Clone, Copy, Debug)]
 pub enum DiskFault {
-    /// Each sync takes so much longer.
+    /// Each sync is delayed by this time.
     Slow(Duration),
     /// Each sync fails.
     Failing,
 }
 
-/// A fault between a process and its disk, for as long as this lives.
+/// An injected disk fault, which lasts until this is dropped.
 #[derive(Debug)]
 pub struct FaultyDisk {
     process: u32,
@@ -124,11 +111,8 @@ pub struct FaultyDisk {
 }
 
 impl FaultyDisk {
-    /// Brings it in; it is there when this returns.
-    ///
-    /// # Panics
-    /// `strace` is not there, or may not do it.
-    pub async fn under(process: u32, fault: DiskFault) -> Self {
+    /// Attaches `strace` to the process, and waits until the fault is active.
+    pub async fn attach(process: u32, fault: DiskFault) -> Self {
         let injected = match fault {
             DiskFault::Slow(delay) => format!("delay_enter={}", delay.as_micros()),
             DiskFault::Failing => "error=EIO".to_owned(),
@@ -145,20 +129,20 @@ impl FaultyDisk {
             .spawn();
         let strace = strace.unwrap_or_else(|error| panic!("strace: {error}; install it"));
         let mut disk = Self { process, strace };
-        wait_for("strace holds every thread", DEADLINE, async || {
+        wait_for("strace is attached to every thread", DEADLINE, async || {
             let ended = disk.strace.try_wait().expect("a child");
-            assert_eq!(ended, None, "strace cannot hold process {process}");
+            assert_eq!(ended, None, "strace cannot attach to process {process}");
             all_traced(process).then_some(())
         })
         .await;
         disk
     }
 
-    /// Takes it out, and waits until it is gone.
-    pub async fn mend(self) {
+    /// Removes the fault, and waits until `strace` has detached.
+    pub async fn detach(self) {
         let process = self.process;
         drop(self);
-        wait_for("strace has let go", DEADLINE, async || {
+        wait_for("strace has detached", DEADLINE, async || {
             (!is_traced(&format!("/proc/{process}/status"))).then_some(())
         })
         .await;
@@ -169,7 +153,7 @@ impl Drop for FaultyDisk {
     fn drop(&mut self) {
         let pid = i32::try_from(self.strace.id()).ok().and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // Asked to end, it lets go of what it holds first; one that has ended does not hear.
+            // SIGTERM makes strace detach. It may already have exited.
             let _ = kill_process(pid, Signal::TERM);
         }
         let _ = self.strace.wait();

@@ -1,4 +1,4 @@
-//! Members of etcd, to be measured beside.
+//! An etcd cluster for comparative benchmarks.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -8,24 +8,21 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::cluster::Place;
+use crate::cluster::Host;
 use crate::http::Http;
 use crate::process::Process;
 use crate::wait::{DEADLINE, wait_for};
 
-/// How many members etcd has.
+/// The size of the cluster.
 const MEMBERS: usize = 3;
-/// Entries that a member may be behind to count as caught up: those on their way.
+/// A member that lags by at most this many in-flight entries counts as caught up.
 const LAG_MAX: u64 = 16;
 
-/// Addresses at ports that were free just now, on a loopback address of their own, so that nothing
-/// else takes them: for processes that cannot choose theirs.
-///
-/// # Panics
-/// No port is free.
+/// Free ports for processes that cannot pick their own. They are on a unique loopback address, so
+/// nothing else takes them.
 #[must_use]
 pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
-    let own = SocketAddr::new(Place::own().address, 0);
+    let own = SocketAddr::new(Host::loopback().address, 0);
     let listeners: Vec<TcpListener> = (0..count)
         .map(|_| TcpListener::bind(own).expect("a free port"))
         .collect();
@@ -35,26 +32,23 @@ pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
         .collect()
 }
 
-/// Three members of etcd, from 1, each a process with its folder; they end with this.
+/// Three etcd processes, numbered from 1. Dropping this kills them.
 #[derive(Debug)]
 pub struct Etcd {
     members: Vec<Option<Process>>,
-    /// Where clients reach each.
+    /// The client addresses.
     clients: Vec<SocketAddr>,
-    /// Where the members reach each.
+    /// The peer URLs.
     peers: Vec<String>,
-    /// Further flags of each.
+    /// Extra flags for every member.
     flags: Vec<String>,
-    folder: TempDir,
+    directory: TempDir,
     http: Http,
 }
 
 impl Etcd {
-    /// Starts them in fresh folders, and waits until one leads. Nothing where etcd is not installed,
-    /// which it says.
-    ///
-    /// # Panics
-    /// They cannot be started, or none leads.
+    /// Starts a new cluster and waits for a leader. Prints a note and returns `None` if etcd is not
+    /// installed.
     pub async fn start(flags: &[&str]) -> Option<Self> {
         let version = Command::new("etcd").arg("--version").output().await;
         let Ok(version) = version else {
@@ -69,7 +63,7 @@ impl Etcd {
             clients: addresses.by_ref().take(MEMBERS).collect(),
             peers: addresses.map(url).collect(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
-            folder: tempfile::tempdir().expect("a temporary folder"),
+            directory: tempfile::tempdir().expect("a temporary directory"),
             http: Http::default(),
         };
         for member in 1..=MEMBERS {
@@ -79,7 +73,7 @@ impl Etcd {
         Some(etcd)
     }
 
-    /// Where clients reach each member.
+    /// The client addresses.
     #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.clients
@@ -100,7 +94,7 @@ impl Etcd {
         }
     }
 
-    /// Waits until a member says that it leads; answers which.
+    /// Waits for a leader and returns its number.
     pub async fn leader(&self) -> usize {
         wait_for("etcd has a leader", DEADLINE, async || {
             for member in 1..=MEMBERS {
@@ -117,8 +111,8 @@ impl Etcd {
         .await
     }
 
-    /// Waits until all members follow one leader and have what it has; answers who leads.
-    pub async fn settled(&self) -> usize {
+    /// Waits until all members have caught up with one leader, and returns its number.
+    pub async fn wait_until_caught_up(&self) -> usize {
         wait_for("all members of etcd have caught up", DEADLINE, async || {
             let mut statuses = Vec::new();
             for member in 1..=MEMBERS {
@@ -136,18 +130,15 @@ impl Etcd {
         .await
     }
 
-    /// SIGKILL.
-    ///
-    /// # Panics
-    /// It does not run.
+    /// Kills a running member with SIGKILL.
     pub async fn kill(&mut self, member: usize) {
         let process = self.members[member - 1].take();
-        process.expect("a member that runs").kill().await;
+        process.expect("a running member").kill().await;
     }
 
-    /// Starts a member in its folder, without waiting.
+    /// Starts a member without waiting for it.
     pub fn start_member(&mut self, member: usize) {
-        let process = Process::start(&name(member), self.command(member), self.folder.path());
+        let process = Process::start(&name(member), self.command(member), self.directory.path());
         self.members[member - 1] = Some(process);
     }
 
@@ -155,10 +146,10 @@ impl Etcd {
         let (client, peer) = (&url(self.clients[member - 1]), &self.peers[member - 1]);
         let all = (1..).zip(&self.peers);
         let all = all.map(|(other, peer)| format!("{}={peer}", name(other)));
-        let folder: &Path = self.folder.path();
+        let directory: &Path = self.directory.path();
         let mut command = Command::new("etcd");
         command.args(["--name", &name(member)]);
-        command.arg("--data-dir").arg(folder.join(name(member)));
+        command.arg("--data-dir").arg(directory.join(name(member)));
         command.args(["--listen-client-urls", client]);
         command.args(["--advertise-client-urls", client]);
         command.args(["--listen-peer-urls", peer]);
@@ -168,11 +159,11 @@ impl Etcd {
         command
     }
 
-    /// What a member says of itself; nothing while it does not answer.
+    /// A member's status, or `None` if it does not respond.
     async fn status(&self, member: usize) -> Option<Value> {
         let url = format!("{}/v3/maintenance/status", url(self.clients[member - 1]));
-        let asking = self.http.ask(Method::POST, &url).json(&json!({}));
-        Some(asking.try_send().await?.json)
+        let request = self.http.request(Method::POST, &url).json(&json!({}));
+        Some(request.try_send().await?.json)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Workers that come and go: which lives each had, and what was done to it.
+//! A set of workers, with a record of their kills and pauses.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,101 +10,94 @@ use fermata_client::Client;
 use crate::wait::{DEADLINE, now_us, wait_for};
 use crate::worker::{Worker, WorkerOptions};
 
-/// The variable by which a worker's commands, and whatever they start, are known.
-const MARK: &str = "FERMATA_SERVER";
+/// The environment variable that identifies a worker's commands and their descendants.
+const SERVER_VARIABLE: &str = "FERMATA_SERVER";
 
-/// One life of a worker's process.
+/// One run of a worker process.
 #[derive(Debug)]
-struct Life {
+struct Run {
     server: String,
     from_us: i64,
     killed_us: Option<i64>,
     was_paused: bool,
 }
 
-/// Some workers, each under its server's id, with what becomes of them.
+/// Workers by server id.
 #[derive(Debug)]
 pub struct Fleet {
     workers: BTreeMap<String, Worker>,
-    lives: Vec<Life>,
-    folder: PathBuf,
+    runs: Vec<Run>,
+    directory: PathBuf,
 }
 
-/// What a fleet leaves when it is stopped.
+/// The records of a stopped fleet.
 #[derive(Debug)]
-pub struct Disbanded {
-    /// What each worker recorded.
+pub struct FleetReport {
+    /// The workers' journals.
     pub journals: Vec<PathBuf>,
-    /// Every begin that is recorded there.
+    /// Every job execution in the journals.
     pub begins: Vec<Begin>,
     /// Which incarnations were killed or paused.
     pub disturbed: Vec<Disturbed>,
-    /// Processes of their commands that outlived them: ids and command lines.
-    pub left_behind: Vec<String>,
+    /// The ids and command lines of job processes that outlived their worker.
+    pub leftover_processes: Vec<String>,
 }
 
 impl Fleet {
-    /// No worker yet; their journals and logs will be in `folder`.
+    /// An empty fleet that writes journals and logs to `directory`.
     #[must_use]
-    pub fn new(folder: &Path) -> Self {
+    pub fn new(directory: &Path) -> Self {
         Self {
             workers: BTreeMap::new(),
-            lives: Vec::new(),
-            folder: folder.to_owned(),
+            runs: Vec::new(),
+            directory: directory.to_owned(),
         }
     }
 
-    /// Starts a worker; under an id that had one, in its place.
+    /// Starts a worker, replacing any with the same server id.
     pub fn start(&mut self, options: WorkerOptions) {
         let server = options.server.clone();
-        self.lives.push(Life {
+        self.runs.push(Run {
             server: server.clone(),
             from_us: now_us(),
             killed_us: None,
             was_paused: false,
         });
-        let worker = Worker::start(options, &self.folder);
+        let worker = Worker::start(options, &self.directory);
         self.workers.insert(server, worker);
     }
 
-    /// Waits until the cluster has heard of all of them: one that was never seen cannot be missed.
-    pub async fn online(&self, client: &Client) {
+    /// Waits until all workers are online. A worker that never connected cannot go offline.
+    pub async fn wait_until_online(&self, client: &Client) {
         for server in self.servers() {
-            online(client, server).await;
+            wait_until_online(client, server).await;
         }
     }
 
-    /// Their servers' ids.
+    /// The server ids.
     pub fn servers(&self) -> impl Iterator<Item = &str> {
         self.workers.keys().map(String::as_str)
     }
 
-    /// SIGKILL, and a new worker under the same id.
-    ///
-    /// # Panics
-    /// There is no such worker.
+    /// Kills a worker with SIGKILL and starts a new one with the same id.
     pub async fn kill(&mut self, server: &str) {
-        let worker = self.workers.remove(server).expect("it runs");
+        let worker = self.workers.remove(server).expect("a running worker");
         let options = worker.options.clone();
         worker.kill().await;
-        self.life(server).killed_us = Some(now_us());
+        self.last_run(server).killed_us = Some(now_us());
         self.start(options);
     }
 
-    /// Has a worker stand still (SIGSTOP) until the cluster takes it for offline, and its jobs for
-    /// lost if `is_long`.
-    pub async fn pause_until_missed(&mut self, client: &Client, server: &str, is_long: bool) {
-        self.life(server).was_paused = true;
+    /// Pauses a worker with SIGSTOP until it is offline and, if `loses_jobs`, its jobs are lost.
+    pub async fn pause_until_offline(&mut self, client: &Client, server: &str, loses_jobs: bool) {
+        self.last_run(server).was_paused = true;
         self.workers[server].process().pause();
-        missed(client, server, is_long).await;
+        wait_until_offline(client, server, loses_jobs).await;
         self.workers[server].process().resume();
     }
 
-    /// Stops them in order.
-    ///
-    /// # Panics
-    /// One does not end within `deadline`, or with a failure.
-    pub async fn stop(self, deadline: Duration) -> Disbanded {
+    /// Stops the workers gracefully. Panics if one fails or exceeds `deadline`.
+    pub async fn stop(self, deadline: Duration) -> FleetReport {
         let servers: Vec<String> = self.workers.keys().cloned().collect();
         let mut journals = Vec::new();
         for (server, worker) in self.workers {
@@ -113,22 +106,22 @@ impl Fleet {
             assert!(exit.status.success(), "{server}: {}", exit.status);
         }
         let begins = begins(&journals);
-        Disbanded {
-            disturbed: disturbances(&begins, &self.lives),
-            left_behind: left_behind(&servers),
+        FleetReport {
+            disturbed: disturbances(&begins, &self.runs),
+            leftover_processes: leftover_processes(&servers),
             journals,
             begins,
         }
     }
 
-    fn life(&mut self, server: &str) -> &mut Life {
-        let life = self.lives.iter_mut().rev().find(|it| it.server == server);
-        life.expect("a worker that was started")
+    fn last_run(&mut self, server: &str) -> &mut Run {
+        let run = self.runs.iter_mut().rev().find(|it| it.server == server);
+        run.expect("a worker that was started")
     }
 }
 
-/// Waits until the cluster has heard of a worker.
-pub async fn online(client: &Client, server: &str) {
+/// Waits until a worker is online.
+pub async fn wait_until_online(client: &Client, server: &str) {
     wait_for(&format!("{server} is online"), DEADLINE, async || {
         let view = client.server(server).await.ok()?;
         view.online.then_some(())
@@ -136,12 +129,12 @@ pub async fn online(client: &Client, server: &str) {
     .await;
 }
 
-/// Waits until the cluster takes a worker for offline, and its jobs for lost if `is_long`.
-pub async fn missed(client: &Client, server: &str, is_long: bool) {
-    wait_for(&format!("{server} is missed"), DEADLINE, async || {
+/// Waits until a worker is offline and, if `loses_jobs`, its jobs are lost.
+pub async fn wait_until_offline(client: &Client, server: &str, loses_jobs: bool) {
+    wait_for(&format!("{server} is offline"), DEADLINE, async || {
         let view = client.server(server).await.ok()?;
-        let is_missed = !view.online && (!is_long || view.active == 0);
-        is_missed.then_some(())
+        let is_offline = !view.online && (!loses_jobs || view.active == 0);
+        is_offline.then_some(())
     })
     .await;
 }
@@ -159,17 +152,16 @@ fn begins(journals: &[PathBuf]) -> Vec<Begin> {
     begins
 }
 
-/// Which incarnations were killed or paused: an incarnation is the instant at which its worker
-/// began.
-fn disturbances(begins: &[Begin], lives: &[Life]) -> Vec<Disturbed> {
+/// Finds the killed and paused incarnations. An incarnation number is the worker's start time.
+fn disturbances(begins: &[Begin], runs: &[Run]) -> Vec<Disturbed> {
     let mut found = BTreeMap::new();
     for begin in begins {
         let began_us = i64::try_from(begin.incarnation).unwrap_or(i64::MAX);
-        let mut of_it = lives.iter().filter(|life| life.server == begin.worker);
-        let life = of_it.rfind(|life| life.from_us <= began_us);
-        let life = life.expect("an incarnation has a life");
-        if life.was_paused || life.killed_us.is_some() {
-            found.insert((begin.worker.clone(), begin.incarnation), life.killed_us);
+        let mut of_worker = runs.iter().filter(|run| run.server == begin.worker);
+        let run = of_worker.rfind(|run| run.from_us <= began_us);
+        let run = run.expect("a run for every incarnation");
+        if run.was_paused || run.killed_us.is_some() {
+            found.insert((begin.worker.clone(), begin.incarnation), run.killed_us);
         }
     }
     let found = found.into_iter();
@@ -181,14 +173,17 @@ fn disturbances(begins: &[Begin], lives: &[Life]) -> Vec<Disturbed> {
     disturbed.collect()
 }
 
-/// Processes of this machine that belong to the commands of these servers.
-fn left_behind(servers: &[String]) -> Vec<String> {
-    let marks: Vec<String> = servers.iter().map(|it| format!("{MARK}={it}")).collect();
-    let processes = std::fs::read_dir("/proc").expect("Linux has it");
+/// Lists the processes that belong to jobs of these servers.
+fn leftover_processes(servers: &[String]) -> Vec<String> {
+    let marks: Vec<String> = servers
+        .iter()
+        .map(|it| format!("{SERVER_VARIABLE}={it}"))
+        .collect();
+    let processes = std::fs::read_dir("/proc").expect("a readable /proc");
     let mut left = Vec::new();
     for process in processes.filter_map(Result::ok) {
         let of = |name: &str| std::fs::read(Path::new(&process.path()).join(name));
-        // A process may end while it is looked at.
+        // The process may have exited.
         let Ok(environment) = of("environ") else {
             continue;
         };

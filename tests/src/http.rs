@@ -1,4 +1,4 @@
-//! Raw HTTP, for what a client hides: statuses, headers, bodies that are none.
+//! A raw HTTP client, for checking statuses and headers and for sending malformed bodies.
 
 use std::time::Duration;
 
@@ -13,29 +13,29 @@ use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tokio::time::timeout;
 
-/// Sends requests to exactly the node that is named.
+/// Sends each request to exactly the node in its URL.
 #[derive(Clone, Debug)]
 pub struct Http {
     client: Client<Connector, Full<Bytes>>,
     authorization: Option<HeaderValue>,
 }
 
-/// An answer, whole.
+/// A complete response.
 #[derive(Debug)]
-pub struct Reply {
+pub struct Response {
     /// The status.
     pub status: StatusCode,
     /// The headers.
     pub headers: HeaderMap,
     /// The body.
     pub body: Bytes,
-    /// The body; null where it is no JSON.
+    /// The parsed body, or null if it is not JSON.
     pub json: Value,
 }
 
-/// A request to be shaped and sent.
+/// A request that has not been sent.
 #[derive(Debug)]
-pub struct Asking<'a> {
+pub struct RequestBuilder<'a> {
     http: &'a Http,
     request: Request<Full<Bytes>>,
     deadline: Duration,
@@ -65,94 +65,85 @@ impl Http {
         }
     }
 
-    /// A request without a body.
-    ///
-    /// # Panics
-    /// The URL is none.
+    /// Starts a request without a body.
     #[must_use]
-    pub fn ask(&self, method: Method, url: &str) -> Asking<'_> {
+    pub fn request(&self, method: Method, url: &str) -> RequestBuilder<'_> {
         let mut request = Request::new(Full::default());
         *request.method_mut() = method;
-        *request.uri_mut() = url.parse().expect("a URL of a test");
+        *request.uri_mut() = url.parse().expect("a valid URL");
         if let Some(value) = self.authorization.clone() {
             request.headers_mut().insert(header::AUTHORIZATION, value);
         }
-        Asking {
+        RequestBuilder {
             http: self,
             request,
             deadline: crate::DEADLINE,
         }
     }
 
-    /// `GET` of what is there.
-    pub async fn get(&self, url: &str) -> Reply {
-        self.ask(Method::GET, url).send().await
+    /// Sends a `GET`.
+    pub async fn get(&self, url: &str) -> Response {
+        self.request(Method::GET, url).send().await
     }
 
     /// `POST` of a JSON value.
-    pub async fn post(&self, url: &str, body: &Value) -> Reply {
-        self.ask(Method::POST, url).json(body).send().await
+    pub async fn post(&self, url: &str, body: &Value) -> Response {
+        self.request(Method::POST, url).json(body).send().await
     }
 
     /// `PUT` of a JSON value.
-    pub async fn put(&self, url: &str, body: &Value) -> Reply {
-        self.ask(Method::PUT, url).json(body).send().await
+    pub async fn put(&self, url: &str, body: &Value) -> Response {
+        self.request(Method::PUT, url).json(body).send().await
     }
 }
 
-impl Asking<'_> {
-    /// With a JSON body.
+impl RequestBuilder<'_> {
+    /// Sets a JSON body.
     #[must_use]
     pub fn json(self, body: &Value) -> Self {
         self.bytes(body.to_string().into_bytes())
     }
 
-    /// With a body that says that it is JSON.
+    /// Sets arbitrary bytes as the body, with the JSON content type.
     #[must_use]
     pub fn bytes(mut self, body: Vec<u8>) -> Self {
         *self.request.body_mut() = Full::from(body);
         self.header(header::CONTENT_TYPE.as_str(), headers::JSON)
     }
 
-    /// With a header.
-    ///
-    /// # Panics
-    /// It is none.
+    /// Sets a header.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
-        let name: header::HeaderName = name.parse().expect("a header of a test");
-        let value = value.parse().expect("a header of a test");
+        let name: header::HeaderName = name.parse().expect("a valid header");
+        let value = value.parse().expect("a valid header");
         self.request.headers_mut().insert(name, value);
         self
     }
 
-    /// With a deadline, told to the node too.
+    /// Sets the timeout, and passes it to the node in a header.
     #[must_use]
-    pub fn within(mut self, deadline: Duration) -> Self {
+    pub fn timeout(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self.header(headers::TIMEOUT_MS, &deadline.as_millis().to_string())
     }
 
-    /// Sends it.
-    ///
-    /// # Panics
-    /// No answer, or none within the deadline.
-    pub async fn send(self) -> Reply {
+    /// Sends the request. Panics if the connection fails or the response is late.
+    pub async fn send(self) -> Response {
         let what = format!("{} {}", self.request.method(), self.request.uri());
-        let reply = timeout(self.deadline + Duration::from_secs(1), self.try_send()).await;
-        match reply {
-            Ok(Some(reply)) => reply,
+        let response = timeout(self.deadline + Duration::from_secs(1), self.try_send()).await;
+        match response {
+            Ok(Some(response)) => response,
             Ok(None) => panic!("{what}: the connection broke"),
-            Err(_) => panic!("{what}: no answer within its deadline and a second"),
+            Err(_) => panic!("{what}: no response one second after the timeout"),
         }
     }
 
-    /// Sends it; nothing where the connection broke or there is none.
-    pub async fn try_send(self) -> Option<Reply> {
+    /// Sends the request. Returns `None` if the connection fails.
+    pub async fn try_send(self) -> Option<Response> {
         let response = self.http.client.request(self.request).await.ok()?;
         let (head, body) = response.into_parts();
         let body = body.collect().await.ok()?.to_bytes();
-        Some(Reply {
+        Some(Response {
             status: head.status,
             headers: head.headers,
             json: serde_json::from_slice(&body).unwrap_or(Value::Null),
@@ -161,14 +152,14 @@ impl Asking<'_> {
     }
 }
 
-impl Reply {
-    /// The code of a problem; empty where it is none.
+impl Response {
+    /// The error code, or an empty string.
     #[must_use]
     pub fn code(&self) -> &str {
         self.json["code"].as_str().unwrap_or_default()
     }
 
-    /// A header; empty where it is not there.
+    /// A header's value, or an empty string.
     #[must_use]
     pub fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name).and_then(|value| value.to_str().ok());

@@ -1,13 +1,7 @@
-//! A network of its own for each node, with cables that can be pulled.
+//! A network namespace for each node, for testing partitions.
 //!
-//! ```text
-//!   node 1 ──┐
-//!   node 2 ──┼── bridge ── the test
-//!   node 3 ──┘
-//! ```
-//!
-//! Each node lives in a network namespace; its cable ends at a bridge in a further one. Whatever is
-//! beside a node in its namespace reaches it without the cable.
+//! Each namespace has a veth link to a bridge, and so has the test. A process in a node's namespace
+//! can reach that node even when its link is down.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::os::linux::net::SocketAddrExt;
@@ -15,14 +9,14 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use crate::cluster::Place;
+use crate::cluster::Host;
 
 /// The test's address in the network's subnet.
 const OWN_HOST: u8 = 254;
-/// A link address of this machine's making (its second bit says so) that no end has.
-const LINK_OF_NOBODY: &str = "02:00:00:00:de:ad";
+/// A locally administered MAC address that no interface has.
+const UNUSED_MAC_ADDRESS: &str = "02:00:00:00:de:ad";
 
-/// A network of namespaces. Dropped, it is taken down.
+/// A set of connected namespaces, deleted on drop.
 #[derive(Debug)]
 pub struct Network {
     name: String,
@@ -32,17 +26,14 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network with so many places, from 1.
-    ///
-    /// # Panics
-    /// The machine does not permit it: it needs root and the command `ip` of iproute2.
+    /// Creates a host for each node, numbered from 1. Needs root and `ip`.
     #[must_use]
     pub fn new(nodes: u8) -> Self {
         static NETWORKS: AtomicU8 = AtomicU8::new(0);
         let count = NETWORKS.fetch_add(1, Ordering::Relaxed);
         let (subnet, lock) = reserve_subnet();
         let network = Self {
-            // The kernel takes 15 bytes of it as the name of a cable's end.
+            // Also an interface name, which is limited to 15 bytes.
             name: format!("fm{}-{count}", std::process::id()),
             subnet,
             _subnet_lock: lock,
@@ -56,50 +47,47 @@ impl Network {
             let namespace = network.namespace(node);
             ip(&["netns", "add", &namespace]);
             ip(&["-n", &namespace, "link", "set", "lo", "up"]);
-            network.plug(&namespace, "cable", &format!("node{node}"));
+            network.connect(&namespace, "eth0", &format!("node{node}"));
             let subnet = network.in_subnet(node);
-            ip(&["-n", &namespace, "addr", "add", &subnet, "dev", "cable"]);
-            ip(&["-n", &namespace, "link", "set", "cable", "up"]);
+            ip(&["-n", &namespace, "addr", "add", &subnet, "dev", "eth0"]);
+            ip(&["-n", &namespace, "link", "set", "eth0", "up"]);
         }
-        network.plug_test();
+        network.connect_test();
         network
     }
 
-    /// Where the node runs.
+    /// The host of a node.
     #[must_use]
-    pub fn place(&self, node: u8) -> Place {
+    pub fn host(&self, node: u8) -> Host {
         let [a, b, c] = self.subnet;
-        Place {
+        Host {
             address: IpAddr::V4(Ipv4Addr::new(a, b, c, node)),
             namespace: Some(self.namespace(node)),
             environment: Vec::new(),
         }
     }
 
-    /// All places, by node.
+    /// All hosts, in node order.
     #[must_use]
-    pub fn places(&self) -> Vec<Place> {
-        (1..=self.nodes).map(|node| self.place(node)).collect()
+    pub fn hosts(&self) -> Vec<Host> {
+        (1..=self.nodes).map(|node| self.host(node)).collect()
     }
 
-    /// Pulls the node's cable.
+    /// Takes the node's link down.
     pub fn cut(&self, node: u8) {
         let end = format!("node{node}");
         ip(&["-n", &self.bridge(), "link", "set", &end, "down"]);
     }
 
-    /// Plugs the node's cable in again.
-    pub fn mend(&self, node: u8) {
+    /// Brings the node's link up.
+    pub fn heal(&self, node: u8) {
         let end = format!("node{node}");
         ip(&["-n", &self.bridge(), "link", "set", &end, "up"]);
     }
 
-    /// Has what one node sends to another get lost on its way, while it hears the other.
-    ///
-    /// The sender takes the other to be at a link address that nobody has: its packets leave, and
-    /// arrive nowhere, as on a cable of which one wire is broken.
+    /// Drops the packets from one node to another, by giving the sender a wrong MAC address for it.
     pub fn cut_one_way(&self, from: u8, to: u8) {
-        let to = self.place(to).address.to_string();
+        let to = self.host(to).address.to_string();
         ip(&[
             "-n",
             &self.namespace(from),
@@ -107,19 +95,19 @@ impl Network {
             "replace",
             &to,
             "lladdr",
-            LINK_OF_NOBODY,
+            UNUSED_MAC_ADDRESS,
             "dev",
-            "cable",
+            "eth0",
             "nud",
             "permanent",
         ]);
     }
 
-    /// Has what one node sends to another arrive again.
-    pub fn mend_one_way(&self, from: u8, to: u8) {
-        let to = self.place(to).address.to_string();
+    /// Undoes [`Network::cut_one_way`].
+    pub fn heal_one_way(&self, from: u8, to: u8) {
+        let to = self.host(to).address.to_string();
         let from = self.namespace(from);
-        ip(&["-n", &from, "neigh", "delete", &to, "dev", "cable"]);
+        ip(&["-n", &from, "neigh", "delete", &to, "dev", "eth0"]);
     }
 
     fn bridge(&self) -> String {
@@ -135,8 +123,8 @@ impl Network {
         format!("{a}.{b}.{c}.{host}/24")
     }
 
-    /// A cable from a namespace to the bridge.
-    fn plug(&self, namespace: &str, end: &str, bridge_end: &str) {
+    /// Connects a namespace to the bridge.
+    fn connect(&self, namespace: &str, end: &str, bridge_end: &str) {
         let bridge = self.bridge();
         ip(&[
             "link", "add", end, "netns", namespace, "type", "veth", "peer", "name", bridge_end,
@@ -145,8 +133,8 @@ impl Network {
         self.join(bridge_end);
     }
 
-    /// A cable from the test's own network to the bridge.
-    fn plug_test(&self) {
+    /// Connects the test's own namespace to the bridge.
+    fn connect_test(&self) {
         let bridge = self.bridge();
         ip(&[
             "link", "add", &self.name, "type", "veth", "peer", "name", "test", "netns", &bridge,
@@ -166,7 +154,7 @@ impl Network {
 }
 
 impl Drop for Network {
-    /// What is not there any more is no fault here.
+    /// Ignores errors, because the setup may have failed halfway.
     fn drop(&mut self) {
         let _ = run(&["link", "delete", &self.name]);
         for node in 1..=self.nodes {
@@ -194,8 +182,7 @@ fn reserve_subnet() -> ([u8; 3], UnixDatagram) {
 fn ip(arguments: &[&str]) {
     if let Err(what) = run(arguments) {
         panic!(
-            "ip {}: {what}\nThis test lays a network of namespaces: it needs root and the \
-             command `ip` (Debian: iproute2).",
+            "ip {}: {what}\nThis test needs root and `ip` (Debian: iproute2).",
             arguments.join(" ")
         );
     }

@@ -1,5 +1,4 @@
-//! A process of the binary: started with its output in a file, signalled by its id, ended with its
-//! owner.
+//! A child process that logs to a file and is killed on drop.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,37 +9,48 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-/// Which variable names the binary.
+/// Overrides the binary under test.
 const BINARY_VARIABLE: &str = "FERMATA_BIN";
-/// Bytes of a log's end that are shown.
+/// How much of a log a failure message shows.
 const LOG_TAIL_BYTES: usize = 4_000;
 
-/// The binary under test.
+/// The binary under test: `FERMATA_BIN`, or else the `fermata` that cargo built with this executable.
 ///
 /// # Panics
-/// `FERMATA_BIN` does not name one.
+/// The binary does not exist.
 #[must_use]
 pub fn binary() -> PathBuf {
-    let named = std::env::var_os(BINARY_VARIABLE).map(PathBuf::from);
-    let Some(path) = named.filter(|path| path.is_file()) else {
-        panic!(
-            "{BINARY_VARIABLE} names no binary: run `cargo xtask verify`, which builds it and \
-             says which"
+    if let Some(path) = std::env::var_os(BINARY_VARIABLE).map(PathBuf::from) {
+        assert!(
+            path.is_file(),
+            "{BINARY_VARIABLE}: {} is not a file",
+            path.display()
         );
-    };
+        return path;
+    }
+    // Cargo puts tests in `PROFILE/deps`, examples in `PROFILE/examples` and binaries in `PROFILE`.
+    let executable = std::env::current_exe().expect("the path of this executable");
+    let profile = executable.ancestors().nth(2).unwrap_or(&executable);
+    let path = profile.join("fermata");
+    assert!(
+        path.is_file(),
+        "{} does not exist: run `cargo build --workspace` with the same profile, or set \
+         {BINARY_VARIABLE}",
+        path.display()
+    );
     path
 }
 
-/// How a process ended, and what it had said.
+/// The exit status and output of a process.
 #[derive(Debug)]
 pub struct Exit {
-    /// Its exit status.
+    /// The exit status.
     pub status: ExitStatus,
-    /// What it wrote to stdout and stderr.
+    /// Its stdout and stderr.
     pub output: String,
 }
 
-/// A running process. Dropped, it is killed.
+/// A running process, killed on drop.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -49,15 +59,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command`; its output is appended to `NAME.log` in `folder`.
-    ///
-    /// # Panics
-    /// It cannot be started.
+    /// Starts `command`, and appends its output to `NAME.log` in `directory`.
     #[must_use]
-    pub fn start(name: &str, mut command: Command, folder: &Path) -> Self {
-        let log = folder.join(format!("{name}.log"));
+    pub fn start(name: &str, mut command: Command, directory: &Path) -> Self {
+        let log = directory.join(format!("{name}.log"));
         let output = File::options().create(true).append(true).open(&log);
-        let output = output.expect("the folder can be written to");
+        let output = output.expect("a writable directory");
         let errors = output.try_clone().expect("a file has a second handle");
         let child = command
             .stdin(std::process::Stdio::null())
@@ -73,75 +80,66 @@ impl Process {
         }
     }
 
-    /// The process's id.
-    ///
-    /// # Panics
-    /// It was waited for already.
+    /// The process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id().expect("a process that was not waited for")
     }
 
-    /// Whether it has ended by itself.
-    pub fn has_ended(&mut self) -> bool {
+    /// Whether the process has exited.
+    pub fn has_exited(&mut self) -> bool {
         !matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL and waits for the exit.
     pub async fn kill(mut self) {
         self.child.kill().await.expect("a child can be killed");
     }
 
-    /// SIGSTOP: it stands still.
+    /// Sends SIGSTOP.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
     }
 
-    /// SIGCONT: it goes on.
+    /// Sends SIGCONT.
     pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// SIGTERM, without waiting.
+    /// Sends SIGTERM without waiting.
     pub fn terminate(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// SIGTERM, and waits until it is gone.
-    ///
-    /// # Panics
-    /// It is not gone within `deadline`.
+    /// Sends SIGTERM and waits for the exit. Panics after `deadline`.
     pub async fn stop(self, deadline: Duration) -> Exit {
         self.signal(Signal::TERM);
-        self.ended(deadline).await
+        self.wait_for_exit(deadline).await
     }
 
-    /// Waits until it is gone.
-    ///
-    /// # Panics
-    /// It is not gone within `deadline`.
-    pub async fn ended(mut self, deadline: Duration) -> Exit {
+    /// Waits for the exit. Panics after `deadline`.
+    pub async fn wait_for_exit(mut self, deadline: Duration) -> Exit {
         match timeout(deadline, self.child.wait()).await {
             Ok(status) => Exit {
                 status: status.expect("a child can be waited for"),
                 output: self.output(),
             },
             Err(_) => panic!(
-                "{} did not end within {deadline:?}; it said:\n{}",
+                "{} did not exit within {deadline:?}; its log:\n{}",
                 self.name,
                 self.log_tail()
             ),
         }
     }
 
-    /// Everything that it and its predecessors of the same name wrote.
+    /// The output of this process and of earlier ones with the same name.
     #[must_use]
     pub fn output(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// The end of that, for a failure's message.
+    /// The end of the output, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();

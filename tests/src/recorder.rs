@@ -1,4 +1,4 @@
-//! A client that writes down what it asked and what was answered, and has it audited.
+//! A client that records its requests and responses for the audit.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,21 +7,21 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use fermata_api::jobs::{AbortReason, JobState, JobView, LaunchRequest, Wait};
+use fermata_api::jobs::{AbortReason, Job, JobState, Launch, Wait};
 use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
 use fermata_audit::{
-    Disturbed, Ended, Expectation, History, Launch, LaunchPlace, Lost, LostReason, Record,
+    Disturbed, Ended, Expectation, History, LaunchPlace, Lost, LostReason, Record,
 };
 use fermata_audit::{Report, check};
 use fermata_client::{Client, ClientError};
 
 use crate::wait::now_us;
 
-/// How long one node holds the answer until a job has ended: it may be one that is cut off by now.
-const HOLD: Duration = Duration::from_secs(1);
+/// The length of one long poll. It is short because the node may be partitioned.
+const LONG_POLL: Duration = Duration::from_secs(1);
 
-/// Launches jobs and records what becomes of them.
+/// Launches jobs and records their outcomes.
 #[derive(Debug)]
 pub struct Recorder {
     client: Client,
@@ -35,14 +35,14 @@ pub struct Recorder {
 struct State {
     records: Vec<Record>,
     launched: u64,
-    /// The jobs that must come to an end.
+    /// Jobs that must finish.
     accepted: Vec<String>,
-    /// The jobs that must come to an end if they exist.
+    /// Jobs with an unknown launch outcome, which must finish if they exist.
     unknown: Vec<String>,
 }
 
 impl Recorder {
-    /// A recorder whose pool must keep to `expectation`.
+    /// A recorder for one pool with the given limits.
     #[must_use]
     pub fn new(client: Client, expectation: Expectation) -> Self {
         let pool = expectation.pool.clone();
@@ -58,7 +58,7 @@ impl Recorder {
         }
     }
 
-    /// As well a pool into which an event launches; its name is the expectation's.
+    /// Adds an event that launches into the pool of `expectation`.
     #[must_use]
     pub fn with_event(mut self, event: &str, expectation: Expectation) -> Self {
         self.pools
@@ -67,11 +67,9 @@ impl Recorder {
         self
     }
 
-    /// Launches a job, with an id of the recorder's where the request has none.
-    ///
-    /// # Errors
-    /// As [`Client::launch`]; it is recorded all the same.
-    pub async fn launch(&self, mut request: LaunchRequest) -> Result<JobView, ClientError> {
+    /// Launches a job and records the outcome, even an error. Assigns an id if the request has
+    /// none.
+    pub async fn launch(&self, mut request: Launch) -> Result<Job, ClientError> {
         let number = {
             let mut state = self.state();
             state.launched += 1;
@@ -79,7 +77,7 @@ impl Recorder {
         };
         let id = request.id.get_or_insert_with(|| format!("job-{number}"));
         let pool = request.event.as_ref().and_then(|it| self.pools.get(it));
-        let mut launch = Launch {
+        let mut launch = fermata_audit::Launch {
             job: id.clone(),
             pool: pool.unwrap_or(&self.pool).clone(),
             priority: request.priority.unwrap_or_default().get(),
@@ -90,7 +88,7 @@ impl Recorder {
             due_us: None,
             retries: 0,
         };
-        let result = self.client.launch(request).await;
+        let result = self.client.submit_launch(request).send().await;
         match &result {
             Ok(job) => {
                 launch.answered_us = Some(now_us());
@@ -101,8 +99,10 @@ impl Recorder {
                     at_us: job.launched_at.unix_us(),
                 });
             }
-            // What was certainly not done must not run, like what was aborted at once.
-            Err(ClientError::Refused(_) | ClientError::Unavailable { .. }) => {
+            // A rejected job must never run, like one that was aborted at launch.
+            Err(error)
+                if error.is_refused() || matches!(error, ClientError::Unavailable { .. }) =>
+            {
                 launch.answered_us = Some(now_us());
                 launch.was_aborted = true;
             }
@@ -119,68 +119,65 @@ impl Recorder {
         result
     }
 
-    /// How many jobs were accepted.
+    /// The number of accepted jobs.
     #[must_use]
     pub fn accepted(&self) -> usize {
         self.state().accepted.len()
     }
 
-    /// A worker was paused, cut off or killed on purpose.
+    /// Records that the test paused, partitioned or killed a worker.
     pub fn disturbed(&self, disturbed: Disturbed) {
         self.record(Record::Disturbed(disturbed));
     }
 
-    /// Something else that a client knows.
+    /// Adds a record.
     pub fn record(&self, record: Record) {
         self.state().records.push(record);
     }
 
-    /// Waits until every accepted job has ended, and every other that may exist and does, and
-    /// records how. Answers the accepted jobs by id.
+    /// Waits for all launched jobs to finish and records their outcomes. Returns the accepted jobs
+    /// by id.
     ///
-    /// # Panics
-    /// One does not end within `deadline`, or an accepted one is not there.
-    pub async fn read_ends(&self, deadline: Duration) -> BTreeMap<String, JobView> {
+    /// Panics if an accepted job is missing, or a job exceeds `deadline`.
+    pub async fn wait_for_jobs(&self, deadline: Duration) -> BTreeMap<String, Job> {
         let (accepted, unknown) = {
             let state = self.state();
             (state.accepted.clone(), state.unknown.clone())
         };
         for id in unknown {
-            if let Some(job) = self.read_end(&id, deadline).await {
+            if let Some(job) = self.wait_for_job(&id, deadline).await {
                 self.record_end(&job);
             }
         }
         let mut ended = BTreeMap::new();
         for id in accepted {
-            let job = self.read_end(&id, deadline).await;
-            let job = job.unwrap_or_else(|| panic!("{id} was accepted, and is not there"));
+            let job = self.wait_for_job(&id, deadline).await;
+            let job = job.unwrap_or_else(|| panic!("{id} was accepted but does not exist"));
             self.record_end(&job);
             ended.insert(id, job);
         }
         ended
     }
 
-    /// Waits until the job has ended, and answers how; nothing if there is none.
-    ///
-    /// # Panics
-    /// It does not end within `deadline`.
-    pub async fn read_end(&self, id: &str, deadline: Duration) -> Option<JobView> {
+    /// Waits for a job to finish, or returns `None` if it does not exist. Panics after `deadline`.
+    pub async fn wait_for_job(&self, id: &str, deadline: Duration) -> Option<Job> {
         let ended = async {
             loop {
-                // Where no node can tell, the client asks on by itself for a while.
-                match self.client.job_and_wait(id, Wait::End, HOLD).await {
+                // The client retries with backoff, so this loop does not spin.
+                let poll = self.client.wait_for_job(id, Wait::End).timeout(LONG_POLL);
+                match poll.send().await {
                     Ok(job) if job.state.is_final() => return Some(job),
                     Err(error) if error.code() == Some(ErrorCode::UnknownJob) => return None,
-                    Err(ClientError::Refused(problem)) => panic!("{id}: {problem}"),
+                    Err(error) if error.is_refused() => panic!("{id}: {error}"),
                     Ok(_) | Err(_) => {}
                 }
             }
         };
         let ended = tokio::time::timeout(deadline, ended).await;
-        ended.unwrap_or_else(|_| panic!("not within {deadline:?}: {id} has ended"))
+        ended.unwrap_or_else(|_| panic!("{id} did not finish within {deadline:?}"))
     }
 
-    fn record_end(&self, job: &JobView) {
+    fn record_end(&self, job: &Job) {
         let reason = match job.reason {
             Some(AbortReason::ServerLost) => Some(LostReason::ServerLost),
             Some(AbortReason::LeaseExpired) => Some(LostReason::LeaseExpired),
@@ -205,10 +202,7 @@ impl Recorder {
         }));
     }
 
-    /// Writes down what was recorded here, as JSON lines.
-    ///
-    /// # Panics
-    /// The file cannot be written.
+    /// Writes the records as JSON lines.
     pub fn save(&self, path: &Path) {
         let records = self.state().records.clone();
         let lines = records.iter().map(Record::to_line);
@@ -217,14 +211,11 @@ impl Recorder {
         written.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     }
 
-    /// Holds what was recorded here and in the workers' journals against every invariant.
-    ///
-    /// # Panics
-    /// A journal cannot be read.
+    /// Checks the records and the workers' journals against every invariant.
     pub fn audit<'a>(&self, journals: impl IntoIterator<Item = &'a Path>) -> Report {
         let mut history = History::default();
         for record in self.state().records.iter().cloned() {
-            history.add(record).expect("records that agree");
+            history.add(record).expect("consistent records");
         }
         for path in journals {
             let file = File::open(path).expect("the worker has a journal");
@@ -239,8 +230,8 @@ impl Recorder {
     }
 }
 
-/// How often a job may be tried again.
-fn retries(job: &JobView) -> u64 {
+/// The job's retry limit.
+fn retries(job: &Job) -> u64 {
     let retries = job
         .limits
         .iter()

@@ -1,7 +1,7 @@
-//! Many jobs over some workers, while workers are killed, paused past their lease and started again
-//! under their ids, and leaders are killed: what must hold after all of that.
+//! Runs many jobs while workers are killed or paused and leaders are killed, and checks the
+//! history.
 //!
-//! The short form is a test; `scripts/bench/soak` runs the long one.
+//! A test runs a short soak, and `scripts/bench/soak` a long one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,8 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::jobs::{JobState, JobView, LaunchRequest};
-use fermata_api::params::Params;
+use fermata_api::jobs::{Job, JobState};
 use fermata_api::settings::Settings;
 use fermata_audit::{Expectation, Report};
 use fermata_client::Client;
@@ -21,56 +20,56 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::fleet::Fleet;
-use crate::{Cluster, DEADLINE, Recorder, WorkerOptions, wait_for};
+use crate::{Cluster, DEADLINE, Recorder, WorkerOptions, sleep_job, wait_for};
 
-/// Tasks that launch jobs, one after the other each.
+/// Concurrent launch tasks.
 const LAUNCHERS: usize = 8;
 /// The event and its pool.
 const EVENT: &str = "soak";
 const POOL: &str = "event:soak";
-/// How long a job of the following run runs: longer than it takes.
+/// The duration of the final jobs, which run until they are cancelled.
 const ENDLESS_S: &str = "600";
-/// Between two disturbances so many jobs must have ended, at most.
-const CALM_JOBS: u64 = 25;
-/// How long all jobs of a run may take to end.
+/// The maximum number of jobs to wait for between faults.
+const JOBS_BETWEEN_FAULTS_MAX: u64 = 25;
+/// The time limit for all jobs to finish.
 const RUN_MAX: Duration = Duration::from_secs(1_800);
 
-/// How much of it.
+/// The size of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct SoakOptions {
-    /// Jobs in all.
+    /// The total number of jobs.
     pub jobs: usize,
-    /// Workers.
+    /// The number of workers.
     pub workers: usize,
     /// Capacity of each worker.
     pub max_jobs: u64,
-    /// Most jobs at once, less than the workers' capacity: the slots are what is scarce.
+    /// The concurrency limit. It must be below the workers' total capacity.
     pub amount: u64,
-    /// What the random choices come from.
+    /// The seed of the random choices.
     pub seed: u64,
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug)]
 pub struct SoakReport {
-    /// The audit.
+    /// The result of the history check.
     pub audit: Report,
-    /// Workers that were killed and started again.
+    /// Workers that were killed and restarted.
     pub worker_kills: usize,
-    /// Workers that stood still until they were offline.
+    /// Workers that were paused until they were offline.
     pub short_pauses: usize,
-    /// Workers that stood still until their leases were over.
+    /// Workers that were paused until their leases expired.
     pub long_pauses: usize,
-    /// Leaders that were killed and started again.
+    /// Leaders that were killed and restarted.
     pub leader_kills: usize,
     /// Jobs that ended with code 0.
     pub succeeded: u64,
-    /// Jobs that ended with their worker.
+    /// Jobs that were lost with their worker.
     pub lost: u64,
-    /// Processes that were left behind: their ids and command lines.
-    pub left_behind: Vec<String>,
-    /// Jobs of the following run that ran at once.
-    pub following: u64,
+    /// The ids and command lines of leftover processes.
+    pub leftover_processes: Vec<String>,
+    /// The jobs that could run at once after the soak.
+    pub active_afterwards: u64,
 }
 
 impl fmt::Display for SoakReport {
@@ -87,15 +86,14 @@ impl fmt::Display for SoakReport {
              processes left behind: {}",
             self.succeeded,
             self.lost,
-            self.following,
-            self.left_behind.len()
+            self.active_afterwards,
+            self.leftover_processes.len()
         )
     }
 }
 
-/// What a job runs. What it leaves behind, in a session of its own, outlives the run unless somebody ends
-/// it.
-const LEAVES_ONE_BEHIND: [&str; 3] = [
+/// The job command. It starts a process in a new session, which the worker must kill.
+const DAEMONIZING_COMMAND: [&str; 3] = [
     "sh",
     "-c",
     "read -r seconds; (setsid sleep 600 &); exec sleep \"$seconds\"",
@@ -110,10 +108,7 @@ struct Soak {
     counts: [usize; 4],
 }
 
-/// Runs it whole.
-///
-/// # Panics
-/// Something does not come to pass in time.
+/// Runs a soak. Panics if a wait times out.
 pub async fn soak(options: SoakOptions) -> SoakReport {
     let mut soak = Soak::start(options).await;
     let expectation = Expectation {
@@ -123,20 +118,21 @@ pub async fn soak(options: SoakOptions) -> SoakReport {
     };
     let recorder = Arc::new(Recorder::new(soak.cluster.client(), expectation));
     let launchers = launch_all(&recorder, options);
-    soak.disturb(u64::try_from(options.jobs).unwrap_or(u64::MAX))
+    soak.inject_faults(u64::try_from(options.jobs).unwrap_or(u64::MAX))
         .await;
     launchers.join_all().await;
-    let ended = recorder.read_ends(RUN_MAX).await;
+    let ended = recorder.wait_for_jobs(RUN_MAX).await;
     let succeeded = count(&ended, |job| {
         job.state == JobState::Complete && job.code == Some(0)
     });
     let lost = count(&ended, |job| job.reason.is_some());
-    let following = soak.follow(&recorder).await;
-    soak.finish(&recorder, succeeded, lost, following).await
+    let active_afterwards = soak.fill_all_slots(&recorder).await;
+    soak.finish(&recorder, succeeded, lost, active_afterwards)
+        .await
 }
 
-fn count(jobs: &BTreeMap<String, JobView>, is_it: impl Fn(&JobView) -> bool) -> u64 {
-    jobs.values().filter(|job| is_it(job)).count() as u64
+fn count(jobs: &BTreeMap<String, Job>, matches: impl Fn(&Job) -> bool) -> u64 {
+    jobs.values().filter(|job| matches(job)).count() as u64
 }
 
 /// Launches the jobs, each of 20 to 250 ms.
@@ -149,20 +145,14 @@ fn launch_all(recorder: &Arc<Recorder>, options: SoakOptions) -> JoinSet<()> {
         launchers.spawn(async move {
             for _ in 0..jobs {
                 let ms = random.random_range(20..=250_u32);
-                // One whose outcome stays unknown is audited too.
-                let _ = recorder.launch(job(&format!("0.{ms:03}"))).await;
+                // Launches with an unknown outcome are audited too.
+                let _ = recorder
+                    .launch(sleep_job(EVENT, &format!("0.{ms:03}")))
+                    .await;
             }
         });
     }
     launchers
-}
-
-fn job(seconds: &str) -> LaunchRequest {
-    LaunchRequest {
-        event: Some(EVENT.to_owned()),
-        params: Some(Params::from_json(seconds).expect("a number")),
-        ..LaunchRequest::default()
-    }
 }
 
 impl Soak {
@@ -178,17 +168,17 @@ impl Soak {
         let limits = json!([{"type": "job", "amount": options.amount},
             {"type": "queue", "amount": 1_000_000}]);
         cluster.define_event(EVENT, json!({"limits": limits})).await;
-        let mut fleet = Fleet::new(cluster.folder());
+        let mut fleet = Fleet::new(cluster.directory());
         for number in 1..=options.workers {
-            // No other run has these.
+            // Unique on this machine.
             let server = format!("w{number}-{}", std::process::id());
             fleet.start(WorkerOptions {
                 max_jobs: options.max_jobs,
-                command: LEAVES_ONE_BEHIND.map(str::to_owned).to_vec(),
+                command: DAEMONIZING_COMMAND.map(str::to_owned).to_vec(),
                 ..WorkerOptions::sleeping(&server, cluster.urls())
             });
         }
-        fleet.online(&client).await;
+        fleet.wait_until_online(&client).await;
         Self {
             cluster,
             client,
@@ -199,8 +189,8 @@ impl Soak {
         }
     }
 
-    /// Disturbs, and lets some jobs end, until all have.
-    async fn disturb(&mut self, jobs: u64) {
+    /// Injects faults until all jobs have finished, with some progress between them.
+    async fn inject_faults(&mut self, jobs: u64) {
         loop {
             let ended = self.ended().await;
             if ended >= jobs {
@@ -214,17 +204,18 @@ impl Soak {
                 6..8 => self.pause_worker(&server, true).await,
                 _ => self.kill_leader().await,
             }
-            let wanted = (ended + self.random.random_range(1..=CALM_JOBS)).min(jobs);
+            let expected =
+                (ended + self.random.random_range(1..=JOBS_BETWEEN_FAULTS_MAX)).min(jobs);
             wait_for("some jobs have ended", RUN_MAX, async || {
-                (self.ended().await >= wanted).then_some(())
+                (self.ended().await >= expected).then_some(())
             })
             .await;
         }
     }
 
-    /// Jobs that have ended, whichever way. They are all kept.
+    /// The number of finished jobs. None expire during a run.
     async fn ended(&self) -> u64 {
-        wait_for("the counters are told", DEADLINE, async || {
+        wait_for("the statistics are available", DEADLINE, async || {
             let stats = self.client.stats().await.ok()?;
             Some(stats.jobs.finished)
         })
@@ -236,10 +227,12 @@ impl Soak {
         self.fleet.kill(server).await;
     }
 
-    async fn pause_worker(&mut self, server: &str, is_long: bool) {
-        self.counts[1 + usize::from(is_long)] += 1;
-        let missed = self.fleet.pause_until_missed(&self.client, server, is_long);
-        missed.await;
+    async fn pause_worker(&mut self, server: &str, loses_jobs: bool) {
+        self.counts[1 + usize::from(loses_jobs)] += 1;
+        let paused = self
+            .fleet
+            .pause_until_offline(&self.client, server, loses_jobs);
+        paused.await;
     }
 
     async fn kill_leader(&mut self) {
@@ -249,24 +242,27 @@ impl Soak {
         self.cluster.start_node(leader).await;
     }
 
-    /// A following run finds every slot free: it uses the full amount.
-    async fn follow(&mut self, recorder: &Recorder) -> u64 {
+    /// Checks that no slot leaked, by filling all of them. Returns the number of active jobs.
+    async fn fill_all_slots(&mut self, recorder: &Recorder) -> u64 {
         let mut jobs = Vec::new();
         for _ in 0..self.options.amount + 5 {
-            let launched = recorder.launch(job(ENDLESS_S)).await.expect("a launch");
+            let launched = recorder
+                .launch(sleep_job(EVENT, ENDLESS_S))
+                .await
+                .expect("a launch");
             jobs.push(launched.id);
         }
-        let running = wait_for("the following run uses every slot", DEADLINE, async || {
+        let running = wait_for("every slot is in use", DEADLINE, async || {
             let stats = self.client.stats().await.ok()?;
             let is_full = stats.jobs.active >= self.options.amount;
             is_full.then_some(stats.jobs.active)
         })
         .await;
-        // Those that wait first, or they would start.
+        // Cancel the queued jobs first, or they would start.
         for id in jobs.iter().rev() {
-            self.client.cancel(id).await.expect("a cancellation");
+            self.client.cancel_job(id).await.expect("a cancellation");
         }
-        recorder.read_ends(DEADLINE).await;
+        recorder.wait_for_jobs(DEADLINE).await;
         running
     }
 
@@ -275,7 +271,7 @@ impl Soak {
         recorder: &Recorder,
         succeeded: u64,
         lost: u64,
-        following: u64,
+        active_afterwards: u64,
     ) -> SoakReport {
         let workers = self.fleet.stop(DEADLINE).await;
         for disturbed in workers.disturbed {
@@ -290,8 +286,8 @@ impl Soak {
             leader_kills,
             succeeded,
             lost,
-            left_behind: workers.left_behind,
-            following,
+            leftover_processes: workers.leftover_processes,
+            active_afterwards,
         }
     }
 }

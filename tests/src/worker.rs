@@ -3,30 +3,33 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cluster::Place;
+use fermata_api::jobs::Launch;
+use fermata_api::params::Params;
+
+use crate::cluster::Host;
 use crate::process::{Exit, Process};
 
-/// What a worker is.
+/// The configuration of a worker.
 #[derive(Clone, Debug)]
 pub struct WorkerOptions {
-    /// The server whose jobs it runs.
+    /// The server id.
     pub server: String,
-    /// The groups of that server.
+    /// The server's groups.
     pub groups: Vec<String>,
-    /// Its capacity.
+    /// The server's capacity.
     pub max_jobs: u64,
-    /// What it runs for each job.
+    /// The command to run for each job.
     pub command: Vec<String>,
-    /// The nodes that it knows.
+    /// The URLs of the nodes.
     pub urls: Vec<String>,
-    /// Where it runs.
-    pub place: Option<Place>,
-    /// Whether it records what it does: each begin is on disk before its command exists.
+    /// The host to run on.
+    pub host: Option<Host>,
+    /// Whether to journal each execution before it starts.
     pub has_journal: bool,
 }
 
 impl WorkerOptions {
-    /// A worker whose jobs sleep for as many seconds as their parameters say.
+    /// A worker whose jobs sleep for the number of seconds in their params.
     #[must_use]
     pub fn sleeping(server: &str, urls: Vec<String>) -> Self {
         let command = ["sh", "-c", "read -r seconds; exec sleep \"$seconds\""];
@@ -36,33 +39,42 @@ impl WorkerOptions {
             max_jobs: 10,
             command: command.map(str::to_owned).to_vec(),
             urls,
-            place: None,
+            host: None,
             has_journal: true,
         }
     }
 }
 
+/// A job that keeps a [`WorkerOptions::sleeping`] worker busy for `seconds`, a JSON number.
+#[must_use]
+pub fn sleep_job(event: &str, seconds: &str) -> Launch {
+    let mut launch = Launch::default();
+    launch.event = Some(event.to_owned());
+    launch.params = Some(Params::from_json(seconds).expect("a number"));
+    launch
+}
+
 /// A worker process.
 #[derive(Debug)]
 pub struct Worker {
-    /// What it is.
+    /// The configuration.
     pub options: WorkerOptions,
     journal: PathBuf,
     process: Process,
 }
 
 impl Worker {
-    /// Starts it; its journal and log are in `folder`.
+    /// Starts a worker that writes its journal and log to `directory`.
     #[must_use]
-    pub fn start(options: WorkerOptions, folder: &Path) -> Self {
-        Self::start_binary(&crate::binary(), options, folder)
+    pub fn start(options: WorkerOptions, directory: &Path) -> Self {
+        Self::start_binary(&crate::binary(), options, directory)
     }
 
     /// Like [`Worker::start`], but runs `binary`.
     #[must_use]
-    pub fn start_binary(binary: &Path, options: WorkerOptions, folder: &Path) -> Self {
-        let journal = folder.join(format!("{}.journal", options.server));
-        let process = process(binary, &options, &journal, folder);
+    pub fn start_binary(binary: &Path, options: WorkerOptions, directory: &Path) -> Self {
+        let journal = directory.join(format!("{}.journal", options.server));
+        let process = process(binary, &options, &journal, directory);
         Self {
             options,
             journal,
@@ -70,35 +82,32 @@ impl Worker {
         }
     }
 
-    /// Its process.
+    /// The process.
     #[must_use]
     pub fn process(&self) -> &Process {
         &self.process
     }
 
-    /// Where it records what it really did.
+    /// The path of the journal.
     #[must_use]
     pub fn journal(&self) -> &Path {
         &self.journal
     }
 
-    /// SIGTERM: it finishes what it has in hand. Answers how it ended.
-    ///
-    /// # Panics
-    /// It does not end within `deadline`.
+    /// Sends SIGTERM, and waits until the worker has finished its jobs and exited.
     pub async fn stop(self, deadline: Duration) -> Exit {
         self.process.stop(deadline).await
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL and waits for the exit.
     pub async fn kill(self) {
         self.process.kill().await;
     }
 }
 
-fn process(binary: &Path, options: &WorkerOptions, journal: &Path, folder: &Path) -> Process {
-    let mut command = match &options.place {
-        Some(place) => place.command_for(binary),
+fn process(binary: &Path, options: &WorkerOptions, journal: &Path, directory: &Path) -> Process {
+    let mut command = match &options.host {
+        Some(host) => host.command_for(binary),
         None => tokio::process::Command::new(binary),
     };
     command.arg("worker");
@@ -112,5 +121,5 @@ fn process(binary: &Path, options: &WorkerOptions, journal: &Path, folder: &Path
     }
     command.args(["--url", &options.urls.join(",")]);
     command.arg("--").args(&options.command);
-    Process::start(&options.server, command, folder)
+    Process::start(&options.server, command, directory)
 }

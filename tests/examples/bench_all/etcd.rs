@@ -30,7 +30,7 @@ impl Client for Writer {
 
 pub(crate) async fn measure(clients: usize, load: Load) -> Sample {
     let etcd = Etcd::start(&[]).await.expect("etcd is installed");
-    let leader = etcd.settled().await;
+    let leader = etcd.wait_until_caught_up().await;
     let term = etcd.term(leader).await;
     let client = EtcdClient::connect(etcd.addresses()[leader - 1]).await;
     let client = client.expect("etcd listens");

@@ -159,7 +159,7 @@ fn machine() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     format!(
         "CPU: {model}, {cores} cores. Load average at the start: {}.",
-        fermata_e2e::load()
+        fermata_e2e::load_average()
     )
 }
 

@@ -101,7 +101,7 @@ async fn applied(cluster: &Cluster, id: u64) -> Option<u64> {
 async fn wait_until_ready(cluster: &Cluster, id: u64, index: u64) {
     let url = cluster.url(id, "/readyz");
     wait_for("the node is ready and up to date", DEADLINE, async || {
-        let reply = cluster.http().ask(Method::GET, &url).try_send().await?;
+        let reply = cluster.http().request(Method::GET, &url).try_send().await?;
         (reply.status.is_success() && applied(cluster, id).await? >= index).then_some(())
     })
     .await;

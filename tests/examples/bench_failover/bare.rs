@@ -1,4 +1,4 @@
-//! Bare openraft: three members of the example `bare_openraft` of the replica, with its timers.
+//! Bare openraft: three processes of the replica's `bare_openraft` example, with the same timers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,38 +12,38 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::contender::{Contender, Launcher, Pauses};
+use crate::contender::{Backoff, Contender, Launcher};
 
 const MEMBERS: usize = 3;
-/// Entries that a member may be behind to count as caught up: those on their way.
+/// A member that lags by at most this many in-flight entries counts as caught up.
 const LAG_MAX: u64 = 16;
-/// How long a member has for an answer: as long as a node has by `fermata_client`.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same response timeout as in `fermata_client`.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Bare {
     binary: PathBuf,
     members: Vec<Option<Process>>,
     peers: Vec<SocketAddr>,
     clients: Vec<SocketAddr>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Bare {
-    /// Starts them; the binary lies beside this one.
+    /// Starts the members. Their binary is in the same directory as this one.
     pub(crate) async fn start() -> Self {
-        let own = std::env::current_exe().expect("a program knows where it lies");
+        let own = std::env::current_exe().expect("the path of this binary");
         let mut addresses = free_addresses(2 * MEMBERS);
         let mut bare = Self {
             binary: own.with_file_name("bare_openraft"),
             members: (0..MEMBERS).map(|_| None).collect(),
             clients: addresses.split_off(MEMBERS),
             peers: addresses,
-            folder: tempfile::tempdir().expect("a temporary folder"),
+            directory: tempfile::tempdir().expect("a temporary directory"),
         };
         for member in 1..=MEMBERS {
             bare.start_member(member);
         }
-        bare.settled().await;
+        bare.wait_until_caught_up().await;
         bare
     }
 
@@ -55,18 +55,18 @@ impl Bare {
         let name = format!("bare-{member}");
         let mut command = Command::new(&self.binary);
         command.arg(member.to_string());
-        command.arg(self.folder.path().join(&name));
+        command.arg(self.directory.path().join(&name));
         command.args([all(&self.peers), all(&self.clients)]);
-        let process = Process::start(&name, command, self.folder.path());
+        let process = Process::start(&name, command, self.directory.path());
         self.members[member - 1] = Some(process);
     }
 
-    /// Whom a member takes for the leader, and what it has applied.
+    /// The leader that a member reports, and its applied index.
     async fn status(&self, member: usize) -> Option<(usize, u64)> {
-        let mut line = None;
-        let asking = ask(&mut line, self.clients[member - 1], "status");
-        let answer = timeout(ANSWER_TIMEOUT, asking).await.ok()?.ok()?;
-        let (leader, applied) = answer.strip_prefix("status ")?.split_once(' ')?;
+        let mut connection = None;
+        let request = exchange(&mut connection, self.clients[member - 1], "status");
+        let response = timeout(RESPONSE_TIMEOUT, request).await.ok()?.ok()?;
+        let (leader, applied) = response.strip_prefix("status ")?.split_once(' ')?;
         Some((leader.parse().ok()?, applied.parse().ok()?))
     }
 }
@@ -80,28 +80,33 @@ impl Contender for Bare {
         BareLauncher {
             members: self.clients.clone(),
             target: rand::random_range(0..MEMBERS),
-            line: None,
+            connection: None,
         }
     }
 
-    async fn settled(&mut self) -> u64 {
-        wait_for("all of bare openraft follow", DEADLINE, async || {
-            let mut statuses = Vec::new();
-            for member in 1..=MEMBERS {
-                statuses.push(self.status(member).await?);
-            }
-            let leader = statuses[0].0;
-            let last = statuses.get(leader.checked_sub(1)?)?.1;
-            let follows =
-                |(named, applied): &(usize, u64)| *named == leader && *applied + LAG_MAX >= last;
-            statuses.iter().all(follows).then_some(leader as u64)
-        })
+    async fn wait_until_caught_up(&mut self) -> u64 {
+        wait_for(
+            "all openraft members have caught up",
+            DEADLINE,
+            async || {
+                let mut statuses = Vec::new();
+                for member in 1..=MEMBERS {
+                    statuses.push(self.status(member).await?);
+                }
+                let leader = statuses[0].0;
+                let last = statuses.get(leader.checked_sub(1)?)?.1;
+                let follows = |(redirect, applied): &(usize, u64)| {
+                    *redirect == leader && *applied + LAG_MAX >= last
+                };
+                statuses.iter().all(follows).then_some(leader as u64)
+            },
+        )
         .await
     }
 
     async fn kill(&mut self, member: u64) {
         let process = self.members[member as usize - 1].take();
-        process.expect("a member that runs").kill().await;
+        process.expect("a running member").kill().await;
     }
 
     async fn start(&mut self, member: u64) {
@@ -109,13 +114,13 @@ impl Contender for Bare {
     }
 }
 
-/// A connection to a member; none: it is made when it is needed.
-type Line = Option<BufReader<TcpStream>>;
+/// A connection to a member, opened on first use.
+type Connection = Option<BufReader<TcpStream>>;
 
-/// Says something, and answers what came back, the line's end taken off.
-async fn ask(line: &mut Line, at: SocketAddr, what: &str) -> io::Result<String> {
-    // Taken out while it is in use, so that a broken one is never used again.
-    let mut stream = match line.take() {
+/// Sends one line and returns the response without its newline.
+async fn exchange(connection: &mut Connection, at: SocketAddr, what: &str) -> io::Result<String> {
+    // Taken out during use, so that a broken connection is never reused.
+    let mut stream = match connection.take() {
         Some(stream) => stream,
         None => {
             let stream = TcpStream::connect(at).await?;
@@ -124,43 +129,43 @@ async fn ask(line: &mut Line, at: SocketAddr, what: &str) -> io::Result<String> 
         }
     };
     stream.write_all(format!("{what}\n").as_bytes()).await?;
-    let mut answer = String::new();
-    if stream.read_line(&mut answer).await? == 0 {
+    let mut response = String::new();
+    if stream.read_line(&mut response).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    *line = Some(stream);
-    Ok(answer.trim_end().to_owned())
+    *connection = Some(stream);
+    Ok(response.trim_end().to_owned())
 }
 
 pub(crate) struct BareLauncher {
     members: Vec<SocketAddr>,
-    /// Which of them is asked.
+    /// The index of the member that gets the next request.
     target: usize,
-    line: Line,
+    connection: Connection,
 }
 
 impl BareLauncher {
-    fn turn_to(&mut self, target: usize) {
+    fn switch_to(&mut self, target: usize) {
         self.target = target;
-        self.line = None;
+        self.connection = None;
     }
 
-    /// Asks once, and again whoever is named: a follower of fermata passes it on by itself.
+    /// Follows one redirect, because a fermata follower would forward the request.
     async fn attempt(&mut self) -> bool {
-        for _ in ["a member", "the one that it names"] {
-            let asking = ask(&mut self.line, self.members[self.target], "add");
-            let answer = match timeout(ANSWER_TIMEOUT, asking).await {
-                Ok(Ok(answer)) => answer,
+        for _ in ["first request", "redirect"] {
+            let request = exchange(&mut self.connection, self.members[self.target], "add");
+            let response = match timeout(RESPONSE_TIMEOUT, request).await {
+                Ok(Ok(response)) => response,
                 Ok(Err(_)) | Err(_) => String::new(),
             };
-            if answer.starts_with("done ") {
+            if response.starts_with("done ") {
                 return true;
             }
-            let named = answer.strip_prefix("leader ");
-            match named.and_then(|leader| leader.parse::<usize>().ok()) {
-                Some(leader) => self.turn_to(leader - 1),
+            let redirect = response.strip_prefix("leader ");
+            match redirect.and_then(|leader| leader.parse::<usize>().ok()) {
+                Some(leader) => self.switch_to(leader - 1),
                 None => {
-                    self.turn_to((self.target + 1) % self.members.len());
+                    self.switch_to((self.target + 1) % self.members.len());
                     return false;
                 }
             }
@@ -171,9 +176,9 @@ impl BareLauncher {
 
 impl Launcher for BareLauncher {
     async fn launch(&mut self) {
-        let mut pauses = Pauses::new();
+        let mut backoff = Backoff::new();
         while !self.attempt().await {
-            pauses.pass().await;
+            backoff.wait().await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What is asked of every cluster that is measured.
+//! The interface of a measured cluster.
 
 use std::time::Duration;
 
@@ -7,54 +7,53 @@ use tokio::time::sleep;
 /// The size of a job's params as JSON, and of an etcd value.
 pub(crate) const PAYLOAD_BYTES: usize = 200;
 
-/// The first pause before a repetition, and the longest, to which it doubles: those of
-/// `fermata_client`, so that all clusters have clients that are as patient.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The bounds of the retry backoff. They match `fermata_client`, so all clients retry alike.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
 
 /// A string that takes [`PAYLOAD_BYTES`] as JSON, including its quotes.
 pub(crate) fn params() -> serde_json::Value {
     "x".repeat(PAYLOAD_BYTES - 2).into()
 }
 
-/// Three members, one of whom leads and is killed.
+/// A cluster of three members whose leader is killed.
 pub(crate) trait Contender {
-    /// Who launches on it.
+    /// The cluster's client.
     type Launcher: Launcher;
 
-    /// Its name in what is printed.
+    /// The name in the report.
     const NAME: &str;
 
-    /// One more client, with connections of its own.
+    /// A new client with its own connections.
     fn launcher(&self) -> Self::Launcher;
 
-    /// Waits until all members follow one leader and have its entries; answers who leads.
-    async fn settled(&mut self) -> u64;
+    /// Waits until all members have caught up with one leader, and returns its id.
+    async fn wait_until_caught_up(&mut self) -> u64;
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     async fn kill(&mut self, member: u64);
 
-    /// Starts a member that was killed.
+    /// Restarts a killed member.
     async fn start(&mut self, member: u64);
 }
 
-/// A client that has one launch done after the other.
+/// A client that sends one write at a time.
 pub(crate) trait Launcher: Send + 'static {
-    /// Has one launch done (a put, an addition), however often it must be repeated.
+    /// Sends one write, and retries until it succeeds.
     fn launch(&mut self) -> impl Future<Output = ()> + Send;
 }
 
-/// The pauses between the repetitions of one launch.
-pub(crate) struct Pauses(Duration);
+/// Exponential backoff between retries.
+pub(crate) struct Backoff(Duration);
 
-impl Pauses {
+impl Backoff {
     pub(crate) fn new() -> Self {
-        Self(PAUSE_MIN)
+        Self(BACKOFF_MIN)
     }
 
-    /// Between the half and the whole of it, so that clients do not come back together.
-    pub(crate) async fn pass(&mut self) {
+    /// Sleeps with jitter, so that clients do not retry together.
+    pub(crate) async fn wait(&mut self) {
         sleep(self.0.mul_f64(rand::random_range(0.5..=1.0))).await;
-        self.0 = (self.0 * 2).min(PAUSE_MAX);
+        self.0 = (self.0 * 2).min(BACKOFF_MAX);
     }
 }

@@ -1,4 +1,4 @@
-//! etcd, with timers as near to the fast profile's as it allows, driven over gRPC.
+//! etcd over gRPC, with timers as close to the `fast` profile as it allows.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -7,20 +7,20 @@ use std::time::Duration;
 use fermata_e2e::{Etcd, EtcdClient};
 use tokio::time::timeout;
 
-use super::contender::{Contender, Launcher, PAYLOAD_BYTES, Pauses};
+use super::contender::{Backoff, Contender, Launcher, PAYLOAD_BYTES};
 
-/// Heartbeats as in the fast profile. etcd wants five of them in an election timeout, after one to
-/// two of which members campaign; those of the profile campaign after 250 ms and 200 to 250 more.
+/// The heartbeat matches the `fast` profile. etcd needs five heartbeats per election timeout, and
+/// campaigns after one to two timeouts. The profile campaigns after 450 to 500 ms.
 const FLAGS: &[&str] = &[
     "--heartbeat-interval=50",
     "--election-timeout=250",
     "--pre-vote",
 ];
-/// How long a member has for an answer. What a follower has passed on to a leader that is dead is
-/// answered after seven seconds, so whoever waits for that learns nothing about elections.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(100);
+/// A request that was forwarded to a dead leader takes seven seconds to fail, which would hide the
+/// election time.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Starts etcd; nothing where it is not installed, which is said.
+/// Starts etcd. Prints a note and returns `None` if it is not installed.
 pub(crate) async fn start() -> Option<Etcd> {
     Etcd::start(FLAGS).await
 }
@@ -38,8 +38,8 @@ impl Contender for Etcd {
         }
     }
 
-    async fn settled(&mut self) -> u64 {
-        Etcd::settled(self).await as u64
+    async fn wait_until_caught_up(&mut self) -> u64 {
+        Etcd::wait_until_caught_up(self).await as u64
     }
 
     async fn kill(&mut self, member: u64) {
@@ -53,7 +53,7 @@ impl Contender for Etcd {
 
 pub(crate) struct EtcdLauncher {
     members: Vec<SocketAddr>,
-    /// Which of them is asked; a follower passes it on.
+    /// The index of the member that gets the next request. A follower forwards it.
     target: usize,
     client: Option<EtcdClient>,
 }
@@ -71,7 +71,7 @@ impl EtcdLauncher {
     }
 
     async fn attempt(&mut self) -> bool {
-        let is_done = matches!(timeout(ANSWER_TIMEOUT, self.put()).await, Ok(Ok(())));
+        let is_done = matches!(timeout(RESPONSE_TIMEOUT, self.put()).await, Ok(Ok(())));
         if !is_done {
             self.target = (self.target + 1) % self.members.len();
         }
@@ -81,9 +81,9 @@ impl EtcdLauncher {
 
 impl Launcher for EtcdLauncher {
     async fn launch(&mut self) {
-        let mut pauses = Pauses::new();
+        let mut backoff = Backoff::new();
         while !self.attempt().await {
-            pauses.pass().await;
+            backoff.wait().await;
         }
     }
 }

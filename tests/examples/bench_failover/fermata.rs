@@ -1,14 +1,13 @@
-//! fermata: three nodes of the binary, asked through its client library.
+//! Three fermata nodes, driven through the client library.
 
 use fermata_api::cluster::NodeView;
-use fermata_api::jobs::LaunchRequest;
 use fermata_client::Client;
 use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, wait_for};
 use serde_json::json;
 
 use super::contender::{Contender, Launcher, params};
 
-/// Entries that a node may be behind to count as caught up: those on their way.
+/// A node that lags by at most this many in-flight entries counts as caught up.
 const LAG_MAX: u64 = 16;
 
 pub(crate) struct Fermata(pub(crate) Cluster);
@@ -36,12 +35,12 @@ impl Contender for Fermata {
         self.0.client()
     }
 
-    async fn settled(&mut self) -> u64 {
+    async fn wait_until_caught_up(&mut self) -> u64 {
         wait_for("all nodes have caught up", DEADLINE, async || {
             let leader = self.0.leader().await;
             let view = self.0.view(leader).await?;
-            let there = |node: &NodeView| node.lag.is_some_and(|lag| lag <= LAG_MAX);
-            view.nodes.iter().all(there).then_some(leader)
+            let has_caught_up = |node: &NodeView| node.lag.is_some_and(|lag| lag <= LAG_MAX);
+            view.nodes.iter().all(has_caught_up).then_some(leader)
         })
         .await
     }
@@ -57,13 +56,11 @@ impl Contender for Fermata {
 
 impl Launcher for Client {
     async fn launch(&mut self) {
-        let launch = LaunchRequest {
-            event: Some("waiting".to_owned()),
-            params: Some(serde_json::from_str(&params().to_string()).expect("valid params")),
-            ..LaunchRequest::default()
-        };
-        Client::launch(self, launch)
+        let params = serde_json::from_str(&params().to_string()).expect("valid params");
+        self.submit("waiting")
+            .params(params)
+            .send()
             .await
-            .expect("an answer in the end");
+            .expect("the launch succeeds");
     }
 }

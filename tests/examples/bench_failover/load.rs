@@ -1,4 +1,4 @@
-//! Clients that launch without a pause while they are let.
+//! Closed-loop clients that can be paused.
 
 use std::time::{Duration, Instant};
 
@@ -8,43 +8,43 @@ use tokio::task::JoinSet;
 
 use super::contender::{Contender, Launcher};
 
-/// Clients that launch one job after the other.
+/// Concurrent clients.
 const LAUNCHERS: usize = 16;
-/// Launches that must be answered before the next disturbance: the cluster is as it was.
-const CALM_LAUNCHES: usize = 500;
-/// Answers that nobody has looked at yet: more than come while a member starts.
-const ANSWERS_MAX: usize = 1_000_000;
+/// Successful launches before the next fault, so that the cluster has recovered.
+const RECOVERY_LAUNCHES: usize = 500;
+/// The capacity of the channel: more launches than complete while a member restarts.
+const COMPLETIONS_MAX: usize = 1_000_000;
 
-/// A launch that was answered.
+/// A completed launch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answered {
+pub(crate) struct Completion {
     pub(crate) sent: Instant,
     pub(crate) at: Instant,
 }
 
-/// The clients of one cluster; they end with this.
+/// The clients of one cluster. Dropping this stops them.
 pub(crate) struct Load {
-    goes: watch::Sender<bool>,
-    answers: mpsc::Receiver<Answered>,
+    is_running: watch::Sender<bool>,
+    completions: mpsc::Receiver<Completion>,
     _clients: JoinSet<()>,
 }
 
 impl Load {
-    /// Clients that wait to be let.
+    /// Starts the clients, paused.
     pub(crate) fn on(cluster: &impl Contender) -> Self {
-        let (goes, _) = watch::channel(false);
-        let (answers, answered) = mpsc::channel(ANSWERS_MAX);
+        let (is_running, _) = watch::channel(false);
+        let (completions, receiver) = mpsc::channel(COMPLETIONS_MAX);
         let mut clients = JoinSet::new();
         for _ in 0..LAUNCHERS {
-            clients.spawn(launch_on(
+            clients.spawn(launch_continuously(
                 cluster.launcher(),
-                goes.subscribe(),
-                answers.clone(),
+                is_running.subscribe(),
+                completions.clone(),
             ));
         }
         Self {
-            goes,
-            answers: answered,
+            is_running,
+            completions: receiver,
             _clients: clients,
         }
     }
@@ -52,64 +52,64 @@ impl Load {
     /// Kills the leader under load and returns the time until the first response to a launch that
     /// was sent later. Restarts the member and waits until it has caught up.
     pub(crate) async fn kill_leader(&mut self, cluster: &mut impl Contender) -> Duration {
-        self.go();
-        let leader = cluster.settled().await;
-        self.is_calm().await;
+        self.resume();
+        let leader = cluster.wait_until_caught_up().await;
+        self.wait_for_recovery().await;
         let killed = Instant::now();
         cluster.kill(leader).await;
         let next = self.first_sent_after(killed).await;
         cluster.start(leader).await;
-        cluster.settled().await;
+        cluster.wait_until_caught_up().await;
         self.pause();
         next.at - killed
     }
 
-    pub(crate) fn go(&self) {
-        self.goes.send_replace(true);
+    pub(crate) fn resume(&self) {
+        self.is_running.send_replace(true);
     }
 
-    /// What is on its way comes to its end.
+    /// Launches in flight still complete.
     pub(crate) fn pause(&self) {
-        self.goes.send_replace(false);
+        self.is_running.send_replace(false);
     }
 
-    /// Returns once launches are answered as ever.
-    pub(crate) async fn is_calm(&mut self) {
-        while self.answers.try_recv().is_ok() {}
-        for _ in 0..CALM_LAUNCHES {
+    /// Waits for [`RECOVERY_LAUNCHES`] new launches.
+    pub(crate) async fn wait_for_recovery(&mut self) {
+        while self.completions.try_recv().is_ok() {}
+        for _ in 0..RECOVERY_LAUNCHES {
             self.next().await;
         }
     }
 
-    pub(crate) async fn next(&mut self) -> Answered {
-        let answer = tokio::time::timeout(DEADLINE, self.answers.recv()).await;
-        answer
-            .expect("launches are answered")
-            .expect("launchers launch on")
+    pub(crate) async fn next(&mut self) -> Completion {
+        let completion = tokio::time::timeout(DEADLINE, self.completions.recv()).await;
+        completion
+            .expect("a launch completes")
+            .expect("the clients are running")
     }
 
-    /// The first answer of a launch that was sent after an instant.
-    async fn first_sent_after(&mut self, instant: Instant) -> Answered {
+    /// The first completed launch that was sent after `instant`.
+    async fn first_sent_after(&mut self, instant: Instant) -> Completion {
         loop {
-            let answer = self.next().await;
-            if answer.sent > instant {
-                return answer;
+            let completion = self.next().await;
+            if completion.sent > instant {
+                return completion;
             }
         }
     }
 }
 
-/// Launches one job after the other whenever it may, until nobody looks any more.
-async fn launch_on(
+/// Launches while the load is running, until it is dropped.
+async fn launch_continuously(
     mut launcher: impl Launcher,
-    mut goes: watch::Receiver<bool>,
-    answers: mpsc::Sender<Answered>,
+    mut is_running: watch::Receiver<bool>,
+    completions: mpsc::Sender<Completion>,
 ) {
-    while goes.wait_for(|goes| *goes).await.is_ok() {
+    while is_running.wait_for(|is_running| *is_running).await.is_ok() {
         let sent = Instant::now();
         launcher.launch().await;
         let at = Instant::now();
-        if answers.send(Answered { sent, at }).await.is_err() {
+        if completions.send(Completion { sent, at }).await.is_err() {
             return;
         }
     }

@@ -1,16 +1,13 @@
-//! How long launches stand still when the leader is killed, beside bare openraft and etcd in the
-//! same run, and when it hands over.
+//! Measures how long launches stall when the leader is killed or transfers leadership, and compares
+//! failover with bare openraft and etcd.
 //!
-//! `scripts/bench/failover` builds what this needs, says what it measures and what its caveats are,
-//! and runs it; the arguments are the numbers of kills and of hand-overs.
+//! Run it with `scripts/bench/failover`, which describes the method. The arguments are the numbers
+//! of kills and transfers.
 //!
-//! The clusters are killed in turn, so that whatever else the machine does strikes all of them; only
-//! the one whose turn it is has load.
+//! The clusters take turns, so that other activity on the machine affects all of them. Only one is
+//! under load at a time.
 
-#![expect(
-    clippy::expect_used,
-    reason = "a measurement that cannot go on says where"
-)]
+#![expect(clippy::expect_used, reason = "a failed step ends the benchmark")]
 
 mod bare;
 mod contender;
@@ -20,27 +17,26 @@ mod load;
 
 use std::time::{Duration, Instant};
 
-use fermata_e2e::{Cluster, load as machine_load};
+use fermata_e2e::{Cluster, load_average};
 
 use crate::bare::Bare;
 use crate::contender::Contender;
 use crate::fermata::Fermata;
 use crate::load::Load;
 
-/// How far the median and the worst may be above those of bare openraft, in ms.
+/// Targets for the difference from bare openraft.
 const MEDIAN_ABOVE_MS_MAX: i128 = 60;
 const WORST_ABOVE_MS_MAX: i128 = 200;
-/// What they may be in all, in ms.
+/// Absolute targets.
 const MEDIAN_MS_MAX: i128 = 600;
 const WORST_MS_MAX: i128 = 900;
-/// How long a hand-over may leave launches without an answer, in ms.
-const HAND_OVER_MS_MAX: i128 = 50;
+/// The target for the longest stall during a leadership transfer.
+const TRANSFER_MS_MAX: i128 = 50;
 
-/// For how long a leader has led before it hands over: the others' traces of the leader before are
-/// gone by then.
-const LED_MIN: Duration = Duration::from_secs(1);
+/// The time between transfers, so that the followers have forgotten the previous leader.
+const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Times, and what they come to.
+/// Measured durations.
 #[derive(Default)]
 struct Times(Vec<Duration>);
 
@@ -56,7 +52,7 @@ impl Times {
     }
 }
 
-/// One cluster, its clients, and what was measured of it.
+/// A cluster, its clients and its results.
 struct Measured<C> {
     cluster: C,
     load: Load,
@@ -79,33 +75,33 @@ impl<C: Contender> Measured<C> {
         format!("   {} {:>5} ms", C::NAME, took.as_millis())
     }
 
-    fn tell(&self) {
-        tell_row(C::NAME, &self.kills);
+    fn print(&self) {
+        print_row(C::NAME, &self.kills);
     }
 }
 
 impl Measured<Fermata> {
-    /// Has leadership handed over under load; takes the longest time between two answers from the
-    /// call on until one to a launch that was sent after it.
-    async fn hand_over(&mut self) -> Duration {
-        self.load.go();
-        let before = self.cluster.settled().await;
-        let settled = Instant::now();
-        while settled.elapsed() < LED_MIN {
-            self.load.is_calm().await;
+    /// Transfers leadership under load. Returns the longest gap between responses, up to the first
+    /// launch that was sent after the transfer.
+    async fn transfer_leadership(&mut self) -> Duration {
+        self.load.resume();
+        let before = self.cluster.wait_until_caught_up().await;
+        let elected = Instant::now();
+        while elected.elapsed() < TRANSFER_INTERVAL {
+            self.load.wait_for_recovery().await;
         }
         let cluster: &Cluster = &self.cluster.0;
         let client = cluster.client();
         let mut last = Instant::now();
-        let view = client.transfer(None).await.expect("a hand-over");
-        assert_ne!(view.leader, Some(before), "another one leads");
+        let view = client.transfer(None).await.expect("a leadership transfer");
+        assert_ne!(view.leader, Some(before), "the leader did not change");
         let done = Instant::now();
         let mut longest = Duration::ZERO;
         loop {
-            let answer = self.load.next().await;
-            longest = longest.max(answer.at.saturating_duration_since(last));
-            last = answer.at.max(last);
-            if answer.sent > done {
+            let completion = self.load.next().await;
+            longest = longest.max(completion.at.saturating_duration_since(last));
+            last = completion.at.max(last);
+            if completion.sent > done {
                 self.load.pause();
                 return longest;
             }
@@ -117,14 +113,14 @@ impl Measured<Fermata> {
 async fn main() {
     let mut counts = std::env::args().skip(1).map(|text| text.parse::<usize>());
     let kills = counts.next().unwrap_or(Ok(30)).expect("a number of kills");
-    let hand_overs = counts.next().unwrap_or(Ok(10));
-    let hand_overs = hand_overs.expect("a number of hand-overs");
-    println!("load before: {}", machine_load());
+    let transfers = counts.next().unwrap_or(Ok(10));
+    let transfers = transfers.expect("a number of transfers");
+    println!("load before: {}", load_average());
     let mut fermata = Measured::new(Fermata::start().await);
     let mut bare = Measured::new(Bare::start().await);
     let mut etcd = etcd::start().await.map(Measured::new);
 
-    println!("\nleader killed, to the next answered launch:");
+    println!("\ntime from killing the leader to the next completed launch:");
     for kill in 1..=kills {
         let mut line = fermata.kill().await;
         line += &bare.kill().await;
@@ -133,55 +129,55 @@ async fn main() {
         }
         println!("{kill:>3}:{line}");
     }
-    println!("\nleadership of fermata handed over, longest time without an answer:");
-    let mut handed_over = Times::default();
-    for hand_over in 1..=hand_overs {
-        let took = fermata.hand_over().await;
-        println!("{hand_over:>3}:   {:>5} ms", took.as_millis());
-        handed_over.0.push(took);
+    println!("\nlongest stall during a fermata leadership transfer:");
+    let mut transfer_times = Times::default();
+    for transfer in 1..=transfers {
+        let took = fermata.transfer_leadership().await;
+        println!("{transfer:>3}:   {:>5} ms", took.as_millis());
+        transfer_times.0.push(took);
     }
     println!(
         "\n{:<28} {:>9} {:>9} {:>5}",
         "", "median ms", "worst ms", "runs"
     );
-    fermata.tell();
-    bare.tell();
+    fermata.print();
+    bare.print();
     if let Some(etcd) = &etcd {
-        etcd.tell();
+        etcd.print();
     }
-    tell_row("hand-over of fermata", &handed_over);
-    println!("load after: {}\n", machine_load());
-    judge(&fermata.kills, &bare.kills, &handed_over);
+    print_row("fermata leadership transfer", &transfer_times);
+    println!("load after: {}\n", load_average());
+    check_targets(&fermata.kills, &bare.kills, &transfer_times);
 }
 
-fn tell_row(name: &str, times: &Times) {
+fn print_row(name: &str, times: &Times) {
     if let (Some(median), Some(worst)) = (times.median_ms(), times.worst_ms()) {
         println!("{name:<28} {median:>9} {worst:>9} {:>5}", times.0.len());
     }
 }
 
-/// Holds what was measured against what is asked for.
-fn judge(fermata: &Times, bare: &Times, hand_overs: &Times) {
+/// Compares the results with the targets.
+fn check_targets(fermata: &Times, bare: &Times, transfers: &Times) {
     let above = |own: Option<i128>, theirs: Option<i128>| Some(own? - theirs?);
     let (median, worst) = (fermata.median_ms(), fermata.worst_ms());
     let median_above = above(median, bare.median_ms());
     let worst_above = above(worst, bare.worst_ms());
-    let over = (hand_overs.median_ms(), hand_overs.worst_ms());
-    verdict(
+    let transfer = (transfers.median_ms(), transfers.worst_ms());
+    check_target(
         "median above bare openraft",
         median_above,
         MEDIAN_ABOVE_MS_MAX,
     );
-    verdict("worst above bare openraft", worst_above, WORST_ABOVE_MS_MAX);
-    verdict("median in all", median, MEDIAN_MS_MAX);
-    verdict("worst in all", worst, WORST_MS_MAX);
-    verdict("median of hand-overs", over.0, HAND_OVER_MS_MAX);
-    verdict("worst of hand-overs", over.1, HAND_OVER_MS_MAX);
+    check_target("worst above bare openraft", worst_above, WORST_ABOVE_MS_MAX);
+    check_target("median failover", median, MEDIAN_MS_MAX);
+    check_target("worst failover", worst, WORST_MS_MAX);
+    check_target("median transfer", transfer.0, TRANSFER_MS_MAX);
+    check_target("worst transfer", transfer.1, TRANSFER_MS_MAX);
 }
 
-fn verdict(what: &str, measured_ms: Option<i128>, ms_max: i128) {
+fn check_target(what: &str, measured_ms: Option<i128>, ms_max: i128) {
     if let Some(ms) = measured_ms {
-        let verdict = if ms <= ms_max { "holds" } else { "FAILS" };
-        println!("{what:<28} {ms:>5} ms (allowed {ms_max:>3}): {verdict}");
+        let check_target = if ms <= ms_max { "holds" } else { "FAILS" };
+        println!("{what:<28} {ms:>5} ms (allowed {ms_max:>3}): {check_target}");
     }
 }

@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::proxy::{Delays, Proxy};
-use super::stage::{NODES, Stage};
+use super::testbed::{NODES, Testbed};
 use super::{ChaosOptions, ChaosReport};
 use crate::{Cluster, ClusterOptions, DEADLINE, free_addresses, wait_for};
 
@@ -99,7 +99,7 @@ impl NetworkScenario {
             }
             rounds += 1;
         }
-        run.stage.clear(self).await
+        run.testbed.finish(self).await
     }
 
     async fn start_proxies(self, random: &mut StdRng) -> Vec<Proxy> {
@@ -119,7 +119,7 @@ impl fmt::Display for NetworkScenario {
 
 struct Run {
     scenario: NetworkScenario,
-    stage: Stage,
+    testbed: Testbed,
     /// Ordered by node id.
     proxies: Vec<Proxy>,
     leader: u64,
@@ -138,10 +138,10 @@ impl Run {
         assign_addresses(&mut cluster, &proxies);
         cluster.bootstrap().await;
         let (leader, term) = wait_for_cluster(&cluster, &proxies).await;
-        let stage = Stage::start(cluster, TIMEOUT_S, false, seed).await;
+        let testbed = Testbed::start(cluster, TIMEOUT_S, false, seed).await;
         Self {
             scenario,
-            stage,
+            testbed,
             proxies,
             leader,
             term,
@@ -149,8 +149,8 @@ impl Run {
     }
 
     async fn reconnect(&mut self) {
-        let followers = self.stage.others(self.leader);
-        let follower = followers[self.stage.random.random_range(0..followers.len())];
+        let followers = self.testbed.others(self.leader);
+        let follower = followers[self.testbed.random.random_range(0..followers.len())];
 
         self.proxies[follower as usize - 1].reset();
         self.check("connections to a follower were reset", &[follower])
@@ -160,13 +160,13 @@ impl Run {
         let all: Vec<u64> = node_ids().collect();
         self.check("all peer connections were reset", &all).await;
 
-        self.stage.cluster.kill(follower).await;
-        self.stage.cluster.start_node(follower).await;
+        self.testbed.cluster.kill(follower).await;
+        self.testbed.cluster.start_node(follower).await;
         self.check("a follower was restarted", &[follower]).await;
     }
 
     async fn change_addresses(&mut self) {
-        self.proxies = self.scenario.start_proxies(&mut self.stage.random).await;
+        self.proxies = self.scenario.start_proxies(&mut self.testbed.random).await;
         self.restart_all().await;
         self.check("all nodes moved to new addresses", &[]).await;
 
@@ -176,7 +176,7 @@ impl Run {
     }
 
     async fn restart_all(&mut self) {
-        let cluster = &mut self.stage.cluster;
+        let cluster = &mut self.testbed.cluster;
         for node in node_ids() {
             cluster.kill(node).await;
         }
@@ -191,25 +191,25 @@ impl Run {
     }
 
     async fn check(&mut self, fault: &str, reconnecting: &[u64]) {
-        self.stage.did(fault);
+        self.testbed.count_fault(fault);
         self.expect_available(fault, reconnecting).await;
-        self.stage.goes_on().await;
+        self.testbed.wait_for_progress().await;
     }
 
     /// Reads from every node without retries. A read may fail only on a node that lost its
     /// connections, and only if it was sent in the first half of the window.
     async fn expect_available(&self, fault: &str, reconnecting: &[u64]) {
-        let cluster = &self.stage.cluster;
+        let cluster = &self.testbed.cluster;
         let (start, window) = (Instant::now(), self.scenario.window());
         let read_from = async |node| {
             while start.elapsed() < window {
                 let may_fail = reconnecting.contains(&node) && start.elapsed() < window / 2;
-                let reply = cluster.api(node).get(READ_PATH).await;
+                let response = cluster.api(node).get(READ_PATH).await;
                 assert!(
-                    reply.status.is_success() || may_fail,
+                    response.status.is_success() || may_fail,
                     "read failed on node {node}, {:?} after {fault}: {}",
                     start.elapsed(),
-                    reply.json
+                    response.json
                 );
             }
         };

@@ -1,52 +1,50 @@
-//! Wall clocks that step by an hour and by a day.
+//! Wall clocks that step by an hour or a day (S36, F18).
 //!
-//! > S36: a clock that jumps never grants a second quota and never stops the pool.
-//!
-//! So it went elsewhere (F18). One clock of three is no majority: whoever leads, what was stamped stays near the real time.
+//! One wrong clock is a minority, so timestamps must stay close to real time whichever node leads.
 
 use fermata_audit::Begin;
 use rand::seq::IndexedRandom;
 
-use super::processes::hand_over;
-use super::stage::Stage;
+use super::processes::transfer_leadership;
+use super::testbed::Testbed;
 
 const STEPS_S: [i64; 2] = [3_600, 86_400];
-/// How far a committed start may lie from the real begin of its execution: what a busy machine
-/// needs to begin it, and what was lost at half speed while a clock was behind. A step that was
-/// followed is far more.
-const APART_MAX_US: i64 = 120_000_000;
+/// The allowed difference between a start's timestamp and its execution. It covers a busy machine,
+/// and cluster time running at half speed while a clock is behind. Following a step would far
+/// exceed it.
+const SKEW_MAX_US: i64 = 120_000_000;
 
-/// The clock of some node steps forward, and of some node backward.
-pub(super) async fn step(stage: &mut Stage) {
+/// Steps one random node's clock forward, and then one backward.
+pub(super) async fn step(testbed: &mut Testbed) {
     for direction in [1, -1] {
-        let step_s = *STEPS_S.choose(&mut stage.random).expect("there are some");
-        step_once(stage, direction * step_s).await;
+        let step_s = *STEPS_S.choose(&mut testbed.random).expect("a step size");
+        step_once(testbed, direction * step_s).await;
     }
 }
 
-/// The clock of some node steps; then that node leads; then the clock steps back.
-async fn step_once(stage: &mut Stage, step_s: i64) {
-    let node = stage.any_node();
-    let leader = stage.cluster.leader().await;
+/// Steps a random node's clock, makes that node the leader, and restores the clock.
+async fn step_once(testbed: &mut Testbed, step_s: i64) {
+    let node = testbed.any_node();
+    let leader = testbed.cluster.leader().await;
     let clock = usize::try_from(node).expect("a small id") - 1;
-    stage.clocks[clock].set(step_s);
-    let whose = if node == leader { "leader" } else { "follower" };
-    stage.did(&format!("the clock of a {whose} stepped by {step_s:+} s"));
-    stage.goes_on().await;
-    hand_over(stage, node).await;
-    stage.did("a node with a wrong clock became leader");
-    stage.goes_on().await;
-    stage.clocks[clock].set(0);
-    stage.did("the clock was restored");
-    stage.goes_on().await;
+    testbed.clocks[clock].set(step_s);
+    let role = if node == leader { "leader" } else { "follower" };
+    testbed.count_fault(&format!("the clock of a {role} stepped by {step_s:+} s"));
+    testbed.wait_for_progress().await;
+    transfer_leadership(testbed, node).await;
+    testbed.count_fault("a node with a wrong clock became leader");
+    testbed.wait_for_progress().await;
+    testbed.clocks[clock].set(0);
+    testbed.count_fault("the clock was restored");
+    testbed.wait_for_progress().await;
 }
 
-/// What was stamped is near the real time.
+/// Checks that timestamps are close to real time.
 pub(super) fn check(begins: &[Begin]) -> Vec<String> {
-    let apart = begins
+    let skewed = begins
         .iter()
-        .filter(|begin| begin.start_us.abs_diff(begin.at_us) > APART_MAX_US.unsigned_abs());
-    let told = apart.map(|begin| {
+        .filter(|begin| begin.start_us.abs_diff(begin.at_us) > SKEW_MAX_US.unsigned_abs());
+    let failures = skewed.map(|begin| {
         format!(
             "{} attempt {} has a timestamp {} s before its real start",
             begin.job,
@@ -54,5 +52,5 @@ pub(super) fn check(begins: &[Begin]) -> Vec<String> {
             (begin.at_us - begin.start_us) / 1_000_000
         )
     });
-    told.take(10).collect()
+    failures.take(10).collect()
 }

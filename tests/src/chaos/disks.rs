@@ -1,52 +1,52 @@
-//! Disks that are slow, and such that are full.
+//! Slow and full disks.
 
 use std::time::Duration;
 
 use rand::RngExt;
 
-use super::stage::Stage;
+use super::testbed::Testbed;
 use crate::disk::{DiskFault, FaultyDisk};
 
-/// How much longer a sync takes: less than an election's timeout, so that the leader may stay.
+/// Less than the election timeout, so that the leader can keep its term.
 const DELAY: Duration = Duration::from_millis(150);
 
-pub(super) async fn slow(stage: &mut Stage) {
-    let leader = stage.cluster.leader().await;
-    let is_leader: bool = stage.random.random();
+pub(super) async fn slow(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    let is_leader: bool = testbed.random.random();
     let node = if is_leader {
         leader
     } else {
-        stage.cluster.follower().await
+        testbed.cluster.follower().await
     };
-    let process = stage.cluster.node(node).process().id();
-    let disk = FaultyDisk::under(process, DiskFault::Slow(DELAY)).await;
-    stage.did(if is_leader {
+    let process = testbed.cluster.node(node).process().id();
+    let disk = FaultyDisk::attach(process, DiskFault::Slow(DELAY)).await;
+    testbed.count_fault(if is_leader {
         "the leader's disk was slow"
     } else {
         "a follower's disk was slow"
     });
-    stage.goes_on().await;
-    disk.mend().await;
+    testbed.wait_for_progress().await;
+    disk.detach().await;
 }
 
-pub(super) async fn full(stage: &mut Stage) {
-    let node = stage.any_node();
-    let leader = stage.cluster.leader().await;
+pub(super) async fn full(testbed: &mut Testbed) {
+    let node = testbed.any_node();
+    let leader = testbed.cluster.leader().await;
     let disk = usize::try_from(node).expect("a small id") - 1;
-    stage.disks[disk].fill();
-    stage.did(if node == leader {
+    testbed.disks[disk].fill();
+    testbed.count_fault(if node == leader {
         "the leader's disk was full"
     } else {
         "a follower's disk was full"
     });
-    let exit = stage.cluster.ended(node).await;
+    let exit = testbed.cluster.wait_for_exit(node).await;
     assert!(
         !exit.status.success() && exit.output.contains("No space left on device"),
         "{}: {}",
         exit.status,
         exit.output
     );
-    stage.goes_on().await;
-    stage.disks[disk].widen();
-    stage.cluster.start_node(node).await;
+    testbed.wait_for_progress().await;
+    testbed.disks[disk].restore_size();
+    testbed.cluster.start_node(node).await;
 }

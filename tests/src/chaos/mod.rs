@@ -1,28 +1,22 @@
-//! A real cluster under load while one kind of thing goes wrong, again and again; then an audit.
+//! Injects one kind of fault into a real cluster under load, and checks the recorded history.
 //!
-//! A [`Story`] is one kind of fault. A round of it waits until the load goes on, brings the fault in,
-//! waits until the load goes on in spite of it (where a majority is left), and takes it out again.
-//! When the time is over the load ends, every job that was accepted must come to its end, and the
-//! one checker is given what clients and workers recorded ([`fermata_audit`]). Some of the clients
-//! only launch, cancel, reset and count on one pool: an order of all their answers must be found.
+//! Each round of a [`FaultScenario`] injects the fault, waits for progress if a quorum remains, and
+//! removes the fault. At the end every accepted job must finish, and [`fermata_audit`] checks the
+//! records of clients and workers. One pool is also checked for linearizability.
 //!
-//! The tests run one round of each; `scripts/chaos` runs them for longer.
-//!
-//! # Caveats
-//!
-//! - The same seed makes the same choices, not the same timing.
-//! - Network, clocks, disks and traced processes need what [`Story::needs`] says.
+//! The tests run one round of each scenario, and `scripts/chaos` runs them for longer. A seed
+//! repeats the random choices but not the timing.
 
 mod availability;
 mod clocks;
 mod disks;
+mod linearizability;
 mod load;
 mod network;
 mod processes;
 mod proxy;
-mod ration;
 mod resets;
-mod stage;
+mod testbed;
 mod workers;
 
 use std::collections::BTreeMap;
@@ -33,11 +27,11 @@ use std::time::{Duration, Instant};
 use fermata_audit::Report;
 
 pub use availability::NetworkScenario;
-use stage::Stage;
+use testbed::Testbed;
 
 /// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Story {
+pub enum FaultScenario {
     /// Kill the leader (SIGKILL) and restart it.
     KillLeader,
     /// Kill a follower (SIGKILL) and restart it.
@@ -68,8 +62,8 @@ pub enum Story {
     PauseWorker,
 }
 
-impl Story {
-    /// All of them, in the order in which they are run.
+impl FaultScenario {
+    /// Every scenario, in run order.
     pub const ALL: [Self; 14] = [
         Self::KillLeader,
         Self::KillFollower,
@@ -87,7 +81,7 @@ impl Story {
         Self::PauseWorker,
     ];
 
-    /// Its name: that of its script in `scripts/chaos`.
+    /// The name of its script in `scripts/chaos`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -108,13 +102,15 @@ impl Story {
         }
     }
 
-    /// The story of that name.
+    /// Looks a scenario up by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|story| story.name() == name)
+        Self::ALL
+            .into_iter()
+            .find(|scenario| scenario.name() == name)
     }
 
-    /// What goes wrong in it.
+    /// A one-line description of the fault.
     #[must_use]
     pub const fn injects(self) -> &'static str {
         match self {
@@ -135,7 +131,7 @@ impl Story {
         }
     }
 
-    /// What it needs of the machine, beside Linux; nothing: a user's processes are enough.
+    /// The privileges and tools that it needs, or an empty string.
     #[must_use]
     pub const fn needs(self) -> &'static str {
         match self {
@@ -155,27 +151,27 @@ impl Story {
         }
     }
 
-    async fn round(self, stage: &mut Stage) {
+    async fn round(self, testbed: &mut Testbed) {
         match self {
-            Self::KillLeader => processes::kill_leader(stage).await,
-            Self::KillFollower => processes::kill_follower(stage).await,
-            Self::KillAll => processes::kill_all(stage).await,
-            Self::PauseLeader => processes::pause_leader(stage).await,
-            Self::RollingRestart => processes::rolling_restart(stage).await,
-            Self::MoveLeadership => processes::move_leadership(stage).await,
-            Self::CutLeader => network::cut_leader(stage).await,
-            Self::CutFollower => network::cut_follower(stage).await,
-            Self::CutOneWay => network::cut_one_way(stage).await,
-            Self::ClockSteps => clocks::step(stage).await,
-            Self::SlowDisk => disks::slow(stage).await,
-            Self::FullDisk => disks::full(stage).await,
-            Self::CutWorker => workers::cut(stage).await,
-            Self::PauseWorker => workers::pause(stage).await,
+            Self::KillLeader => processes::kill_leader(testbed).await,
+            Self::KillFollower => processes::kill_follower(testbed).await,
+            Self::KillAll => processes::kill_all(testbed).await,
+            Self::PauseLeader => processes::pause_leader(testbed).await,
+            Self::RollingRestart => processes::rolling_restart(testbed).await,
+            Self::MoveLeadership => processes::move_leadership(testbed).await,
+            Self::CutLeader => network::cut_leader(testbed).await,
+            Self::CutFollower => network::cut_follower(testbed).await,
+            Self::CutOneWay => network::cut_one_way(testbed).await,
+            Self::ClockSteps => clocks::step(testbed).await,
+            Self::SlowDisk => disks::slow(testbed).await,
+            Self::FullDisk => disks::full(testbed).await,
+            Self::CutWorker => workers::cut(testbed).await,
+            Self::PauseWorker => workers::pause(testbed).await,
         }
     }
 }
 
-impl fmt::Display for Story {
+impl fmt::Display for FaultScenario {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.name())
     }
@@ -184,38 +180,38 @@ impl fmt::Display for Story {
 /// The length and seed of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct ChaosOptions {
-    /// Rounds at least.
+    /// The minimum number of rounds.
     pub rounds_min: u32,
-    /// No round is begun after so long.
+    /// No further round starts after this time.
     pub duration: Duration,
-    /// What the random choices come from.
+    /// The seed of the random choices.
     pub seed: u64,
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug)]
-pub struct ChaosReport<S = Story> {
-    /// Which story.
-    pub story: S,
-    /// The audit.
+pub struct ChaosReport<S = FaultScenario> {
+    /// The scenario.
+    pub scenario: S,
+    /// The result of the history check.
     pub audit: Report,
     /// What was injected, and how often.
     pub injected: BTreeMap<String, u64>,
-    /// Jobs that were told to be cancelled.
+    /// Cancellations sent.
     pub cancels: u64,
     /// Windows that were reset.
     pub resets: u64,
-    /// What is wrong beside the audit, each in a sentence.
-    pub faults: Vec<String>,
-    /// Where logs, journals and the nodes' state are; absent where all is well.
+    /// Failures found by checks other than the audit.
+    pub failures: Vec<String>,
+    /// The directory with logs, journals and node data. It is kept only after a failure.
     pub kept: Option<PathBuf>,
 }
 
 impl<S> ChaosReport<S> {
-    /// Whether nothing is wrong.
+    /// Whether every check passed.
     #[must_use]
     pub fn holds(&self) -> bool {
-        self.audit.holds() && self.faults.is_empty()
+        self.audit.holds() && self.failures.is_empty()
     }
 }
 
@@ -230,49 +226,55 @@ impl<S: fmt::Display> fmt::Display for ChaosReport<S> {
             self.audit.counts.launches, self.cancels, self.resets
         )?;
         writeln!(formatter, "{}", self.audit)?;
-        for fault in &self.faults {
+        for fault in &self.failures {
             writeln!(formatter, "FAILED  {fault}")?;
         }
         match &self.kept {
-            None => write!(formatter, "result  {} passed", self.story),
-            Some(folder) => write!(
+            None => write!(formatter, "result  {} passed", self.scenario),
+            Some(directory) => write!(
                 formatter,
                 "result  {} FAILED\nlogs, history and node data are in {}",
-                self.story,
-                folder.display()
+                self.scenario,
+                directory.display()
             ),
         }
     }
 }
 
-/// Runs a story whole.
-///
-/// # Panics
-/// Something does not come to pass in time.
-pub async fn chaos(story: Story, options: ChaosOptions) -> ChaosReport {
-    let begun = Instant::now();
-    let stage = Stage::set(story, options.seed).await;
-    Box::pin(run(story, stage, options, begun)).await
+/// Runs a scenario. Panics if a wait times out.
+pub async fn chaos(scenario: FaultScenario, options: ChaosOptions) -> ChaosReport {
+    let started_at = Instant::now();
+    let testbed = Testbed::for_scenario(scenario, options.seed).await;
+    Box::pin(run(scenario, testbed, options, started_at)).await
 }
 
 /// Like [`chaos`], with API keys and TLS.
 ///
 /// # Panics
-/// A wait times out, or the scenario has requirements ([`Story::needs`]).
-pub async fn secure_chaos(story: Story, options: ChaosOptions) -> ChaosReport {
-    assert_eq!(story.needs(), "", "{story} needs its own cluster layout");
-    let begun = Instant::now();
-    let stage = Stage::secured(options.seed).await;
-    Box::pin(run(story, stage, options, begun)).await
+/// A wait times out, or the scenario has requirements ([`FaultScenario::needs`]).
+pub async fn secure_chaos(scenario: FaultScenario, options: ChaosOptions) -> ChaosReport {
+    assert_eq!(
+        scenario.needs(),
+        "",
+        "{scenario} needs its own cluster layout"
+    );
+    let started_at = Instant::now();
+    let testbed = Testbed::secured(options.seed).await;
+    Box::pin(run(scenario, testbed, options, started_at)).await
 }
 
-async fn run(story: Story, mut stage: Stage, options: ChaosOptions, begun: Instant) -> ChaosReport {
+async fn run(
+    scenario: FaultScenario,
+    mut testbed: Testbed,
+    options: ChaosOptions,
+    started_at: Instant,
+) -> ChaosReport {
     let mut rounds = 0;
-    while rounds < options.rounds_min || begun.elapsed() < options.duration {
-        stage.calm().await;
-        story.round(&mut stage).await;
+    while rounds < options.rounds_min || started_at.elapsed() < options.duration {
+        testbed.wait_for_recovery().await;
+        scenario.round(&mut testbed).await;
         rounds += 1;
     }
-    stage.calm().await;
-    stage.clear(story).await
+    testbed.wait_for_recovery().await;
+    testbed.finish(scenario).await
 }

@@ -1,54 +1,54 @@
-//! Cables that are pulled, and such of which one wire is broken.
+//! Full and one-way network partitions.
 
 use rand::RngExt;
 
-use super::stage::Stage;
+use super::testbed::Testbed;
 
-pub(super) async fn cut_leader(stage: &mut Stage) {
-    let leader = stage.cluster.leader().await;
-    cut(stage, leader, "the leader was partitioned").await;
+pub(super) async fn cut_leader(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    cut(testbed, leader, "the leader was partitioned").await;
 }
 
-pub(super) async fn cut_follower(stage: &mut Stage) {
-    let follower = stage.cluster.follower().await;
-    cut(stage, follower, "a follower was partitioned").await;
+pub(super) async fn cut_follower(testbed: &mut Testbed) {
+    let follower = testbed.cluster.follower().await;
+    cut(testbed, follower, "a follower was partitioned").await;
 }
 
-async fn cut(stage: &mut Stage, node: u64, what: &str) {
-    stage.network().cut(place(node));
-    stage.did(what);
-    stage.goes_on().await;
-    stage.network().mend(place(node));
+async fn cut(testbed: &mut Testbed, node: u64, what: &str) {
+    testbed.network().cut(host_number(node));
+    testbed.count_fault(what);
+    testbed.wait_for_progress().await;
+    testbed.network().heal(host_number(node));
 }
 
-/// The leader is not heard by the others, or does not hear them; clients reach all of them.
-pub(super) async fn cut_one_way(stage: &mut Stage) {
-    let leader = stage.cluster.leader().await;
-    let is_unheard = stage.random.random();
-    let others = stage.others(leader);
-    let ways = others.iter().map(|&other| {
-        let (leader, other) = (place(leader), place(other));
-        if is_unheard {
+/// Drops peer traffic from or to the leader. Clients still reach every node.
+pub(super) async fn cut_one_way(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    let is_outgoing = testbed.random.random();
+    let others = testbed.others(leader);
+    let links = others.iter().map(|&other| {
+        let (leader, other) = (host_number(leader), host_number(other));
+        if is_outgoing {
             (leader, other)
         } else {
             (other, leader)
         }
     });
-    let ways: Vec<(u8, u8)> = ways.collect();
-    for (from, to) in &ways {
-        stage.network().cut_one_way(*from, *to);
+    let links: Vec<(u8, u8)> = links.collect();
+    for (from, to) in &links {
+        testbed.network().cut_one_way(*from, *to);
     }
-    stage.did(if is_unheard {
+    testbed.count_fault(if is_outgoing {
         "traffic from the leader was dropped"
     } else {
         "traffic to the leader was dropped"
     });
-    stage.goes_on().await;
-    for (from, to) in &ways {
-        stage.network().mend_one_way(*from, *to);
+    testbed.wait_for_progress().await;
+    for (from, to) in &links {
+        testbed.network().heal_one_way(*from, *to);
     }
 }
 
-pub(super) fn place(node: u64) -> u8 {
+pub(super) fn host_number(node: u64) -> u8 {
     u8::try_from(node).expect("a small id")
 }

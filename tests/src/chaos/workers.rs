@@ -1,40 +1,48 @@
-//! Workers that are cut off, and such that stand still.
+//! Partitioned and paused workers.
 
 use fermata_api::jobs::AbortReason;
 use rand::seq::IteratorRandom;
 
-use super::network::place;
-use super::stage::Stage;
-use crate::fleet::{missed, online};
+use super::network::host_number;
+use super::testbed::Testbed;
+use crate::fleet::{wait_until_offline, wait_until_online};
 
-/// The worker is not told of as disturbed: awake as it is, it has stopped before its slots are in
-/// other hands (S41).
-pub(super) async fn cut(stage: &mut Stage) {
-    let leader = stage.cluster.leader().await;
-    let worker = stage.worker_beside(leader);
-    let held = stage.load.hold(&stage.client, &worker).await;
-    stage.network().cut(place(leader));
-    stage.did("the leader was partitioned with a worker");
-    missed(&stage.client, &worker, true).await;
-    must_be_lost(stage, &held).await;
-    stage.goes_on().await;
-    stage.network().mend(place(leader));
-    online(&stage.client, &worker).await;
+/// The audit allows no overlap here: a running worker must stop its job before the slot is
+/// reassigned (S41).
+pub(super) async fn cut(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    let worker = testbed.worker_on_host(leader);
+    let held = testbed
+        .load
+        .launch_endless_job(&testbed.client, &worker)
+        .await;
+    testbed.network().cut(host_number(leader));
+    testbed.count_fault("the leader was partitioned with a worker");
+    wait_until_offline(&testbed.client, &worker, true).await;
+    assert_lost(testbed, &held).await;
+    testbed.wait_for_progress().await;
+    testbed.network().heal(host_number(leader));
+    wait_until_online(&testbed.client, &worker).await;
 }
 
-pub(super) async fn pause(stage: &mut Stage) {
-    let worker = stage.fleet.servers().choose(&mut stage.random);
+pub(super) async fn pause(testbed: &mut Testbed) {
+    let worker = testbed.fleet.servers().choose(&mut testbed.random);
     let worker = worker.expect("a worker").to_owned();
-    let held = stage.load.hold(&stage.client, &worker).await;
-    let paused = stage.fleet.pause_until_missed(&stage.client, &worker, true);
+    let held = testbed
+        .load
+        .launch_endless_job(&testbed.client, &worker)
+        .await;
+    let paused = testbed
+        .fleet
+        .pause_until_offline(&testbed.client, &worker, true);
     paused.await;
-    stage.did("a worker was paused past its lease");
-    must_be_lost(stage, &held).await;
-    stage.goes_on().await;
+    testbed.count_fault("a worker was paused past its lease");
+    assert_lost(testbed, &held).await;
+    testbed.wait_for_progress().await;
 }
 
-/// What the worker ran has ended without it.
-async fn must_be_lost(stage: &Stage, held: &str) {
-    let job = stage.client.job(held).await.expect("it was launched");
+/// Asserts that the job was aborted because its server was lost.
+async fn assert_lost(testbed: &Testbed, held: &str) {
+    let job = testbed.client.get_job(held).await.expect("the job");
     assert_eq!(job.reason, Some(AbortReason::ServerLost), "{job:?}");
 }

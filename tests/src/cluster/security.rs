@@ -11,7 +11,7 @@ use fermata_tls::{Authority, Trust};
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::{Cluster, ClusterOptions, Place};
+use super::{Cluster, ClusterOptions, Host};
 use crate::http::Http;
 use crate::wait::{DEADLINE, wait_for};
 
@@ -109,7 +109,7 @@ impl Cluster {
 
     /// Gives new clients the key and CA now, and each node its security flags at its next start.
     pub fn enable_security(&mut self) {
-        let security = Security::create(self.folder());
+        let security = Security::create(self.directory());
         self.http = Http::new(&security.trust(), Some(BOOTSTRAP_KEY));
         self.security = Some(Box::new(security));
     }
@@ -163,15 +163,15 @@ impl Cluster {
 
     /// An environment with the URLs and, if the cluster is secured, the CA and this key.
     #[must_use]
-    pub fn client_place(&self, key: &str) -> Place {
+    pub fn client_host(&self, key: &str) -> Host {
         let mut environment = vec![("FERMATA_URL".to_owned(), self.urls().join(","))];
         if let Some(security) = &self.security {
             let ca = security.ca_file().display().to_string();
             environment.push(("FERMATA_CA_CERT".to_owned(), ca));
             environment.push(("FERMATA_API_KEY".to_owned(), key.to_owned()));
         }
-        Place {
-            address: self.nodes[0].place.address,
+        Host {
+            address: self.nodes[0].host.address,
             namespace: None,
             environment,
         }
@@ -180,6 +180,6 @@ impl Cluster {
     /// The binary as an administrator's client.
     #[must_use]
     pub fn cli(&self) -> Command {
-        self.client_place(BOOTSTRAP_KEY).command()
+        self.client_host(BOOTSTRAP_KEY).command()
     }
 }

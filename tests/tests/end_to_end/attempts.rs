@@ -1,30 +1,30 @@
-//! Attempts whose worker slept, died or came back as another: each slot and start is counted once.
+//! Slots and quota are counted once when workers pause, die or restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use fermata_api::servers::{AttemptRef, PollRequest};
+use fermata_api::servers::{AttemptRef, WorkerPoll};
 use fermata_api::settings::Settings;
 use fermata_client::Client;
-use fermata_e2e::{Api, Cluster, DEADLINE, far_window_s, now_us, wait_for};
+use fermata_e2e::{Api, Cluster, DEADLINE, long_window_s, now_us, wait_for};
 use serde_json::{Value, json};
 
-/// A worker of which the test says every word, under its first incarnation.
-async fn poll(api: &Api, server: &str, mut said: Value) -> Value {
-    let object = said.as_object_mut().expect("a poll of a test");
+/// Polls as a worker. By default it is incarnation 1 and does not wait.
+async fn poll(api: &Api, server: &str, mut body: Value) -> Value {
+    let object = body.as_object_mut().expect("a JSON object");
     object.entry("incarnation").or_insert(json!(1));
     object.entry("wait_ms").or_insert(json!(0));
-    let reply = api.poll(server, &said).await;
-    assert_eq!(reply.status, 200, "{server}: {}", reply.json);
-    reply.json
+    let response = api.poll(server, &body).await;
+    assert_eq!(response.status, 200, "{server}: {}", response.json);
+    response.json
 }
 
 fn attempt(job: &str, number: u32) -> Value {
     json!({"job": job, "attempt": number})
 }
 
-/// The server is there, and its worker has polled.
+/// Defines a server and brings it online.
 async fn register(api: &Api, server: &str, groups: &[&str]) {
     let path = format!("/v1/servers/{server}");
     api.must_put(&path, &json!({"groups": groups, "max_jobs": 100}))
@@ -32,31 +32,30 @@ async fn register(api: &Api, server: &str, groups: &[&str]) {
     poll(api, server, json!({})).await;
 }
 
-/// Launches a job for the servers.
+/// Launches a job for the workers, and returns its status.
 async fn launch(api: &Api, id: &str, event: &str) -> String {
     let body = json!({"id": id, "event": event});
-    let reply = api.post("/v1/jobs", &body).await;
-    assert_eq!(reply.status, 201, "{}", reply.json);
-    fermata_e2e::standing(&reply.json)
+    let response = api.post("/v1/jobs", &body).await;
+    assert_eq!(response.status, 201, "{}", response.json);
+    fermata_e2e::job_status(&response.json)
 }
 
-/// Waits until a job stands so, while another worker goes on polling.
-async fn becomes(api: &Api, job: &str, wanted: &str, alive: &str, holds: &[Value]) {
-    wait_for(&format!("{job} is {wanted}"), DEADLINE, async || {
+/// Waits for a job status while the worker `alive` keeps polling.
+async fn wait_for_status(api: &Api, job: &str, expected: &str, alive: &str, holds: &[Value]) {
+    wait_for(&format!("{job} is {expected}"), DEADLINE, async || {
         poll(api, alive, json!({"holds": holds})).await;
-        (api.standing(job).await == wanted).then_some(())
+        (api.job_status(job).await == expected).then_some(())
     })
     .await;
 }
 
-/// F01: a paused worker was written off and its slot reused; when it woke it reported, and the slot
-/// was freed again.
+/// F01: a paused worker's slot was reused, and its late report freed the slot again.
 ///
-/// Here it slept over an attempt that it ran, and over one that it had not confirmed. Its late words
-/// are `stale_attempt` however often they come, it is told to stop, and one job runs where one may.
+/// The worker sleeps through an active attempt and then an unconfirmed one. Every late report gets
+/// `stale_attempt`, the worker is told to stop, and the limit holds.
 #[tokio::test]
-async fn f01_a_late_report_frees_no_slot() {
-    let cluster = Cluster::of(1).await;
+async fn f01_late_report_frees_no_slot() {
+    let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
     let settings = json!({"server_timeout_s": 1, "job_timeout_s": 1});
     api.must_put("/v1/settings", &settings).await;
@@ -71,60 +70,59 @@ async fn f01_a_late_report_frees_no_slot() {
     register(&api, "a-sleeper", &[]).await;
     register(&api, "b-awake", &[]).await;
 
-    // Asleep over an attempt that runs.
+    // The worker sleeps through an active attempt.
     assert_eq!(launch(&api, "ran", "one").await, "starting#1");
     let ran = attempt("ran", 1);
     poll(&api, "a-sleeper", json!({"holds": [ran], "started": [ran]})).await;
     assert_eq!(launch(&api, "next", "one").await, "queued");
     assert_eq!(launch(&api, "last", "one").await, "queued");
-    becomes(&api, "next", "starting#1", "b-awake", &[]).await;
+    wait_for_status(&api, "next", "starting#1", "b-awake", &[]).await;
     let next = attempt("next", 1);
-    let said = json!({"holds": [next], "started": [next]});
-    let answer = poll(&api, "b-awake", said).await;
-    assert_eq!(answer["started"][0]["state"], "active", "{answer}");
+    let body = json!({"holds": [next], "started": [next]});
+    let result = poll(&api, "b-awake", body).await;
+    assert_eq!(result["started"][0]["state"], "active", "{result}");
 
     let end = json!({"job": "ran", "attempt": 1, "code": 0});
-    // While it is delayed, and when it waits for its next attempt.
-    for stands in ["delayed", "queued"] {
-        becomes(&api, "ran", stands, "b-awake", std::slice::from_ref(&next)).await;
+    // Report late both during the retry delay and while the job is queued.
+    for status in ["delayed", "queued"] {
+        wait_for_status(&api, "ran", status, "b-awake", std::slice::from_ref(&next)).await;
         for _ in 0..3 {
-            let said = json!({"holds": [ran], "completed": [end], "started": [ran]});
-            let answer = poll(&api, "a-sleeper", said).await;
+            let body = json!({"holds": [ran], "completed": [end], "started": [ran]});
+            let result = poll(&api, "a-sleeper", body).await;
             for list in ["started", "completed"] {
-                let result = &answer[list][0];
-                assert_eq!(result["error"], "stale_attempt", "{stands}: {answer}");
+                let result = &result[list][0];
+                assert_eq!(result["error"], "stale_attempt", "{status}: {result}");
             }
-            let answer = poll(&api, "a-sleeper", json!({"holds": [ran]})).await;
+            let result = poll(&api, "a-sleeper", json!({"holds": [ran]})).await;
             let stop = json!([{"job": "ran", "attempt": 1, "reason": "stale"}]);
-            assert_eq!(answer["stop"], stop, "it is told to stop");
+            assert_eq!(result["stop"], stop, "the worker must be told to stop");
         }
-        assert_eq!(api.running_and_waiting(pool).await.0, 1, "{stands}");
-        assert_eq!(api.standing("last").await, "queued");
+        assert_eq!(api.running_and_waiting(pool).await.0, 1, "{status}");
+        assert_eq!(api.job_status("last").await, "queued");
     }
     let end = json!({"job": "next", "attempt": 1, "code": 0});
     poll(&api, "b-awake", json!({"completed": [end]})).await;
-    // Asleep over an attempt that it was given, and has not confirmed.
-    assert_eq!(api.standing("ran").await, "starting#2");
-    becomes(&api, "ran", "starting#3", "b-awake", &[]).await;
+    // The worker sleeps through an unconfirmed attempt.
+    assert_eq!(api.job_status("ran").await, "starting#2");
+    wait_for_status(&api, "ran", "starting#3", "b-awake", &[]).await;
     let late = attempt("ran", 2);
-    let answer = poll(
+    let result = poll(
         &api,
         "a-sleeper",
         json!({"holds": [late], "started": [late]}),
     )
     .await;
-    assert_eq!(answer["started"][0]["error"], "stale_attempt", "{answer}");
+    assert_eq!(result["started"][0]["error"], "stale_attempt", "{result}");
     assert_eq!(api.running_and_waiting(pool).await, (1, 1));
-    assert_eq!(api.standing("ran").await, "starting#3");
+    assert_eq!(api.job_status("ran").await, "starting#3");
 }
 
-/// F10: a worker died between grant and start; slot and quota stayed taken until a restart.
+/// F10: a worker died before confirming a start, and its slot and quota stayed taken.
 ///
-/// Here both are back when the attempt's time is up, once: whether the worker goes on polling, is
-/// silent, or uses up all attempts.
+/// Both are refunded once, whether the worker keeps polling, goes silent, or uses up all attempts.
 #[tokio::test]
-async fn f10_what_is_not_confirmed_is_given_back_once() {
-    let cluster = Cluster::of(1).await;
+async fn f10_unconfirmed_start_is_refunded_once() {
+    let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
     let settings = |start_s: u64, server_s: u64| {
         json!({"start_timeout_s": start_s, "max_start_attempts": 2,
@@ -132,70 +130,64 @@ async fn f10_what_is_not_confirmed_is_given_back_once() {
     };
     api.must_put("/v1/settings", &settings(1, 30)).await;
     let limits = json!([
-        {"type": "job", "amount": 1, "rate": 5, "window": far_window_s(), "align": "utc"},
+        {"type": "job", "amount": 1, "rate": 5, "window": long_window_s(), "align": "utc"},
         {"type": "queue", "amount": 10},
-        {"type": "rate", "key": "mail", "count": 5, "per_seconds": far_window_s()},
+        {"type": "rate", "key": "mail", "count": 5, "per_seconds": long_window_s()},
     ]);
     cluster
         .define_event("send", json!({"limits": limits}))
         .await;
     let taken = async || {
         let (running, _) = api.running_and_waiting("event:send").await;
-        let window = api.used("event:send").await;
-        (running, window, api.used("rate:mail").await)
+        let window = api.quota_used("event:send").await;
+        (running, window, api.quota_used("rate:mail").await)
     };
     register(&api, "w", &[]).await;
     assert_eq!(launch(&api, "first", "send").await, "starting#1");
     assert_eq!(launch(&api, "second", "send").await, "queued");
     assert_eq!(taken().await, (1, 1, 1));
-    becomes(&api, "first", "starting#2", "w", &[]).await;
+    wait_for_status(&api, "first", "starting#2", "w", &[]).await;
     assert_eq!(taken().await, (1, 1, 1));
-    assert_eq!(api.standing("second").await, "queued");
-    becomes(&api, "first", "aborted:start_timeout", "w", &[]).await;
+    assert_eq!(api.job_status("second").await, "queued");
+    wait_for_status(&api, "first", "aborted:start_timeout", "w", &[]).await;
     // After a missed start, the server gets no job until it polls again (S55).
-    becomes(&api, "second", "starting#1", "w", &[]).await;
+    wait_for_status(&api, "second", "starting#1", "w", &[]).await;
     assert_eq!(taken().await, (1, 1, 1));
 
-    // Now the worker is silent, which is no attempt of the job's.
+    // Going offline does not count against the job's start attempts.
     api.must_put("/v1/settings", &settings(60, 1)).await;
-    becomes(&api, "second", "starting#2", "w", &[]).await;
-    wait_for("it is put back", DEADLINE, async || {
-        (api.standing("second").await == "queued").then_some(())
+    wait_for_status(&api, "second", "starting#2", "w", &[]).await;
+    wait_for("the job is requeued", DEADLINE, async || {
+        (api.job_status("second").await == "queued").then_some(())
     })
     .await;
     assert_eq!(taken().await, (0, 0, 0));
     register(&api, "other", &[]).await;
-    assert_eq!(api.standing("second").await, "starting#3");
+    assert_eq!(api.job_status("second").await, "starting#3");
     let attempt = attempt("second", 3);
-    let said = json!({"holds": [attempt], "started": [attempt]});
-    let answer = poll(&api, "other", said).await;
-    assert_eq!(answer["started"][0]["state"], "active", "{answer}");
+    let body = json!({"holds": [attempt], "started": [attempt]});
+    let result = poll(&api, "other", body).await;
+    assert_eq!(result["started"][0]["state"], "active", "{result}");
     assert_eq!(taken().await, (1, 1, 1));
 }
 
-/// Polls as a worker that runs one job, until it is told to stop.
-async fn live(client: Client, server: &str, held: AttemptRef, is_over: Arc<AtomicBool>) {
-    while !is_over.load(Ordering::Relaxed) {
-        let poll = PollRequest {
-            incarnation: 1,
-            holds: vec![held.clone()],
-            wait_ms: Some(200),
-            ..PollRequest::default()
-        };
-        // While nobody leads there is no answer.
-        let _ = client
-            .poll_once(server, &poll, Duration::from_secs(1))
-            .await;
+/// Polls as a worker that holds one job, until `is_done` is set.
+async fn keep_polling(client: Client, server: &str, held: AttemptRef, is_done: Arc<AtomicBool>) {
+    while !is_done.load(Ordering::Relaxed) {
+        let mut poll = WorkerPoll::new(1);
+        poll.holds = vec![held.clone()];
+        poll.wait_ms = Some(200);
+        // Polls fail while there is no leader.
+        let _ = client.poll(server, &poll, Duration::from_secs(1)).await;
     }
 }
 
-/// F09: after a failover all leases had expired at once, or none ever did.
+/// F09: after a failover, either all leases expired at once or none ever did.
 ///
-/// Here the takeover gives a full lease anew to a worker that has been silent for a while, which is
-/// then found to be dead though leadership goes on moving every second; one that lives keeps its
-/// job through all of it.
+/// A takeover gives a silent worker one full lease. It then expires even though leadership moves
+/// every second, and a live worker keeps its job.
 #[tokio::test(flavor = "multi_thread")]
-async fn f09_moving_leadership_neither_ends_leases_nor_keeps_them() {
+async fn f09_only_dead_workers_lose_leases_across_transfers() {
     const LEASE: Duration = Duration::from_secs(3);
     const MOVES_EVERY: Duration = Duration::from_secs(1);
     let cluster = Cluster::start().await;
@@ -222,15 +214,15 @@ async fn f09_moving_leadership_neither_ends_leases_nor_keeps_them() {
         )
         .await;
     }
-    let is_over = Arc::new(AtomicBool::new(false));
+    let is_done = Arc::new(AtomicBool::new(false));
     let held = AttemptRef {
         job: "alive".to_owned(),
         attempt: 1,
     };
-    let living = live(client.clone(), "alive", held, Arc::clone(&is_over));
-    let living = tokio::spawn(living);
-    // A third of its lease is over.
-    wait_for("the dead one is missed", DEADLINE, async || {
+    let poller = keep_polling(client.clone(), "alive", held, Arc::clone(&is_done));
+    let poller = tokio::spawn(poller);
+    // Going offline takes a third of the lease.
+    wait_for("the dead worker is offline", DEADLINE, async || {
         let server = client.server("dead").await.ok()?;
         (!server.online).then_some(())
     })
@@ -248,35 +240,41 @@ async fn f09_moving_leadership_neither_ends_leases_nor_keeps_them() {
         })
         .await;
         (leader, moves) = (to, moves + 1);
-        let begun = Instant::now();
-        let job = wait_for("it is lost, or a second is over", DEADLINE, async || {
-            let job = client.job("dead").await.ok()?;
-            (job.state.is_final() || begun.elapsed() >= MOVES_EVERY).then_some(job)
-        })
+        let started_at = Instant::now();
+        let job = wait_for(
+            "the job is lost or a second has passed",
+            DEADLINE,
+            async || {
+                let job = client.get_job("dead").await.ok()?;
+                (job.state.is_final() || started_at.elapsed() >= MOVES_EVERY).then_some(job)
+            },
+        )
         .await;
         if job.state.is_final() {
             break job;
         }
         assert!(
             moves < 15,
-            "moving leadership keeps the dead alive: {job:?}"
+            "transfers keep renewing a dead worker's lease: {job:?}"
         );
     };
-    is_over.store(true, Ordering::Relaxed);
-    living.await.expect("a worker that polls");
-    let ended_us = lost.ended_at.expect("it has ended").unix_us();
+    is_done.store(true, Ordering::Relaxed);
+    poller.await.expect("the polling task");
+    let ended_us = lost.ended_at.expect("an end time").unix_us();
     let kept = Duration::from_micros(u64::try_from(ended_us - moved_us).unwrap_or_default());
-    assert!(kept >= LEASE, "no full lease anew: {kept:?}");
-    assert_eq!(api.standing("dead").await, "aborted:server_lost");
-    assert_eq!(api.standing("alive").await, "active#1");
+    assert!(
+        kept >= LEASE,
+        "the takeover did not give a full lease: {kept:?}"
+    );
+    assert_eq!(api.job_status("dead").await, "aborted:server_lost");
+    assert_eq!(api.job_status("alive").await, "active#1");
 }
 
-/// F29: a job that was put back lost its place.
+/// F29: a requeued job lost its position.
 ///
-/// Here it comes before all that were launched after it, in a queue that is full without it, whether
-/// a takeover or a timeout put it back.
+/// It stays ahead of later jobs, even in a full queue, after both a takeover and a start timeout.
 #[tokio::test]
-async fn f29_a_job_that_is_put_back_keeps_its_place() {
+async fn f29_requeued_job_keeps_its_position() {
     const JOBS: [&str; 4] = ["j1", "j2", "j3", "j4"];
     let mut cluster = Cluster::start().await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 3}]);
@@ -294,40 +292,40 @@ async fn f29_a_job_that_is_put_back_keeps_its_place() {
     let follower = cluster.follower().await;
     let api = cluster.api(follower);
     assert_eq!(positions(&api, &JOBS).await, [0, 1, 2, 3]);
-    let started = api.say("j1", "started", &json!({"attempt": 1})).await;
+    let started = api.post_job("j1", "started", &json!({"attempt": 1})).await;
     assert_eq!(started.code(), "stale_attempt");
 
     let timeout = json!({"start_timeout_s": 1, "max_start_attempts": 9});
     api.must_put("/v1/settings", &timeout).await;
     api.must_delete(hold).await;
     assert_eq!(
-        api.standings(&JOBS).await,
+        api.job_statuses(&JOBS).await,
         ["starting#2", "queued", "queued", "queued"]
     );
     api.must_put(hold, &json!({"amount": 0})).await;
-    wait_for("its time is up", DEADLINE, async || {
-        (api.standing("j1").await == "queued").then_some(())
+    wait_for("the start times out", DEADLINE, async || {
+        (api.job_status("j1").await == "queued").then_some(())
     })
     .await;
     assert_eq!(positions(&api, &JOBS).await, [0, 1, 2, 3]);
     api.must_delete(hold).await;
-    assert_eq!(api.standing("j1").await, "starting#3");
+    assert_eq!(api.job_status("j1").await, "starting#3");
 }
 
 async fn positions(api: &Api, jobs: &[&str]) -> Vec<u64> {
     let mut positions = Vec::new();
     for job in jobs {
-        let reply = api.get(&format!("/v1/jobs/{job}")).await;
-        let position = reply.json["position"].as_u64();
-        positions.push(position.unwrap_or_else(|| panic!("{job}: {}", reply.json)));
+        let response = api.get(&format!("/v1/jobs/{job}")).await;
+        let position = response.json["position"].as_u64();
+        positions.push(position.unwrap_or_else(|| panic!("{job}: {}", response.json)));
     }
     positions
 }
 
-/// F35: a restarted worker of the same name was taken for the old one, an empty group stopped
-/// everything, and of three workers that came at once one got all jobs.
+/// F35: a restarted worker was mistaken for the old one, an empty group blocked everything, and one
+/// of three new workers got all the jobs.
 #[tokio::test]
-async fn f35_workers_that_come_at_once_come_back_or_are_missing() {
+async fn f35_dispatch_handles_new_restarted_and_missing_workers() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let api = cluster.api(leader);
@@ -336,7 +334,7 @@ async fn f35_workers_that_come_at_once_come_back_or_are_missing() {
     cluster.define_event("spread", event("all")).await;
     cluster.define_event("nowhere", event("nobody")).await;
 
-    // Nobody is in the group: the job waits, and no other one for it.
+    // A job for an empty group waits without blocking others.
     assert_eq!(launch(&api, "lonely", "nowhere").await, "queued");
 
     let (one, two, three) = (cluster.api(1), cluster.api(2), cluster.api(3));
@@ -351,38 +349,41 @@ async fn f35_workers_that_come_at_once_come_back_or_are_missing() {
     }
     let mut first = Vec::new();
     for server in ["w1", "w2", "w3"] {
-        let answer = poll(&api, server, json!({})).await;
-        let offers = answer["launches"].as_array().expect("offers").clone();
-        assert_eq!(offers.len(), 3, "{server}: {answer}");
+        let result = poll(&api, server, json!({})).await;
+        let offers = result["launches"].as_array().expect("offers").clone();
+        assert_eq!(offers.len(), 3, "{server}: {result}");
         if server == "w1" {
             first = offers;
         }
     }
 
-    // The first one runs one of its three, and is started again under its name.
+    // The first worker confirms one of its three jobs and restarts.
     let of = |offer: &Value| offer["job"].as_str().expect("a job").to_owned();
     let jobs: Vec<String> = first.iter().map(of).collect();
     let runs = attempt(&jobs[0], 1);
-    let said = json!({"holds": [runs], "started": [runs]});
-    let answer = poll(&api, "w1", said.clone()).await;
-    assert_eq!(answer["started"][0]["state"], "active", "{answer}");
-    let answer = poll(&one, "w1", json!({"incarnation": 2})).await;
-    assert_eq!(api.standing(&jobs[0]).await, "aborted:server_lost");
+    let body = json!({"holds": [runs], "started": [runs]});
+    let result = poll(&api, "w1", body.clone()).await;
+    assert_eq!(result["started"][0]["state"], "active", "{result}");
+    let result = poll(&one, "w1", json!({"incarnation": 2})).await;
+    assert_eq!(api.job_status(&jobs[0]).await, "aborted:server_lost");
     for job in &jobs[1..] {
-        assert_eq!(api.standing(job).await, "starting#2", "{answer}");
+        assert_eq!(api.job_status(job).await, "starting#2", "{result}");
     }
-    // The older one is told through any node, and holds nothing.
+    // Every node rejects the old incarnation.
     for api in [&one, &two, &three] {
-        let mut said = said.clone();
-        said["incarnation"] = json!(1);
-        said["wait_ms"] = json!(0);
-        let reply = api.poll("w1", &said).await;
-        assert_eq!((reply.status.as_u16(), reply.code()), (409, "superseded"));
+        let mut body = body.clone();
+        body["incarnation"] = json!(1);
+        body["wait_ms"] = json!(0);
+        let response = api.poll("w1", &body).await;
+        assert_eq!(
+            (response.status.as_u16(), response.code()),
+            (409, "superseded")
+        );
     }
     let poll_again = json!({"incarnation": 2});
     poll(&api, "w1", poll_again).await;
     assert_eq!(api.running_and_waiting("event:spread").await, (8, 0));
 
     register(&two, "w4", &["nobody"]).await;
-    assert_eq!(api.standing("lonely").await, "starting#1");
+    assert_eq!(api.job_status("lonely").await, "starting#1");
 }

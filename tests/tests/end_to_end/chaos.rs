@@ -1,25 +1,22 @@
-//! One round of every story of `scripts/chaos`, each with its load and its audit.
+//! One round of each scenario of `scripts/chaos`, with load and an audit.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use fermata_e2e::{ChaosOptions, ChaosReport, NetworkScenario, Story, chaos, secure_chaos};
+use fermata_e2e::{ChaosOptions, ChaosReport, FaultScenario, NetworkScenario, chaos, secure_chaos};
 
-/// Sets a run's random choices; a failure prints the one that it had.
-const SEED_VARIABLE: &str = "FERMATA_SEED";
-
-async fn holds(story: Story, run: impl AsyncFnOnce(Story, ChaosOptions) -> ChaosReport) {
-    let given = std::env::var(SEED_VARIABLE).ok();
-    let given = given.and_then(|text| text.parse().ok());
-    let seed: u64 = given.unwrap_or_else(rand::random);
-    println!("REPRODUCE WITH: {SEED_VARIABLE}={seed}");
+async fn check(
+    scenario: FaultScenario,
+    run: impl AsyncFnOnce(FaultScenario, ChaosOptions) -> ChaosReport,
+) {
+    let seed = fermata_e2e::seed();
     let options = ChaosOptions {
         rounds_min: 1,
         duration: Duration::ZERO,
         seed,
     };
-    let report = run(story, options).await;
+    let report = run(scenario, options).await;
     println!("{report}");
     assert!(report.holds(), "seed {seed}: {report}");
     assert!(report.audit.counts.ends > 0, "{report}");
@@ -28,51 +25,59 @@ async fn holds(story: Story, run: impl AsyncFnOnce(Story, ChaosOptions) -> Chaos
     assert!(!report.injected.is_empty(), "{report}");
 }
 
-/// A test for each story, so that they run beside each other; together they are all of them.
-macro_rules! stories {
-    ($($test:ident: $story:ident,)*) => {
+/// One test per scenario, so that they run in parallel.
+macro_rules! scenarios {
+    ($($(#[$attribute:meta])* $test:ident: $scenario:ident,)*) => {
         $(#[tokio::test(flavor = "multi_thread")]
+        $(#[$attribute])*
         async fn $test() {
-            holds(Story::$story, chaos).await;
+            check(FaultScenario::$scenario, chaos).await;
         })*
 
         #[test]
-        fn every_story_has_a_test() {
-            assert_eq!(Story::ALL, [$(Story::$story),*]);
+        fn every_scenario_has_a_test() {
+            assert_eq!(FaultScenario::ALL, [$(FaultScenario::$scenario),*]);
         }
     };
 }
 
-stories! {
-    a_killed_leader: KillLeader,
-    a_killed_follower: KillFollower,
-    all_killed: KillAll,
-    a_paused_leader: PauseLeader,
-    a_leader_that_is_cut_off: CutLeader,
-    a_follower_that_is_cut_off: CutFollower,
-    a_cut_in_one_direction: CutOneWay,
-    clocks_that_step: ClockSteps,
-    a_slow_disk: SlowDisk,
-    a_full_disk: FullDisk,
-    a_rolling_restart: RollingRestart,
-    leadership_that_moves: MoveLeadership,
-    a_worker_cut_off_with_the_leader: CutWorker,
-    a_worker_paused_past_its_lease: PauseWorker,
+scenarios! {
+    kill_leader: KillLeader,
+    kill_follower: KillFollower,
+    kill_all: KillAll,
+    pause_leader: PauseLeader,
+    #[ignore = "needs root and ip"]
+    cut_leader: CutLeader,
+    #[ignore = "needs root and ip"]
+    cut_follower: CutFollower,
+    #[ignore = "needs root and ip"]
+    cut_one_way: CutOneWay,
+    #[ignore = "needs faketime"]
+    clock_steps: ClockSteps,
+    #[ignore = "needs root and strace"]
+    slow_disk: SlowDisk,
+    #[ignore = "needs root and mount"]
+    full_disk: FullDisk,
+    rolling_restart: RollingRestart,
+    move_leadership: MoveLeadership,
+    #[ignore = "needs root and ip"]
+    cut_worker: CutWorker,
+    pause_worker: PauseWorker,
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_with_keys_and_tls() {
-    holds(Story::KillLeader, secure_chaos).await;
+async fn kill_leader_with_keys_and_tls() {
+    check(FaultScenario::KillLeader, secure_chaos).await;
 }
 
 #[test]
-fn every_story_has_a_script() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/chaos");
-    let files = std::fs::read_dir(folder).expect("the folder of the scripts");
-    let files = files.map(|file| file.expect("listed").file_name().into_string());
+fn every_scenario_has_a_script() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/chaos");
+    let files = std::fs::read_dir(directory).expect("the scripts directory");
+    let files = files.map(|file| file.expect("a directory entry").file_name().into_string());
     let files: BTreeSet<String> = files.map(|name| name.expect("UTF-8")).collect();
-    let mut stories = Story::ALL.map(Story::name).to_vec();
-    stories.extend(NetworkScenario::ALL.iter().map(|it| it.name()));
-    let wanted = stories.iter().chain(&["all", "run", "README.md"]);
-    assert_eq!(files, wanted.map(|name| (*name).to_owned()).collect());
+    let mut scenarios = FaultScenario::ALL.map(FaultScenario::name).to_vec();
+    scenarios.extend(NetworkScenario::ALL.iter().map(|it| it.name()));
+    let expected = scenarios.iter().chain(&["all", "run", "README.md"]);
+    assert_eq!(files, expected.map(|name| (*name).to_owned()).collect());
 }

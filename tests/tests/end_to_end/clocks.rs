@@ -1,27 +1,27 @@
-//! Wall clocks that differ, step and stand in other zones: one state, no second quota, no standstill.
+//! Skewed clocks, clock steps and time zones.
 
 use fermata_api::cluster::WarningCode;
 use fermata_api::time::Timestamp;
 use fermata_e2e::clock::WallClock;
-use fermata_e2e::{Api, Cluster, ClusterOptions, DEADLINE, Place, far_window_s, now_us, wait_for};
+use fermata_e2e::{Api, Cluster, ClusterOptions, DEADLINE, Host, long_window_s, now_us, wait_for};
 use serde_json::{Value, json};
 
 const DAY_S: i64 = 86_400;
 const HOUR_S: i64 = 3_600;
 
-/// Nodes of these zones, each with a clock of its own.
-async fn of_zones(zones: &[&str], ahead_s: &[i64]) -> (Cluster, Vec<WallClock>) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let address = Place::own().address;
+/// Starts one node per zone, each with its own clock offset.
+async fn start_in_zones(zones: &[&str], ahead_s: &[i64]) -> (Cluster, Vec<WallClock>) {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let address = Host::loopback().address;
     let mut clocks = Vec::new();
-    let places = zones.iter().zip(ahead_s).enumerate();
-    let places = places.map(|(at, (zone, ahead_s))| {
-        let clock = WallClock::new(folder.path(), &format!("node-{}", at + 1));
+    let hosts = zones.iter().zip(ahead_s).enumerate();
+    let hosts = hosts.map(|(at, (zone, ahead_s))| {
+        let clock = WallClock::new(directory.path(), &format!("node-{}", at + 1));
         clock.set(*ahead_s);
         let mut environment = clock.environment();
         environment.push(("FERMATA_TIME_ZONE".to_owned(), (*zone).to_owned()));
         clocks.push(clock);
-        Place {
+        Host {
             address,
             namespace: None,
             environment,
@@ -29,15 +29,15 @@ async fn of_zones(zones: &[&str], ahead_s: &[i64]) -> (Cluster, Vec<WallClock>) 
     });
     let options = ClusterOptions {
         nodes: zones.len() as u64,
-        places: places.collect(),
+        hosts: hosts.collect(),
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start_in(folder, options).await;
+    let cluster = Cluster::start_in(directory, options).await;
     (cluster, clocks)
 }
 
-/// Has that node lead.
-async fn lead(cluster: &Cluster, node: u64) {
+/// Makes a node the leader.
+async fn make_leader(cluster: &Cluster, node: u64) {
     wait_for(&format!("node {node} leads"), DEADLINE, async || {
         let _ = cluster.client().transfer(Some(node)).await;
         let view = cluster.view(node).await?;
@@ -49,12 +49,13 @@ async fn lead(cluster: &Cluster, node: u64) {
 
 /// F17: replicas read their own clocks while applying.
 ///
-/// Three zones, clocks that are 5 s apart, each node leads for a while and opens windows of every
-/// kind: all have the same state, digest for digest.
+/// The nodes are in three zones, with clocks up to 5 s apart. Each leads in turn and opens every
+/// kind of window, and all end with the same digest.
 #[tokio::test(flavor = "multi_thread")]
-async fn f17_clocks_and_zones_apart_give_one_state() {
+#[ignore = "needs faketime"]
+async fn f17_skewed_clocks_and_zones_give_the_same_state() {
     let zones = ["Australia/Lord_Howe", "Asia/Kathmandu", "America/St_Johns"];
-    let (mut cluster, _clocks) = of_zones(&zones, &[-2, 0, 3]).await;
+    let (mut cluster, _clocks) = start_in_zones(&zones, &[-2, 0, 3]).await;
     let kinds = [
         json!({"type": "job", "amount": 3, "rate": 2, "window": 1}),
         json!({"type": "job", "rate": 20, "window": 60}),
@@ -70,7 +71,7 @@ async fn f17_clocks_and_zones_apart_give_one_state() {
             .await;
     }
     for leader in [1, 2, 3] {
-        lead(&cluster, leader).await;
+        make_leader(&cluster, leader).await;
         let api = cluster.api(leader);
         for at in 0..kinds.len() {
             for number in 0..3 {
@@ -87,12 +88,12 @@ async fn f17_clocks_and_zones_apart_give_one_state() {
         let view = cluster.view(node).await?;
         let all = view.nodes.iter().map(|node| node.applied);
         let all: Vec<Option<u64>> = all.collect();
-        let is_one = all.iter().all(|it| it.is_some() && *it == all[0]);
-        is_one.then_some(())
+        let are_equal = all.iter().all(|it| it.is_some() && *it == all[0]);
+        are_equal.then_some(())
     };
-    // Whoever starts attempts again, and whatever was delayed, has come to an end of it. What is
-    // delayed does not wait yet, and its turn is one more entry.
-    wait_for("nothing is left to happen", DEADLINE, async || {
+    // Wait until the log is idle. A delayed job is not yet in a queue, and adds an entry when it is
+    // due.
+    wait_for("the cluster is idle", DEADLINE, async || {
         let delayed = cluster.api(1).get("/v1/jobs?state=delayed").await;
         if delayed.json["items"] != json!([]) {
             return None;
@@ -109,10 +110,10 @@ async fn f17_clocks_and_zones_apart_give_one_state() {
         applied(1).await
     })
     .await;
-    cluster.same_state().await;
+    cluster.assert_same_state().await;
 }
 
-/// Launches a job that is not to wait, and has it run to its end; answers the launch's status.
+/// Launches a job and completes it if it starts. Returns the HTTP status of the launch.
 async fn run(api: &Api, job: &str, event: &str) -> u16 {
     let launched = api.launch_by_caller(job, event).await;
     if launched.status == 201 {
@@ -121,22 +122,24 @@ async fn run(api: &Api, job: &str, event: &str) -> u16 {
     launched.status.as_u16()
 }
 
-/// Has a job that is starting run to its end.
+/// Confirms and completes a starting job.
 async fn end(api: &Api, job: &str) {
-    api.must_say(job, "started", &json!({"attempt": 1})).await;
+    api.must_post_job(job, "started", &json!({"attempt": 1}))
+        .await;
     let end = json!({"attempt": 1, "code": 0});
-    api.must_say(job, "completed", &end).await;
+    api.must_post_job(job, "completed", &end).await;
 }
 
-/// F18: the clock stepped; limits froze or doubled.
+/// F18: a clock step froze or doubled limits.
 ///
-/// An hour back, a day ahead and back, then a new leader 90 s behind. The quota of the hour is used
-/// up and stays so; windows of a second go on turning over, as the other clocks are right. Then all clocks go a day ahead, which is
-/// a new day, and back: that is shown as clock skew with the remedy, which is a reset.
+/// The leader's clock steps back an hour, ahead a day and back, and then a node that is 90 s behind
+/// takes over. The long window stays exhausted, and one-second windows keep expiring. When all
+/// clocks step ahead a day and back, the cluster warns of the skew and suggests a reset.
 #[tokio::test(flavor = "multi_thread")]
-async fn f18_clocks_that_step_neither_double_nor_freeze_limits() {
-    let (cluster, clocks) = of_zones(&["UTC"; 3], &[0; 3]).await;
-    let quota = json!([{"type": "job", "rate": 3, "window": far_window_s(), "align": "utc"}]);
+#[ignore = "needs faketime"]
+async fn f18_clock_steps_neither_double_nor_freeze_limits() {
+    let (cluster, clocks) = start_in_zones(&["UTC"; 3], &[0; 3]).await;
+    let quota = json!([{"type": "job", "rate": 3, "window": long_window_s(), "align": "utc"}]);
     let event = |limits: Value| json!({"limits": limits});
     cluster.define_event("quota", event(quota)).await;
     let ticking = json!([
@@ -155,33 +158,33 @@ async fn f18_clocks_that_step_neither_double_nor_freeze_limits() {
         assert_eq!(run(&api, &job, "quota").await, 201);
     }
     let mut round = 0;
-    let mut still_holds = async |api: &Api, what: &str| {
+    let mut assert_limits_hold = async |api: &Api, what: &str| {
         round += 1;
-        // Two jobs, one a second: the second one needs that a window turns over.
+        // The rate is one per second, so the second job needs a new window.
         for half in ["a", "b"] {
             let job = format!("tick-{round}-{half}");
             let launched = api.launch_by_caller(&job, "ticking").await;
             assert_eq!(launched.status, 201, "{what}: {}", launched.json);
             wait_for(&format!("{what}: {job} starts"), DEADLINE, async || {
-                (api.standing(&job).await == "starting#1").then_some(())
+                (api.job_status(&job).await == "starting#1").then_some(())
             })
             .await;
             end(api, &job).await;
         }
         let job = format!("quota-again-{round}");
         assert_eq!(run(api, &job, "quota").await, 429, "{what}");
-        assert_eq!(api.used("event:quota").await, 3, "{what}");
+        assert_eq!(api.quota_used("event:quota").await, 3, "{what}");
     };
     for ahead_s in [-HOUR_S, 0, DAY_S, 0] {
         set(leader, ahead_s);
-        still_holds(&api, &format!("the leader's clock is {ahead_s} s ahead")).await;
+        assert_limits_hold(&api, &format!("the leader's clock is {ahead_s} s ahead")).await;
     }
     let next = 1 + leader % 3;
     set(next, -90);
-    lead(&cluster, next).await;
+    make_leader(&cluster, next).await;
     let api = cluster.api(next);
-    still_holds(&api, "the new leader's clock is 90 s behind").await;
-    // What the others warn of, or itself, where the cluster's time waits for a clock.
+    assert_limits_hold(&api, "the new leader's clock is 90 s behind").await;
+    // The skew warnings about the new leader that a node reports.
     let skews = async |seen_by: u64| {
         wait_for("the skew is shown", DEADLINE, async || {
             let view = cluster.view(seen_by).await?;
@@ -196,9 +199,9 @@ async fn f18_clocks_that_step_neither_double_nor_freeze_limits() {
     assert_eq!(shown.len(), 1, "{shown:?}");
     set(next, 0);
 
-    // A new day for a majority is one for the cluster.
+    // The cluster follows a step that a majority makes.
     (1..=3).for_each(|node| set(node, DAY_S));
-    wait_for("the quota of the next day is there", DEADLINE, async || {
+    wait_for("the next day's quota is available", DEADLINE, async || {
         let id = format!("tomorrow-{}", now_us());
         (run(&api, &id, "quota").await == 201).then_some(())
     })
@@ -208,7 +211,7 @@ async fn f18_clocks_that_step_neither_double_nor_freeze_limits() {
     }
     (1..=3).for_each(|node| set(node, 0));
     let refused = run(&api, "t-4", "quota").await;
-    assert_eq!(refused, 429, "a day back gives no second quota");
+    assert_eq!(refused, 429, "stepping back must not grant a second quota");
     let shown = skews(next).await;
     assert!(
         shown.iter().any(|it| it.contains("can be reset")),
@@ -218,9 +221,9 @@ async fn f18_clocks_that_step_neither_double_nor_freeze_limits() {
     assert_eq!(run(&api, "t-5", "quota").await, 201);
 }
 
-/// An instant, the zone of whoever leads then, the length of a window and when it ends.
+/// The time, the leader's zone, the window length and the expected end.
 const BOUNDARIES: &[(&str, &str, u64, &str)] = &[
-    // Half and three quarters of an hour from others.
+    // Offsets of 30 and 45 minutes.
     (
         "2026-03-02T12:10:00Z",
         "Asia/Kolkata",
@@ -252,7 +255,7 @@ const BOUNDARIES: &[(&str, &str, u64, &str)] = &[
         DAY_S as u64,
         "2026-11-02T05:00:00.000Z",
     ),
-    // The clock is set back by half an hour: an hour of 90 minutes.
+    // A 30-minute daylight saving change makes an hour last 90 minutes.
     (
         "2026-04-04T14:10:00Z",
         "Australia/Lord_Howe",
@@ -261,15 +264,16 @@ const BOUNDARIES: &[(&str, &str, u64, &str)] = &[
     ),
 ];
 
-/// F19: hour and day windows in half-hour zones and on change-over days.
+/// F19: hour and day windows were wrong in half-hour zones and on daylight saving days.
 ///
-/// The binary at such instants; every kind of boundary is in the calendar's own table.
+/// The calendar's own tests cover every kind of boundary.
 #[tokio::test]
+#[ignore = "needs faketime"]
 async fn f19_windows_end_at_local_boundaries() {
     for (at, zone, window_s, ends) in BOUNDARIES {
-        let at: Timestamp = serde_json::from_value(json!(at)).expect("an instant");
+        let at: Timestamp = serde_json::from_value(json!(at)).expect("a timestamp");
         let ahead_s = (at.unix_us() - now_us()) / 1_000_000;
-        let (cluster, _clocks) = of_zones(&[zone], &[ahead_s]).await;
+        let (cluster, _clocks) = start_in_zones(&[zone], &[ahead_s]).await;
         let limits = json!([{"type": "job", "rate": 5, "window": window_s}]);
         cluster
             .define_event("local", json!({"limits": limits}))

@@ -1,14 +1,13 @@
-//! Killed, stopped and restarted nodes: nothing answered is lost, nothing runs twice, no quota is
-//! fresh.
+//! Kills and restarts lose no acknowledged job, repeat no job and grant no fresh quota.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use fermata_api::jobs::LaunchRequest;
-use fermata_api::params::Params;
+use fermata_api::jobs::Launch;
 use fermata_e2e::{
-    Cluster, DEADLINE, Rated, Recorder, Worker, WorkerOptions, far_window_s, wait_for,
+    Cluster, DEADLINE, RatedPool, Recorder, Worker, WorkerOptions, long_window_s, seed, sleep_job,
+    wait_for,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -17,46 +16,31 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const KILLS: usize = 9;
-/// Clients that launch one job after the other, each through its own node first.
+/// Concurrent launch tasks.
 const LAUNCHERS: u64 = 3;
-const SIZES: Rated = Rated {
+const LIMITS: RatedPool = RatedPool {
     amount: 6,
     starts_per_window: 40,
     window_s: 2,
 };
 
-/// Sets a run's random choices; a failure prints the one that it had.
-const SEED_VARIABLE: &str = "FERMATA_SEED";
-
-fn seed() -> u64 {
-    let given = std::env::var(SEED_VARIABLE).ok();
-    let seed = given.map_or_else(rand::random, |text| text.parse().expect("a number"));
-    println!("REPRODUCE WITH: {SEED_VARIABLE}={seed}");
-    seed
-}
-
 /// A job that sleeps for 50 to 300 ms.
-fn short_job(random: &mut StdRng) -> LaunchRequest {
+fn short_job(random: &mut StdRng) -> Launch {
     let ms = random.random_range(50..=300_u32);
-    LaunchRequest {
-        event: Some("sync".to_owned()),
-        params: Some(Params::from_json(&format!("0.{ms:03}")).expect("a number")),
-        ..LaunchRequest::default()
-    }
+    sleep_job("sync", &format!("0.{ms:03}"))
 }
 
-/// Launches one job after the other until it is told to stop; tells of each answer the instant at
-/// which its launch was sent.
-async fn launch_all_the_time(
+/// Launches jobs until `stop` is set, and publishes the send time of the latest successful one.
+async fn launch_continuously(
     recorder: Arc<Recorder>,
     mut random: StdRng,
     stop: Arc<AtomicBool>,
-    answers: watch::Sender<Instant>,
+    last_sent: watch::Sender<Instant>,
 ) {
     while !stop.load(Ordering::Relaxed) {
         let sent = Instant::now();
         if recorder.launch(short_job(&mut random)).await.is_ok() {
-            answers.send_if_modified(|last| {
+            last_sent.send_if_modified(|last| {
                 let is_later = sent > *last;
                 *last = sent.max(*last);
                 is_later
@@ -70,30 +54,32 @@ async fn killed_nodes_lose_nothing_and_repeat_nothing() {
     let seed = seed();
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::start().await;
-    cluster.define_event("sync", SIZES.event(Some("crm"))).await;
+    cluster
+        .define_event("sync", LIMITS.event(Some("crm")))
+        .await;
     let workers = ["east", "west"]
         .map(|server| WorkerOptions::sleeping(server, cluster.urls()))
-        .map(|options| Worker::start(options, cluster.folder()));
+        .map(|options| Worker::start(options, cluster.directory()));
     let recorder = Arc::new(Recorder::new(
         cluster.client(),
-        SIZES.expectation("cap:crm"),
+        LIMITS.expectation("cap:crm"),
     ));
 
     let stop = Arc::new(AtomicBool::new(false));
-    let (answers, mut answered) = watch::channel(Instant::now());
+    let (last_sent, mut progress) = watch::channel(Instant::now());
     let mut launchers = JoinSet::new();
     for launcher in 0..LAUNCHERS {
-        launchers.spawn(launch_all_the_time(
+        launchers.spawn(launch_continuously(
             Arc::clone(&recorder),
             StdRng::seed_from_u64(seed.wrapping_add(launcher)),
             Arc::clone(&stop),
-            answers.clone(),
+            last_sent.clone(),
         ));
     }
 
     let mut gaps = Vec::new();
     for kill in 0..KILLS {
-        // Every second one hits the leader, the others anybody.
+        // Alternate between the leader and a random node.
         let leader = cluster.leader().await;
         let victim = if kill % 2 == 0 {
             leader
@@ -105,19 +91,21 @@ async fn killed_nodes_lose_nothing_and_repeat_nothing() {
             (recorder.accepted() >= load).then_some(())
         })
         .await;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         cluster.kill(victim).await;
-        let goes_on = answered.wait_for(|sent| *sent > begun);
-        let goes_on = tokio::time::timeout(DEADLINE, goes_on).await;
-        goes_on.expect("launches go on").expect("launchers live");
-        gaps.push((begun.elapsed(), victim == leader));
+        let resumed = progress.wait_for(|sent| *sent > started_at);
+        let resumed = tokio::time::timeout(DEADLINE, resumed).await;
+        resumed
+            .expect("launches resume")
+            .expect("the launchers are running");
+        gaps.push((started_at.elapsed(), victim == leader));
         cluster.start_node(victim).await;
     }
     stop.store(true, Ordering::Relaxed);
     launchers.join_all().await;
     print_gaps(&gaps);
 
-    recorder.read_ends(Duration::from_secs(120)).await;
+    recorder.wait_for_jobs(Duration::from_secs(120)).await;
     let journals = workers.each_ref().map(Worker::journal);
     let report = recorder.audit(journals);
     println!("{report}");
@@ -134,8 +122,7 @@ fn print_gaps(gaps: &[(Duration, bool)]) {
         gaps.sort();
         if let (Some(median), Some(worst)) = (gaps.get(gaps.len() / 2), gaps.last()) {
             println!(
-                "{} times a {name} was killed: until the next answered launch, median {} ms, \
-                 worst {} ms",
+                "{} kills of a {name}: time to the next completed launch, median {} ms, worst {} ms",
                 gaps.len(),
                 median.as_millis(),
                 worst.as_millis()
@@ -144,32 +131,39 @@ fn print_gaps(gaps: &[(Duration, bool)]) {
     }
 }
 
-/// A launch that needs no worker: the test executes it. It keeps its lease for an hour.
-fn by_caller(id: &str) -> LaunchRequest {
+/// A job that the test executes itself, with a lease of one hour.
+fn caller_job(id: &str) -> Launch {
     let request = json!({"id": id, "event": "hold", "executor": "caller", "lease_s": 3_600});
     serde_json::from_value(request).expect("a launch")
 }
 
-/// S38, S39, S43, F04: everything is as it was; what was `starting` is started as the next attempt.
+/// S38, S39, S43, F04: the state survives, and a `starting` job gets a new attempt.
 #[tokio::test]
-async fn a_stopped_cluster_comes_back_as_it_was() {
+async fn full_restart_preserves_state() {
     for is_killed in [false, true] {
         let mut cluster = Cluster::start().await;
         let client = cluster.client();
         let limits = json!([
-            {"type": "job", "amount": 2, "rate": 1_000, "window": far_window_s(), "align": "utc"},
+            {"type": "job", "amount": 2, "rate": 1_000, "window": long_window_s(), "align": "utc"},
             {"type": "queue", "amount": 10},
         ]);
         cluster
             .define_event("hold", json!({"limits": limits, "title": "Kept"}))
             .await;
         for id in ["active", "starting", "third", "fourth", "fifth"] {
-            client.launch(by_caller(id)).await.expect("a launch");
+            client
+                .submit_launch(caller_job(id))
+                .send()
+                .await
+                .expect("a launch");
         }
-        client.started("active", 1).await.expect("a confirmation");
+        client
+            .confirm_job("active", 1)
+            .await
+            .expect("a confirmation");
         let before = rows(&cluster).await;
         let window_before = window(&cluster).await;
-        let event_before = client.event("hold").await.expect("the event");
+        let event_before = client.get_event("hold").await.expect("the event");
 
         for node in 1..=3 {
             if is_killed {
@@ -184,7 +178,7 @@ async fn a_stopped_cluster_comes_back_as_it_was() {
         }
         cluster.leader().await;
 
-        // Only the attempt that was `starting` is another one; each takeover makes one.
+        // Only the unconfirmed attempt changes. Each takeover increments it.
         let mut after = wait_for(
             "the unconfirmed attempt was repeated",
             DEADLINE,
@@ -199,19 +193,22 @@ async fn a_stopped_cluster_comes_back_as_it_was() {
         after[1][2] = json!(1);
         assert_eq!(after, before);
         assert_eq!(window(&cluster).await, window_before);
-        assert_eq!(client.event("hold").await.expect("the event"), event_before);
+        assert_eq!(
+            client.get_event("hold").await.expect("the event"),
+            event_before
+        );
 
         let stale = client
-            .started("starting", 1)
+            .confirm_job("starting", 1)
             .await
-            .expect_err("it was put back");
+            .expect_err("the attempt was requeued");
         assert_eq!(
             stale.code().map(|code| code.as_str()),
             Some("stale_attempt")
         );
         let attempt = u32::try_from(attempt).expect("a small number");
         client
-            .started("starting", attempt)
+            .confirm_job("starting", attempt)
             .await
             .expect("a confirmation");
     }
@@ -221,45 +218,45 @@ async fn a_stopped_cluster_comes_back_as_it_was() {
 async fn rows(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
     for id in ["active", "starting", "third", "fourth", "fifth"] {
-        let job = cluster.client().job(id).await.expect("the job is there");
+        let job = cluster.client().get_job(id).await.expect("the job");
         rows.push(json!([job.id, job.state, job.attempt, job.position]));
     }
     rows
 }
 
-/// Count, most and end of the only open window.
+/// The id, count, maximum and end of the only open window.
 async fn window(cluster: &Cluster) -> Value {
     let page = cluster
         .client()
-        .windows(&fermata_api::query::PageQuery::default())
+        .list_windows(&fermata_api::query::PageQuery::default())
         .await;
     let windows = page.expect("the windows").items;
     let [window] = windows.as_slice() else {
-        panic!("one window is open: {windows:?}");
+        panic!("expected one open window: {windows:?}");
     };
     json!([window.id, window.count, window.max, window.expires_at])
 }
 
-/// F05: a failover gave a fresh quota. And a reset is not undone by one.
+/// F05: a failover granted a fresh quota, or undid a reset.
 #[tokio::test]
-async fn a_restart_of_every_node_gives_no_fresh_quota() {
+async fn rolling_restart_preserves_used_quota() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client();
     let limits = json!([
-        {"type": "job", "rate": 10, "window": far_window_s(), "align": "utc"},
+        {"type": "job", "rate": 10, "window": long_window_s(), "align": "utc"},
     ]);
     cluster
         .define_event("hold", json!({"limits": limits}))
         .await;
     let run = async |id: &str| {
-        let job = client.launch(by_caller(id)).await?;
-        client.started(id, job.attempt).await?;
-        let end = json!({"attempt": job.attempt, "code": 0});
-        let end = serde_json::from_value(end).expect("an end");
-        client.completed(id, &end).await
+        let job = client.submit_launch(caller_job(id)).send().await?;
+        client.confirm_job(id, job.attempt).await?;
+        client.complete_job(id, job.attempt, 0).send().await
     };
     for number in 1..=4 {
-        run(&format!("before-{number}")).await.expect("one of ten");
+        run(&format!("before-{number}"))
+            .await
+            .expect("within the rate");
     }
     for node in 1..=3 {
         let exit = cluster.stop(node).await;
@@ -268,9 +265,11 @@ async fn a_restart_of_every_node_gives_no_fresh_quota() {
         cluster.leader().await;
     }
     for number in 5..=10 {
-        run(&format!("after-{number}")).await.expect("one of ten");
+        run(&format!("after-{number}"))
+            .await
+            .expect("within the rate");
     }
-    let refused = run("eleventh").await.expect_err("ten are used");
+    let refused = run("eleventh").await.expect_err("the rate is exhausted");
     assert_eq!(
         refused.code().map(|code| code.as_str()),
         Some("rate_limited")
@@ -280,9 +279,11 @@ async fn a_restart_of_every_node_gives_no_fresh_quota() {
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
     for number in 1..=10 {
-        run(&format!("reset-{number}")).await.expect("one of ten");
+        run(&format!("reset-{number}"))
+            .await
+            .expect("within the rate");
     }
-    let refused = run("reset-11").await.expect_err("ten are used");
+    let refused = run("reset-11").await.expect_err("the rate is exhausted");
     assert_eq!(
         refused.code().map(|code| code.as_str()),
         Some("rate_limited")

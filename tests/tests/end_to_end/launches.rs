@@ -1,21 +1,21 @@
-//! Launches through any node: alike, counted once, answered in time.
+//! Launches through any node behave alike, count once and get a timely response.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fermata_api::headers;
-use fermata_e2e::http::Reply;
-use fermata_e2e::{Cluster, DEADLINE, Worker, WorkerOptions, wait_for};
+use fermata_e2e::http::Response;
+use fermata_e2e::{Cluster, DEADLINE, Slot, Worker, WorkerOptions, wait_for};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-/// A launch that needs no worker: whoever launched it executes it.
-fn by_caller(id: &str, event: &str) -> Value {
+/// A job that the caller executes.
+fn caller_job(id: &str, event: &str) -> Value {
     json!({"id": id, "event": event, "executor": "caller"})
 }
 
-/// What two launches of the same kind have in common.
+/// Removes the fields that differ between otherwise equal jobs.
 fn without_identity(job: &Value) -> Value {
     let mut job = job.clone();
     job["meta"][0]["at"] = Value::Null;
@@ -33,7 +33,7 @@ fn without_identity(job: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_launch_through_a_follower_is_one_through_the_leader() {
+async fn forwarded_launch_matches_direct_launch() {
     let cluster = Cluster::start().await;
     cluster.define_event("mail", json!({"title": "Mail"})).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
@@ -41,7 +41,7 @@ async fn a_launch_through_a_follower_is_one_through_the_leader() {
 
     let through = async |node, id| {
         let url = cluster.url(node, "/v1/jobs");
-        http.post(&url, &by_caller(id, "mail")).await
+        http.post(&url, &caller_job(id, "mail")).await
     };
     let at_leader = through(leader, "first").await;
     let at_follower = through(follower, "second").await;
@@ -72,9 +72,9 @@ async fn a_launch_through_a_follower_is_one_through_the_leader() {
     );
 }
 
-/// F02: ten triggers in one instant all passed "max 1".
+/// F02: ten simultaneous launches all passed a limit of one.
 #[tokio::test]
-async fn of_fifty_launches_at_once_one_starts_and_three_wait() {
+async fn concurrent_launches_respect_the_limits() {
     let cluster = Cluster::start().await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 3}]);
     cluster
@@ -85,64 +85,71 @@ async fn of_fifty_launches_at_once_one_starts_and_three_wait() {
     for number in 0..50_u64 {
         let http = cluster.http().clone();
         let url = cluster.url(1 + number % 3, "/v1/jobs");
-        let body = by_caller(&format!("job-{number}"), "rebuild");
+        let body = caller_job(&format!("job-{number}"), "rebuild");
         launches.spawn(async move { http.post(&url, &body).await });
     }
-    let mut became: BTreeMap<String, usize> = BTreeMap::new();
-    for reply in launches.join_all().await {
-        let state = match reply.json["state"].as_str() {
+    let mut outcomes: BTreeMap<String, usize> = BTreeMap::new();
+    for response in launches.join_all().await {
+        let state = match response.json["state"].as_str() {
             Some(state) => state.to_owned(),
-            None => format!("{} {}", reply.status.as_u16(), reply.code()),
+            None => format!("{} {}", response.status.as_u16(), response.code()),
         };
-        *became.entry(state).or_default() += 1;
+        *outcomes.entry(state).or_default() += 1;
     }
     let expected = [("429 queue_full", 46), ("queued", 3), ("starting", 1)];
     assert_eq!(
-        became,
+        outcomes,
         expected.map(|(state, n)| (state.to_owned(), n)).into()
     );
 
     let pool = cluster
         .client()
-        .pool("event:rebuild")
+        .get_pool("event:rebuild")
         .await
         .expect("the pool");
     assert_eq!((pool.running, pool.waiting), (1, 3));
 }
 
-/// F07: one token sent to two nodes within a millisecond made two jobs.
+/// F07: one idempotency key sent to two nodes at once made two jobs.
 #[tokio::test]
-async fn one_id_at_two_nodes_at_once_is_one_job() {
+async fn same_id_on_two_nodes_makes_one_job() {
     let cluster = Cluster::start().await;
     cluster.define_event("pay", json!({})).await;
     let http = cluster.http();
     let urls = [1, 2].map(|node| cluster.url(node, "/v1/jobs"));
 
     for round in 0..10 {
-        let by_id = by_caller(&format!("pay-{round}"), "pay");
+        let by_id = caller_job(&format!("pay-{round}"), "pay");
         let (one, other) = tokio::join!(http.post(&urls[0], &by_id), http.post(&urls[1], &by_id));
         assert_same_job(&one, &other);
 
         let by_key = json!({"event": "pay", "executor": "caller"});
         let key = format!("order {round}, again");
         let keyed = |url: &str| {
-            let asking = http.ask(Method::POST, url).json(&by_key);
-            asking.header(headers::IDEMPOTENCY_KEY, &key).send()
+            let request = http.request(Method::POST, url).json(&by_key);
+            request.header(headers::IDEMPOTENCY_KEY, &key).send()
         };
         let (one, other) = tokio::join!(keyed(&urls[0]), keyed(&urls[1]));
         assert_same_job(&one, &other);
     }
-    let pool = cluster.client().pool("event:pay").await.expect("the pool");
+    let pool = cluster
+        .client()
+        .get_pool("event:pay")
+        .await
+        .expect("the pool");
     assert_eq!(pool.running, 20);
 
     let other_content = json!({"id": "pay-0", "event": "pay", "executor": "caller", "priority": 7});
     for url in &urls {
-        let reply = http.post(url, &other_content).await;
-        assert_eq!((reply.status.as_u16(), reply.code()), (409, "id_conflict"));
+        let response = http.post(url, &other_content).await;
+        assert_eq!(
+            (response.status.as_u16(), response.code()),
+            (409, "id_conflict")
+        );
     }
 }
 
-fn assert_same_job(one: &Reply, other: &Reply) {
+fn assert_same_job(one: &Response, other: &Response) {
     assert_eq!(one.status, 201, "{}", one.json);
     assert_eq!(other.status, 201, "{}", other.json);
     for field in ["id", "launched_at", "launch_number", "attempt"] {
@@ -150,9 +157,9 @@ fn assert_same_job(one: &Reply, other: &Reply) {
     }
 }
 
-/// F25: without quorum, calls hung for ever.
+/// F25: without a quorum, requests hung forever.
 #[tokio::test]
-async fn without_a_majority_a_launch_is_refused_in_time() {
+async fn launch_fails_in_time_without_a_quorum() {
     let mut cluster = Cluster::start().await;
     cluster.define_event("mail", json!({})).await;
     for (round, survivor) in [cluster.leader().await, cluster.follower().await]
@@ -165,31 +172,31 @@ async fn without_a_majority_a_launch_is_refused_in_time() {
         }
         let time = Duration::from_millis(1_500);
         let id = format!("lonely-{round}");
-        let begun = Instant::now();
-        let reply = cluster
+        let started_at = Instant::now();
+        let response = cluster
             .http()
-            .ask(Method::POST, &cluster.url(survivor, "/v1/jobs"))
-            .json(&by_caller(&id, "mail"))
-            .within(time)
+            .request(Method::POST, &cluster.url(survivor, "/v1/jobs"))
+            .json(&caller_job(&id, "mail"))
+            .timeout(time)
             .send()
             .await;
-        assert!(begun.elapsed() < time + Duration::from_millis(500));
-        assert_eq!(reply.status, 503, "{}", reply.json);
-        let is_honest = ["no_leader", "not_leader", "unknown_outcome"].contains(&reply.code());
-        assert!(is_honest, "{}", reply.json);
-        assert_ne!(reply.header(headers::RETRY_AFTER), "");
+        assert!(started_at.elapsed() < time + Duration::from_millis(500));
+        assert_eq!(response.status, 503, "{}", response.json);
+        let is_expected = ["no_leader", "not_leader", "unknown_outcome"].contains(&response.code());
+        assert!(is_expected, "{}", response.json);
+        assert_ne!(response.header(headers::RETRY_AFTER), "");
 
         for node in lost {
             cluster.start_node(node).await;
         }
-        // The same id: if the first one came through after all, this is the same job.
+        // Reuse the id, in case the first request was committed after all.
         let url = cluster.url(survivor, "/v1/jobs");
         let again = wait_for(
             "a launch after the majority is back",
             DEADLINE,
             async || {
-                let reply = cluster.http().post(&url, &by_caller(&id, "mail")).await;
-                (reply.status == 201).then_some(reply)
+                let response = cluster.http().post(&url, &caller_job(&id, "mail")).await;
+                (response.status == 201).then_some(response)
             },
         )
         .await;
@@ -199,12 +206,12 @@ async fn without_a_majority_a_launch_is_refused_in_time() {
 }
 
 #[tokio::test]
-async fn an_idle_cluster_writes_nothing() {
+async fn idle_cluster_writes_nothing() {
     let cluster = Cluster::start().await;
     let client = cluster.client();
     cluster.define_event("mail", json!({})).await;
     let worker = WorkerOptions::sleeping("idler", cluster.urls());
-    let _worker = Worker::start(worker, cluster.folder());
+    let _worker = Worker::start(worker, cluster.directory());
     wait_for("the worker is online", DEADLINE, async || {
         let server = client.server("idler").await.ok()?;
         server.online.then_some(())
@@ -213,11 +220,11 @@ async fn an_idle_cluster_writes_nothing() {
 
     let leader = cluster.leader().await;
     let last_index = async || {
-        let view = cluster.view(leader).await.expect("the leader answers");
+        let view = cluster.view(leader).await.expect("the leader responds");
         let node = view.nodes.into_iter().find(|node| node.id == leader);
         (
             view.term,
-            node.and_then(|node| node.last_index).expect("its index"),
+            node.and_then(|node| node.last_index).expect("a last index"),
         )
     };
     let quiet = Duration::from_secs(3);
@@ -234,53 +241,53 @@ async fn an_idle_cluster_writes_nothing() {
         },
     )
     .await;
-    // Who hears that nothing happens has all there is.
+    // Heartbeats keep a copy fresh even without writes.
     for node in [leader, cluster.follower().await] {
         let url = cluster.url(node, "/v1/servers?consistency=stale");
-        wait_for("the copy is young", DEADLINE, async || {
-            let reply = cluster.http().get(&url).await;
-            let age_ms: u128 = reply.header(headers::AGE_MS).parse().expect("an age");
+        wait_for("the copy is fresh", DEADLINE, async || {
+            let response = cluster.http().get(&url).await;
+            let age_ms: u128 = response.header(headers::AGE_MS).parse().expect("an age");
             (age_ms < quiet.as_millis()).then_some(())
         })
         .await;
     }
 }
 
-/// Jobs that wait in one pool.
-const CROWD: usize = 20_000;
+/// Queued jobs in one pool.
+const BACKLOG: usize = 20_000;
 /// Jobs in one request.
 const BATCH: usize = 1_000;
 
-/// F36: 200,000 waiting jobs made every launch slow; snapshots caused elections.
+/// F36: 200,000 queued jobs slowed every launch, and snapshots caused elections.
 ///
-/// A crowd waits: a launch among it is answered as one before it, no leader is elected anew, and when
-/// all are gone and another crowd has come the leader has not grown by as much again. What a launch
-/// costs beside 1,000,000 waiting jobs is counted step by step where the rules are tested.
+/// Launch time stays flat as the backlog grows, the term does not change, and a second backlog
+/// reuses the memory of the first. The pool's tests count the steps with 1,000,000 queued jobs.
 #[tokio::test(flavor = "multi_thread")]
-async fn f36_a_crowd_that_waits_slows_nobody_and_moves_no_leader() {
+async fn f36_large_backlog_causes_no_slowdown_or_election() {
+    let _slot = Slot::exclusive().await;
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let api = cluster.api(leader);
-    let term = cluster.view(leader).await.expect("it answers").term;
+    let term = cluster.view(leader).await.expect("the node responds").term;
     let settings = json!({"finished_max": 1});
     api.must_put("/v1/settings", &settings).await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 1_000_000}]);
     let event = json!({"limits": limits});
-    let launch = json!({"event": "crowd", "executor": "caller", "lease_s": 3_600});
+    let launch = json!({"event": "backlog", "executor": "caller", "lease_s": 3_600});
     let batch = json!({"jobs": vec![launch; BATCH]});
     let process = cluster.node(leader).process().id();
     let mut resident = Vec::new();
     for _ in 0..2 {
-        api.must_put("/v1/events/crowd", &event).await;
+        api.must_put("/v1/events/backlog", &event).await;
         let mut took = Vec::new();
-        for _ in 0..CROWD / BATCH {
-            let begun = Instant::now();
-            let reply = api.post("/v1/jobs", &batch).await;
-            assert_eq!(reply.status, 200, "{}", reply.json);
-            took.push(begun.elapsed());
+        for _ in 0..BACKLOG / BATCH {
+            let started_at = Instant::now();
+            let response = api.post("/v1/jobs", &batch).await;
+            assert_eq!(response.status, 200, "{}", response.json);
+            took.push(started_at.elapsed());
         }
-        let waiting = api.running_and_waiting("event:crowd").await.1;
-        assert_eq!(waiting, CROWD as u64 - 1);
+        let waiting = api.running_and_waiting("event:backlog").await.1;
+        assert_eq!(waiting, BACKLOG as u64 - 1);
         let median = |times: &[Duration]| {
             let mut times = times.to_vec();
             times.sort();
@@ -288,36 +295,35 @@ async fn f36_a_crowd_that_waits_slows_nobody_and_moves_no_leader() {
         };
         let (first, last) = took.split_at(took.len() / 2);
         let (first, last) = (median(first), median(last));
-        // Flat, and not a matter of what else the machine does: who walked through what waits would
-        // need three times as long for the second half as for the first.
+        // A scan of the backlog would make the second half three times as slow as the first.
         assert!(last < 2 * first, "{first:?}, then {last:?}");
         resident.push(resident_bytes(process));
-        api.must_delete("/v1/events/crowd").await;
-        api.must_put("/v1/overrides/event:crowd", &json!({"amount": 2}))
+        api.must_delete("/v1/events/backlog").await;
+        api.must_put("/v1/overrides/event:backlog", &json!({"amount": 2}))
             .await;
-        wait_for("the crowd is gone", 2 * DEADLINE, async || {
-            let pools = api.get("/v1/pools/event:crowd").await;
+        wait_for("the backlog is empty", 2 * DEADLINE, async || {
+            let pools = api.get("/v1/pools/event:backlog").await;
             let waiting = pools.json["waiting"].as_u64().unwrap_or(0);
             (waiting == 0).then_some(())
         })
         .await;
-        api.must_delete("/v1/overrides/event:crowd").await;
-        let jobs = api.get("/v1/jobs?pool=event:crowd").await;
+        api.must_delete("/v1/overrides/event:backlog").await;
+        let jobs = api.get("/v1/jobs?pool=event:backlog").await;
         let left = jobs.json["items"].as_array().expect("a list").clone();
         for job in left {
             let id = job["id"].as_str().expect("an id");
-            api.say(id, "cancel", &json!({})).await;
+            api.post_job(id, "cancel", &json!({})).await;
         }
     }
     assert!(resident[1] < resident[0] * 5 / 4, "{resident:?}");
-    let view = cluster.view(leader).await.expect("it answers");
+    let view = cluster.view(leader).await.expect("the node responds");
     assert_eq!((view.leader, view.term), (Some(leader), term));
 }
 
-/// What a process has in memory.
+/// The resident set size of a process.
 fn resident_bytes(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/statm"));
-    let status = status.expect("Linux has it");
+    let status = status.expect("a readable /proc");
     let pages = status.split_whitespace().nth(1);
     let pages: u64 = pages.and_then(|it| it.parse().ok()).expect("a number");
     pages * 4_096

@@ -1,27 +1,27 @@
-//! The binary as it is run: clusters of processes, killed, cut off and filled up, and audited.
+//! End-to-end tests: clusters of real processes under kills, partitions and disk faults.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on says where")]
+#![expect(clippy::expect_used, reason = "tests fail by panicking")]
 
 mod attempts;
 mod chaos;
 mod clocks;
 mod crashes;
-mod cut_off;
 mod demo;
 mod exec;
-mod input;
 mod inspect;
+mod invalid_input;
 mod launches;
 mod logs;
-mod members;
-mod partition;
+mod membership;
+mod paused_nodes;
+mod peer_partitions;
 mod quotas;
 mod secrets;
 mod secure_clients;
 mod secure_start_actions;
 mod security_rollout;
 mod snapshots;
-mod standstill;
+mod soak;
 mod startup;
 mod store;
-mod workers;
+mod worker_partition;

@@ -1,40 +1,38 @@
-//! Quotas, from outside: taken whole or not at all, given back once, released when a window turns
-//! over, and changed while jobs wait.
+//! Quotas through the HTTP API: atomic charges, refunds, window expiry and live changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fermata_e2e::{
-    Api, Cluster, DEADLINE, Rated, Worker, WorkerOptions, far_window_s, standing, wait_for,
+    Api, Cluster, DEADLINE, RatedPool, Worker, WorkerOptions, job_status, long_window_s, wait_for,
 };
 use serde_json::{Value, json};
 
-/// F12: the window rolled over and nobody woke.
+/// F12: a window expired and no queued job woke.
 ///
-/// 2 starts per 3 s, 10 waiting jobs, then silence: nobody asks anything until all have run, and
-/// each window had its 2.
+/// Ten jobs wait for a rate of 2 per 3 s. With no further requests, each window starts exactly two.
 #[tokio::test]
-async fn f12_windows_that_turn_over_wake_who_waits() {
+async fn f12_window_expiry_wakes_queued_jobs() {
     const WINDOW_S: u64 = 3;
     const JOBS: usize = 10;
-    let cluster = Cluster::of(1).await;
+    let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
-    let rated = Rated {
+    let rated = RatedPool {
         amount: 10,
         starts_per_window: 2,
         window_s: 3,
     };
     cluster.define_event("send", rated.event(None)).await;
-    // Everything waits before the first window is opened.
+    // Queue every job before the first window opens.
     let hold = "/v1/overrides/event:send";
     api.must_put(hold, &json!({"count": 0})).await;
     let launches: Vec<Value> = (0..JOBS)
         .map(|number| json!({"id": format!("job-{number}"), "event": "send", "params": 0}))
         .collect();
-    let reply = api.post("/v1/jobs", &json!({"jobs": launches})).await;
-    assert_eq!(reply.status, 200, "{}", reply.json);
+    let response = api.post("/v1/jobs", &json!({"jobs": launches})).await;
+    assert_eq!(response.status, 200, "{}", response.json);
     let options = WorkerOptions::sleeping("w", cluster.urls());
-    let worker = Worker::start(options, cluster.folder());
+    let worker = Worker::start(options, cluster.directory());
     wait_for("the worker is online", DEADLINE, async || {
         let server = api.get("/v1/servers/w").await;
         (server.json["online"] == true).then_some(())
@@ -42,7 +40,7 @@ async fn f12_windows_that_turn_over_wake_who_waits() {
     .await;
     api.must_delete(hold).await;
 
-    let starts_us = wait_for("all have begun", DEADLINE, async || {
+    let starts_us = wait_for("all jobs have started", DEADLINE, async || {
         let journal = std::fs::read_to_string(worker.journal()).unwrap_or_default();
         let records = journal.lines().map(serde_json::from_str::<Value>);
         let starts = records.filter_map(|record| record.ok()?["start_us"].as_u64());
@@ -56,15 +54,15 @@ async fn f12_windows_that_turn_over_wake_who_waits() {
     }
     let first = windows.keys().next().copied().unwrap_or_default();
     let expected = (first..first + 5).map(|window| (window, 2)).collect();
-    assert_eq!(windows, expected, "windows, and how many started in each");
+    assert_eq!(windows, expected, "starts per window");
 }
 
-/// F14: the first of two limits was charged although the second refused.
+/// F14: the first of two limits was charged although the second rejected the job.
 ///
-/// Of three buckets each is shut in turn, in every order, with jobs that are dropped and such that
-/// wait; then a shut slot, and no server. What refused nothing was charged nothing.
+/// Each of three rates is exhausted in turn, in every order and both modes. Then a job lacks a slot
+/// or a server. A blocked job is never charged.
 #[tokio::test]
-async fn f14_all_of_several_limits_are_taken_or_none() {
+async fn f14_multiple_limits_are_charged_atomically() {
     const ORDERS: [[usize; 3]; 6] = [
         [0, 1, 2],
         [0, 2, 1],
@@ -73,20 +71,20 @@ async fn f14_all_of_several_limits_are_taken_or_none() {
         [2, 0, 1],
         [2, 1, 0],
     ];
-    let cluster = Cluster::of(1).await;
+    let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
     for (at, order) in ORDERS.iter().enumerate() {
-        for shut in 0..3 {
+        for exhausted in 0..3 {
             for mode in ["skip", "wait"] {
-                let key = |number: usize| format!("{at}-{shut}-{mode}-{number}");
-                one_is_shut(&api, order.map(key), shut, mode).await;
+                let key = |number: usize| format!("{at}-{exhausted}-{mode}-{number}");
+                check_one_exhausted(&api, order.map(key), exhausted, mode).await;
             }
         }
     }
-    // The gates before the buckets and behind them.
+    // The gates before and after the rates.
     for (name, executor) in [("slot", "caller"), ("server", "server")] {
         let limits = json!([
-            {"type": "job", "cap_key": name, "amount": 1, "rate": 5, "window": far_window_s(),
+            {"type": "job", "cap_key": name, "amount": 1, "rate": 5, "window": long_window_s(),
              "align": "utc"},
             {"type": "queue", "amount": 5},
             bucket(name, 5, "skip"),
@@ -94,66 +92,74 @@ async fn f14_all_of_several_limits_are_taken_or_none() {
         for number in 0..2 {
             let id = format!("{name}-{number}");
             let launch = json!({"id": id, "limits": limits, "executor": executor});
-            let reply = api.post("/v1/jobs", &launch).await;
-            assert_eq!(reply.status, 201, "{}", reply.json);
+            let response = api.post("/v1/jobs", &launch).await;
+            assert_eq!(response.status, 201, "{}", response.json);
         }
         let taken = u64::from(executor == "caller");
         let pool = format!("cap:{name}");
         assert_eq!(api.running_and_waiting(&pool).await, (taken, 2 - taken));
-        assert_eq!(api.used(&pool).await, taken, "{name}");
-        assert_eq!(api.used(&format!("rate:{name}")).await, taken, "{name}");
+        assert_eq!(api.quota_used(&pool).await, taken, "{name}");
+        assert_eq!(
+            api.quota_used(&format!("rate:{name}")).await,
+            taken,
+            "{name}"
+        );
     }
 }
 
 fn bucket(key: &str, count: u64, mode: &str) -> Value {
-    json!({"type": "rate", "key": key, "count": count, "per_seconds": far_window_s(), "mode": mode})
+    json!({"type": "rate", "key": key, "count": count, "per_seconds": long_window_s(), "mode": mode})
 }
 
-/// One of three buckets is used up, and a job asks for all three in this order.
-async fn one_is_shut(api: &Api, keys: [String; 3], shut: usize, mode: &str) {
+/// Exhausts one of three rates, and launches a job that needs all of them in the given order.
+async fn check_one_exhausted(api: &Api, keys: [String; 3], exhausted: usize, mode: &str) {
     let limits =
         |keys: &[String]| -> Vec<Value> { keys.iter().map(|key| bucket(key, 1, mode)).collect() };
-    let first = json!({"executor": "caller", "limits": limits(&keys[shut..=shut])});
-    let reply = api.post("/v1/jobs", &first).await;
-    assert_eq!(reply.status, 201, "{}", reply.json);
-    let id = format!("job-{}", keys[shut]);
+    let first = json!({"executor": "caller", "limits": limits(&keys[exhausted..=exhausted])});
+    let response = api.post("/v1/jobs", &first).await;
+    assert_eq!(response.status, 201, "{}", response.json);
+    let id = format!("job-{}", keys[exhausted]);
     let mut all = limits(&keys);
-    let pool = format!("cap:{}", keys[shut]);
+    let pool = format!("cap:{}", keys[exhausted]);
     all.push(
-        json!({"type": "job", "cap_key": keys[shut], "rate": 1, "window": far_window_s(),
+        json!({"type": "job", "cap_key": keys[exhausted], "rate": 1, "window": long_window_s(),
         "align": "utc"}),
     );
     let launch = json!({"id": id, "executor": "caller", "limits": all});
-    let reply = api.post("/v1/jobs", &launch).await;
+    let response = api.post("/v1/jobs", &launch).await;
     let expected = if mode == "skip" { 429 } else { 201 };
-    assert_eq!(reply.status, expected, "{}", reply.json);
+    assert_eq!(response.status, expected, "{}", response.json);
     let open: Vec<String> = keys.iter().map(|key| format!("rate:{key}")).collect();
     for (at, window) in open.iter().enumerate() {
-        let used = u64::from(at == shut);
-        assert_eq!(api.used(window).await, used, "{mode}: {window} of {keys:?}");
+        let used = u64::from(at == exhausted);
+        assert_eq!(
+            api.quota_used(window).await,
+            used,
+            "{mode}: {window} of {keys:?}"
+        );
     }
-    assert_eq!(api.used(&pool).await, 0, "{mode}: {pool}");
+    assert_eq!(api.quota_used(&pool).await, 0, "{mode}: {pool}");
     if mode == "wait" {
-        api.must_delete(&format!("/v1/windows/{}", open[shut]))
+        api.must_delete(&format!("/v1/windows/{}", open[exhausted]))
             .await;
-        assert_eq!(api.standing(&id).await, "starting#1");
+        assert_eq!(api.job_status(&id).await, "starting#1");
         for window in open.iter().chain([&pool]) {
-            assert_eq!(api.used(window).await, 1, "{window} of {keys:?}");
+            assert_eq!(api.quota_used(window).await, 1, "{window} of {keys:?}");
         }
     }
 }
 
-/// F15: refunds below zero, twice, or of more than was taken.
+/// F15: refunds went below zero, happened twice, or exceeded the charge.
 ///
-/// In every style: an attempt that never was active gives back what it took, once, whether it was
-/// cancelled or put back by a takeover; one that was active gives back nothing; and what was taken
-/// before a reset is not given back after it.
+/// In every window style, an unconfirmed attempt is refunded once, whether it is cancelled or
+/// requeued. An active attempt is not refunded, nor is a charge from before a reset.
 #[tokio::test]
-async fn f15_a_start_is_given_back_at_most_once() {
-    let mut cluster = Cluster::of(1).await;
+async fn f15_start_is_refunded_at_most_once() {
+    let mut cluster = Cluster::with_nodes(1).await;
     let styles = ["fixed", "sliding", "token_bucket"];
     for style in styles {
-        let mut limit = json!({"type": "job", "rate": 3, "window": far_window_s(), "style": style});
+        let mut limit =
+            json!({"type": "job", "rate": 3, "window": long_window_s(), "style": style});
         if style == "fixed" {
             limit["align"] = json!("utc");
         }
@@ -165,7 +171,7 @@ async fn f15_a_start_is_given_back_at_most_once() {
         let window = format!("event:{style}");
         let api = cluster.api(1);
         let used = async |expected: u64, what: &str| {
-            assert_eq!(api.used(&window).await, expected, "{style}: {what}");
+            assert_eq!(api.quota_used(&window).await, expected, "{style}: {what}");
         };
         let id = |name: &str| format!("{style}-{name}");
         let launch = async |name: &str| api.launch_by_caller(&id(name), style).await.status;
@@ -176,26 +182,27 @@ async fn f15_a_start_is_given_back_at_most_once() {
             assert_eq!(launch(name).await, 201);
         }
         used(2, "two have started").await;
-        api.must_say(&id("cancelled"), "cancel", &nothing).await;
+        api.must_post_job(&id("cancelled"), "cancel", &nothing)
+            .await;
         used(1, "one was cancelled before it was confirmed").await;
         for _ in 0..2 {
-            let cancelled = api.say(&id("cancelled"), "cancel", &nothing).await;
+            let cancelled = api.post_job(&id("cancelled"), "cancel", &nothing).await;
             assert_eq!(cancelled.code(), "final");
-            let started = api.say(&id("cancelled"), "started", &attempt).await;
+            let started = api.post_job(&id("cancelled"), "started", &attempt).await;
             assert_eq!(started.code(), "final");
-            api.say(&id("cancelled"), "completed", &end).await;
+            api.post_job(&id("cancelled"), "completed", &end).await;
         }
-        used(1, "it was told again and again").await;
-        api.must_say(&id("ran"), "started", &attempt).await;
-        api.must_say(&id("ran"), "cancel", &nothing).await;
-        api.must_say(&id("ran"), "completed", &end).await;
-        used(1, "what was active stays counted").await;
+        used(1, "repeated reports refund nothing").await;
+        api.must_post_job(&id("ran"), "started", &attempt).await;
+        api.must_post_job(&id("ran"), "cancel", &nothing).await;
+        api.must_post_job(&id("ran"), "completed", &end).await;
+        used(1, "an active attempt stays counted").await;
         for name in ["second", "third"] {
             assert_eq!(launch(name).await, 201);
         }
         assert_eq!(launch("too-many").await, 429);
     }
-    // Each has two that are starting: they are put back, and start again at once.
+    // The takeover requeues and restarts the two starting jobs of each style.
     cluster.kill(1).await;
     cluster.start_node(1).await;
     cluster.leader().await;
@@ -203,26 +210,30 @@ async fn f15_a_start_is_given_back_at_most_once() {
         let window = format!("event:{style}");
         let api = cluster.api(1);
         let id = |name: &str| format!("{style}-{name}");
-        let standings = api.standings(&[&id("second"), &id("third")]).await;
-        assert_eq!(standings, ["starting#2", "starting#2"], "{style}");
-        assert_eq!(api.used(&window).await, 3, "{style}");
+        let job_statuses = api.job_statuses(&[&id("second"), &id("third")]).await;
+        assert_eq!(job_statuses, ["starting#2", "starting#2"], "{style}");
+        assert_eq!(api.quota_used(&window).await, 3, "{style}");
 
         api.must_delete(&format!("/v1/windows/{window}")).await;
         let fourth = api.launch_by_caller(&id("fourth"), style).await;
         assert_eq!(fourth.status, 201);
         for name in ["second", "third"] {
-            api.must_say(&id(name), "cancel", &json!({})).await;
+            api.must_post_job(&id(name), "cancel", &json!({})).await;
         }
-        assert_eq!(api.used(&window).await, 1, "{style}: of the window before");
+        assert_eq!(
+            api.quota_used(&window).await,
+            1,
+            "{style}: charges from before the reset are not refunded"
+        );
         for (name, status) in [("fifth", 201), ("sixth", 201), ("seventh", 429)] {
             let launched = api.launch_by_caller(&id(name), style).await;
             assert_eq!(launched.status, status, "{style}: {name}");
         }
-        // Given back to the last, a bucket is full, and not more than that.
+        // Refunding everything fills the bucket exactly.
         for name in ["fourth", "fifth", "sixth"] {
-            api.must_say(&id(name), "cancel", &json!({})).await;
+            api.must_post_job(&id(name), "cancel", &json!({})).await;
         }
-        assert_eq!(api.used(&window).await, 0, "{style}");
+        assert_eq!(api.quota_used(&window).await, 0, "{style}");
         for (name, status) in [("a", 201), ("b", 201), ("c", 201), ("d", 429)] {
             let launched = api.launch_by_caller(&id(name), style).await;
             assert_eq!(launched.status, status, "{style}: {name}");
@@ -230,12 +241,12 @@ async fn f15_a_start_is_given_back_at_most_once() {
     }
 }
 
-/// F31: lowering a limit under load killed what ran, or went negative.
+/// F31: lowering a limit under load killed running jobs, or made a counter negative.
 ///
-/// 5 → 2 → 0 → 5: nobody is told to stop, and nothing starts until there is room.
+/// The limit goes from 5 to 2, 0 and 5. No job is stopped, and none starts until there is room.
 #[tokio::test]
-async fn f31_a_limit_that_is_lowered_under_load_kills_nobody() {
-    let cluster = Cluster::of(1).await;
+async fn f31_lowering_a_limit_stops_no_running_job() {
+    let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
     let limits = json!([{"type": "job", "amount": 5}, {"type": "queue", "amount": 100}]);
     cluster
@@ -247,55 +258,60 @@ async fn f31_a_limit_that_is_lowered_under_load_kills_nobody() {
         assert_eq!(launched.status, 201, "{}", launched.json);
     }
     for job in &jobs[..5] {
-        api.must_say(job, "started", &json!({"attempt": 1})).await;
+        api.must_post_job(job, "started", &json!({"attempt": 1}))
+            .await;
     }
     let pool = "event:hold";
     let amount = async |amount: u64| {
         let path = format!("/v1/overrides/{pool}");
         api.must_put(&path, &json!({"amount": amount})).await;
     };
-    let none_is_stopped = async |running: &[String]| {
+    let assert_none_cancelled = async |running: &[String]| {
         for job in running {
-            let heard = api.say(job, "heartbeat", &json!({"attempt": 1})).await;
-            assert_eq!(heard.json["state"], "active", "{job}: {}", heard.json);
-            assert_eq!(heard.json["cancel"], false, "{job}: {}", heard.json);
+            let heartbeat = api.post_job(job, "heartbeat", &json!({"attempt": 1})).await;
+            assert_eq!(
+                heartbeat.json["state"], "active",
+                "{job}: {}",
+                heartbeat.json
+            );
+            assert_eq!(heartbeat.json["cancel"], false, "{job}: {}", heartbeat.json);
         }
     };
     let end = async |job: &str| {
         let end = json!({"attempt": 1, "code": 0});
-        api.must_say(job, "completed", &end).await;
+        api.must_post_job(job, "completed", &end).await;
     };
     amount(2).await;
-    none_is_stopped(&jobs[..5]).await;
+    assert_none_cancelled(&jobs[..5]).await;
     for (at, running) in [(0, 4), (1, 3), (2, 2)] {
         end(&jobs[at]).await;
         assert_eq!(api.running_and_waiting(pool).await, (running, 7));
     }
-    // Now each that ends makes room for one.
+    // At the new limit, each completion frees a slot.
     end(&jobs[3]).await;
     assert_eq!(api.running_and_waiting(pool).await, (2, 6));
-    assert_eq!(api.standing(&jobs[5]).await, "starting#1");
-    api.must_say(&jobs[5], "started", &json!({"attempt": 1}))
+    assert_eq!(api.job_status(&jobs[5]).await, "starting#1");
+    api.must_post_job(&jobs[5], "started", &json!({"attempt": 1}))
         .await;
 
     amount(0).await;
-    none_is_stopped(&jobs[4..6]).await;
+    assert_none_cancelled(&jobs[4..6]).await;
     for (at, running) in [(4, 1), (5, 0)] {
         end(&jobs[at]).await;
         assert_eq!(api.running_and_waiting(pool).await, (running, 6));
     }
     amount(5).await;
     assert_eq!(api.running_and_waiting(pool).await, (5, 1));
-    let waits = api.standing(&jobs[11]).await;
-    assert_eq!(waits, "queued", "the last one is the one that waits");
+    let waits = api.job_status(&jobs[11]).await;
+    assert_eq!(waits, "queued", "the last job must still be queued");
 }
 
-/// F32: a live change of a limit was ignored by what waited, or undone by a restart.
+/// F32: queued jobs ignored a changed limit, or a restart undid it.
 #[tokio::test]
-async fn f32_a_changed_limit_acts_at_once_and_outlives_restarts() {
+async fn f32_override_applies_at_once_and_survives_restarts() {
     let mut cluster = Cluster::start().await;
     let limits = json!([
-        {"type": "job", "amount": 9, "rate": 2, "window": far_window_s(), "align": "utc"},
+        {"type": "job", "amount": 9, "rate": 2, "window": long_window_s(), "align": "utc"},
         {"type": "queue", "amount": 100},
     ]);
     cluster
@@ -320,7 +336,8 @@ async fn f32_a_changed_limit_acts_at_once_and_outlives_restarts() {
     assert_eq!(api.running_and_waiting(pool).await, (5, 4));
     for number in 0..5 {
         let job = format!("job-{number}");
-        api.must_say(&job, "started", &json!({"attempt": 1})).await;
+        api.must_post_job(&job, "started", &json!({"attempt": 1}))
+            .await;
     }
     let before = api.get("/v1/overrides").await.json;
 
@@ -335,23 +352,27 @@ async fn f32_a_changed_limit_acts_at_once_and_outlives_restarts() {
     assert_eq!(api.running_and_waiting(pool).await, (5, 4));
     let end = json!({"attempt": 1, "code": 0});
     for (job, left) in [("job-0", (5, 3)), ("job-1", (4, 3))] {
-        api.must_say(job, "completed", &end).await;
+        api.must_post_job(job, "completed", &end).await;
         assert_eq!(api.running_and_waiting(pool).await, left, "six may start");
     }
     api.must_put(path, &json!({"count": 8})).await;
     assert_eq!(api.running_and_waiting(pool).await, (6, 1));
     api.must_delete(path).await;
     let (running, waiting) = api.running_and_waiting(pool).await;
-    assert_eq!((running, waiting), (6, 1), "its own rate is long used up");
+    assert_eq!(
+        (running, waiting),
+        (6, 1),
+        "the event's own rate is exhausted"
+    );
 }
 
-/// F33: an event was deleted while its jobs waited: orphans.
+/// F33: deleting an event orphaned its queued jobs.
 ///
-/// What runs ends as it does; what waits, is delayed or was put back is aborted when it is next
-/// considered, and nothing is left of the pool.
+/// An active job finishes normally. Queued, delayed and requeued jobs are aborted, and the pool is
+/// removed.
 #[tokio::test]
-async fn f33_jobs_of_a_deleted_event_leave_nothing() {
-    let cluster = Cluster::of(1).await;
+async fn f33_deleting_an_event_aborts_its_waiting_jobs() {
+    let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
     let settings = json!({"start_timeout_s": 1, "max_start_attempts": 9});
     api.must_put("/v1/settings", &settings).await;
@@ -365,28 +386,28 @@ async fn f33_jobs_of_a_deleted_event_leave_nothing() {
     }
     let delayed = json!({"id": "delayed", "event": "gone", "executor": "caller", "delay_s": 1});
     let delayed = api.post("/v1/jobs", &delayed).await;
-    assert_eq!(standing(&delayed.json), "delayed");
-    api.must_say("runs", "started", &json!({"attempt": 1}))
+    assert_eq!(job_status(&delayed.json), "delayed");
+    api.must_post_job("runs", "started", &json!({"attempt": 1}))
         .await;
     api.must_delete("/v1/events/gone").await;
     let orphans = ["unconfirmed", "waits-1", "waits-2", "delayed"];
     wait_for(
-        "all that waited are aborted",
+        "all waiting jobs are aborted",
         Duration::from_secs(5),
         async || {
-            let standings = api.standings(&orphans).await;
-            let are_aborted = standings.iter().all(|it| it == "aborted:event_missing");
+            let job_statuses = api.job_statuses(&orphans).await;
+            let are_aborted = job_statuses.iter().all(|it| it == "aborted:event_missing");
             are_aborted.then_some(())
         },
     )
     .await;
-    assert_eq!(api.standing("runs").await, "active#1");
+    assert_eq!(api.job_status("runs").await, "active#1");
     assert_eq!(api.running_and_waiting("event:gone").await, (1, 0));
     let end = json!({"attempt": 1, "code": 0});
-    api.must_say("runs", "completed", &end).await;
-    assert_eq!(api.standing("runs").await, "complete:0");
+    api.must_post_job("runs", "completed", &end).await;
+    assert_eq!(api.job_status("runs").await, "complete:0");
     let pools = api.get("/v1/pools").await;
-    assert_eq!(pools.json["items"], json!([]), "nothing is left");
+    assert_eq!(pools.json["items"], json!([]), "the pool must be removed");
     let late = api.launch_by_caller("late", "gone").await;
     assert_eq!((late.status.as_u16(), late.code()), (404, "event_missing"));
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use fermata_e2e::{
-    BOOTSTRAP_KEY, Cluster, ClusterOptions, DEADLINE, Worker, WorkerOptions, binary, contents,
+    BOOTSTRAP_KEY, Cluster, ClusterOptions, DEADLINE, Worker, WorkerOptions, binary, read_files,
 };
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -14,7 +14,7 @@ const WRONG_KEY: &str = "a-key-that-the-cluster-does-not-know";
 struct Secrets(Vec<String>);
 
 impl Secrets {
-    fn assert_absent(&self, place: &str, bytes: &[u8]) {
+    fn assert_absent(&self, source: &str, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes);
         for secret in &self.0 {
             // Derived `Debug` prints byte buffers as lists of numbers.
@@ -22,7 +22,7 @@ impl Secrets {
             for form in [secret.as_str(), numbers.trim_matches(['[', ']'])] {
                 if let Some(at) = text.find(form) {
                     let line = text[..at].rsplit('\n').next().unwrap_or_default();
-                    panic!("{place} contains {secret} after: {line:.400}");
+                    panic!("{source} contains {secret} after: {line:.400}");
                 }
             }
         }
@@ -32,10 +32,10 @@ impl Secrets {
     async fn run(&self, command: &mut Command, code: i32) -> String {
         let output = command.env("RUST_LOG", "trace").output().await;
         let output = output.expect("the binary runs");
-        let place = format!("{:?}", command.as_std().get_args());
-        assert_eq!(output.status.code(), Some(code), "{place}: {output:?}");
-        self.assert_absent(&place, &output.stdout);
-        self.assert_absent(&place, &output.stderr);
+        let source = format!("{:?}", command.as_std().get_args());
+        assert_eq!(output.status.code(), Some(code), "{source}: {output:?}");
+        self.assert_absent(&source, &output.stdout);
+        self.assert_absent(&source, &output.stderr);
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 }
@@ -69,16 +69,16 @@ async fn keys_and_start_action_headers_appear_in_no_output() {
     let keys = [BOOTSTRAP_KEY, WRONG_KEY, &app_key, &worker_key].map(str::to_owned);
     let secrets = Secrets([&keys[..], &[HEADER_VALUE.to_owned()]].concat());
 
-    let mut place = cluster.client_place(&worker_key);
-    place.environment.push(("RUST_LOG".into(), "trace".into()));
-    let environment = cluster.folder().join("job-environment.log");
+    let mut host = cluster.client_host(&worker_key);
+    host.environment.push(("RUST_LOG".into(), "trace".into()));
+    let environment = cluster.directory().join("job-environment.log");
     let script = format!("env > '{}'", environment.display());
     let options = WorkerOptions {
         command: ["sh", "-c", &script].map(str::to_owned).to_vec(),
-        place: Some(place),
+        host: Some(host),
         ..WorkerOptions::sleeping("w", cluster.urls())
     };
-    let worker = Worker::start(options, cluster.folder());
+    let worker = Worker::start(options, cluster.directory());
     let follower = cluster.api(cluster.follower().await);
     for name in ["continue", "abort"] {
         let event = event(&cluster, name, HEADER_VALUE);
@@ -108,8 +108,8 @@ async fn keys_and_start_action_headers_appear_in_no_output() {
             secrets.run(inspect.args(["--output", format]), 0).await;
         }
     }
-    for (path, (bytes, _)) in contents(cluster.folder()) {
-        if path.parent() == Some(cluster.folder()) && path != cluster.security().key_file() {
+    for (path, (bytes, _)) in read_files(cluster.directory()) {
+        if path.parent() == Some(cluster.directory()) && path != cluster.security().key_file() {
             secrets.assert_absent(&path.display().to_string(), &bytes);
         }
     }
@@ -145,8 +145,10 @@ async fn check_commands(cluster: &Cluster, secrets: &Secrets, app_key: &str) {
             "",
         ),
     ] {
-        let mut command = cluster.client_place(key).command();
-        command.current_dir(cluster.folder()).args(line.split(' '));
+        let mut command = cluster.client_host(key).command();
+        command
+            .current_dir(cluster.directory())
+            .args(line.split(' '));
         command.env("FERMATA_BOOTSTRAP_KEY", BOOTSTRAP_KEY);
         let output = secrets.run(&mut command, code).await;
         assert!(output.contains(expected), "{line}: {output}");
@@ -158,15 +160,15 @@ async fn check_responses(cluster: &Cluster, secrets: &Secrets, app_key: &str) {
     let bad_key = json!({"id": "x", "role": "viewer", "secret": WRONG_KEY});
     for api in [cluster.api(1), cluster.api(2)] {
         let login = async |key| api.post("/v1/session", &json!({"key": key})).await;
-        for (reply, is_success) in [
+        for (response, is_success) in [
             (api.put("/v1/events/bad", &bad_header).await, false),
             (api.post("/v1/keys", &bad_key).await, false),
             (login(WRONG_KEY).await, false),
             (login(app_key).await, true),
             (api.get("/metrics").await, true),
         ] {
-            assert_eq!(reply.status.is_success(), is_success, "{reply:?}");
-            secrets.assert_absent("a response", format!("{reply:?}").as_bytes());
+            assert_eq!(response.status.is_success(), is_success, "{response:?}");
+            secrets.assert_absent("a response", format!("{response:?}").as_bytes());
         }
     }
 }

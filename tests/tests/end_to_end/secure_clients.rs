@@ -1,6 +1,6 @@
 //! How clients choose between HTTP and HTTPS, and report certificate errors.
 
-use fermata_client::{Client, LaunchRequest};
+use fermata_client::Client;
 use fermata_e2e::{BOOTSTRAP_KEY, Cluster, ClusterOptions, DEADLINE, Security, binary, wait_for};
 use serde_json::json;
 use tokio::io::AsyncReadExt;
@@ -13,7 +13,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 #[tokio::test(flavor = "multi_thread")]
 async fn an_untrusted_certificate_fails_every_command_at_once() {
     let cluster = Cluster::secured(1).await;
-    let other = Security::create(&cluster.folder().join("other"));
+    let other = Security::create(&cluster.directory().join("other"));
     for (line, code) in [
         ("job submit sync", 5),
         ("pool reset --all", 5),
@@ -44,8 +44,8 @@ async fn a_plain_hint_from_an_https_node_is_followed_with_tls() {
     cluster.set_binary(1, &binary(), &flags);
     cluster.start_node(1).await;
     wait_for("the node advertises its new URL", DEADLINE, async || {
-        let reply = cluster.api(1).get("/v1/settings").await;
-        (reply.header("fermata-members") == url).then_some(())
+        let response = cluster.api(1).get("/v1/settings").await;
+        (response.header("fermata-members") == url).then_some(())
     })
     .await;
     client.settings().await.unwrap();
@@ -82,10 +82,6 @@ async fn a_permit_for_an_event_needs_no_limits_right() {
     let request = json!({"id": "app", "role": "submitter", "events": ["sync"]});
     let client = cluster.client_as(&cluster.create_key(request).await.1);
     assert_eq!(client.session().await.unwrap().key.as_deref(), Some("app"));
-    let launch = LaunchRequest {
-        event: Some("sync".to_owned()),
-        ..LaunchRequest::default()
-    };
-    let permit = client.permit(launch).await.unwrap();
-    assert!(permit.complete(0).await.unwrap().has_succeeded());
+    let permit = client.submit("sync").permit().acquire().await.unwrap();
+    assert!(permit.finish(0).send().await.unwrap().has_succeeded());
 }

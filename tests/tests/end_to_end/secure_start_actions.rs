@@ -54,15 +54,15 @@ async fn assert_fails(cluster: &Cluster, job: &str, event: &str, expected: &str)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn start_actions_verify_the_receiver_and_obey_the_host_list() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_nodes(1).await;
     let [ca, other] = [(); 2].map(|()| Authority::generate().unwrap());
-    let port = receiver(&ca, cluster.folder()).await;
+    let port = receiver(&ca, cluster.directory()).await;
     let event = |host| json!({"on_start": {"url": format!("https://{host}:{port}/")}});
     cluster.define_event("ip", event("127.0.0.1")).await;
     cluster.define_event("name", event("localhost")).await;
     assert_fails(&cluster, "system-roots", "ip", "trusted CA").await;
 
-    let file = cluster.folder().join("hook-ca.pem");
+    let file = cluster.directory().join("hook-ca.pem");
     let trust = format!("--start-action-ca={}", file.display());
     fs::write(&file, other.certificate_pem()).unwrap();
     restart(&mut cluster, &[&trust]).await;
@@ -72,7 +72,7 @@ async fn start_actions_verify_the_receiver_and_obey_the_host_list() {
     assert_fails(&cluster, "wrong-name", "name", "not valid for name").await;
 
     restart(&mut cluster, &[&trust, "--start-action-hosts=127.0.0.1"]).await;
-    assert_fails(&cluster, "listed", "ip", "returned 409").await;
+    assert_fails(&cluster, "a directory entry", "ip", "returned 409").await;
     assert_fails(&cluster, "unlisted", "name", "--start-action-hosts").await;
     let saved = cluster
         .api(1)

@@ -2,12 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-use fermata_api::jobs::LaunchRequest;
 use fermata_api::jobs::Wait;
-use fermata_api::params::Params;
 use fermata_client::Client;
 use fermata_e2e::http::Http;
-use fermata_e2e::{Cluster, DEADLINE, Worker, WorkerOptions, binary, wait_for};
+use fermata_e2e::{Cluster, DEADLINE, Worker, WorkerOptions, binary, sleep_job, wait_for};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -28,12 +26,8 @@ impl Load {
         let (progress, completed) = watch::channel(());
         let task = tokio::spawn(async move {
             while progress.send(()).is_ok() {
-                let launch = LaunchRequest {
-                    event: Some("sync".to_owned()),
-                    params: Some(Params::from_json("0.01").unwrap()),
-                    ..LaunchRequest::default()
-                };
-                let job = client.launch_and_wait(launch, Wait::End, DEADLINE).await;
+                let launch = client.submit_launch(sleep_job("sync", "0.01"));
+                let job = launch.wait(Wait::End).timeout(DEADLINE).send().await;
                 let job = json!(job.expect("no request fails"));
                 assert!(job["state"] == "complete" && job["code"] == 0, "{job}");
             }
@@ -97,7 +91,7 @@ async fn a_running_cluster_turns_on_keys_and_tls_without_a_failed_request() {
         .await;
     let plain_urls = cluster.urls();
     let options = WorkerOptions::sleeping("east", plain_urls.clone());
-    let plain_worker = Worker::start(options, cluster.folder());
+    let plain_worker = Worker::start(options, cluster.directory());
     let mut plain_load = Load::start(cluster.client());
     plain_load.makes_progress().await;
 
@@ -120,10 +114,10 @@ async fn a_running_cluster_turns_on_keys_and_tls_without_a_failed_request() {
     let mut load = Load::start(client.build().unwrap());
     plain_worker.stop(DEADLINE).await;
     let options = WorkerOptions {
-        place: Some(cluster.client_place(&worker)),
+        host: Some(cluster.client_host(&worker)),
         ..WorkerOptions::sleeping("east", urls.clone())
     };
-    let _worker = Worker::start(options, cluster.folder());
+    let _worker = Worker::start(options, cluster.directory());
     plain_load.stop().await;
 
     rolling_restart(&mut cluster, &mut load, PREFERRED, "https://").await;

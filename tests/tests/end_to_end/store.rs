@@ -1,8 +1,7 @@
-//! The disks of nodes, alone and among others: whatever becomes of them, what was answered is there, or the
-//! node says which file is wrong and what to do (F23, F24).
+//! After a kill or a disk fault, acknowledged jobs survive, or the node names the damaged file and
+//! the remedy (F23, F24).
 //!
-//! What lies within the files is spoilt byte by byte in `crates/replica/tests/store`; here the
-//! binary is killed, and its file system and its system calls fail.
+//! The replica's store tests corrupt the files byte by byte.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,29 +9,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use fermata_api::jobs::LaunchRequest;
+use fermata_api::jobs::Launch;
 use fermata_client::{Client, ClientOptions};
 use fermata_e2e::disk::{DiskFault, FaultyDisk, SmallDisk};
-use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, Process, binary, copy_folder, wait_for};
+use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, Process, binary, copy_directory, wait_for};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use tokio::process::Command;
 
-/// Sets a run's random choices; a failure prints the one that it had.
-const SEED_VARIABLE: &str = "FERMATA_SEED";
 const KILLS: u32 = 8;
-/// Clients that launch at once.
+/// Concurrent clients.
 const LAUNCHERS: u64 = 4;
-/// What a node takes to come up, and a little.
+/// Slightly more than a node needs to start.
 const DISK_BYTES: u64 = 24 << 20;
 
-fn waiting(id: String) -> LaunchRequest {
-    let request = json!({"event": "hold", "executor": "caller", "lease_s": 3_600});
-    LaunchRequest {
-        id: Some(id),
-        ..serde_json::from_value(request).expect("a launch")
-    }
+fn queued_job(id: &str) -> Launch {
+    let request = json!({"id": id, "event": "hold", "executor": "caller", "lease_s": 3_600});
+    serde_json::from_value(request).expect("a launch")
 }
 
 async fn define(cluster: &Cluster) {
@@ -42,8 +36,8 @@ async fn define(cluster: &Cluster) {
         .await;
 }
 
-/// A client that does not wait for a node that is gone.
-fn impatient(cluster: &Cluster) -> Client {
+/// A client that gives up after one second.
+fn short_timeout_client(cluster: &Cluster) -> Client {
     cluster.client_with(ClientOptions {
         deadline: Duration::from_secs(1),
         answer_timeout: Duration::from_secs(1),
@@ -51,30 +45,33 @@ fn impatient(cluster: &Cluster) -> Client {
     })
 }
 
-/// Launches until one is not answered; answers how many were.
-async fn launch_until_it_fails(client: &Client, name: &str, answered: &AtomicU64) -> u64 {
+/// Launches until a request fails, and returns the number of acknowledged jobs.
+async fn launch_until_it_fails(client: &Client, name: &str, acknowledged: &AtomicU64) -> u64 {
     for number in 0.. {
-        let launched = client.launch(waiting(format!("{name}-{number}"))).await;
+        let launched = client
+            .submit_launch(queued_job(&format!("{name}-{number}")))
+            .send()
+            .await;
         if launched.is_err() {
             return number;
         }
-        answered.fetch_add(1, Ordering::Relaxed);
+        acknowledged.fetch_add(1, Ordering::Relaxed);
     }
-    unreachable!("one fails")
+    unreachable!("the loop ends with a failed launch")
 }
 
-/// Every job that was answered is there.
-async fn must_have(cluster: &Cluster, name: &str, jobs: u64) {
+/// Asserts that every acknowledged job exists.
+async fn assert_jobs_exist(cluster: &Cluster, name: &str, jobs: u64) {
     let client = cluster.client();
     for number in 0..jobs {
         let id = format!("{name}-{number}");
-        let job = client.job(&id).await;
-        job.unwrap_or_else(|error| panic!("{id} was answered, and then: {error}"));
+        let job = client.get_job(&id).await;
+        job.unwrap_or_else(|error| panic!("{id} was acknowledged but is missing: {error}"));
     }
 }
 
-/// What `fermata inspect` says of its folder: it is whole.
-async fn must_be_whole(cluster: &Cluster) {
+/// Asserts that `fermata inspect` accepts the data directory of node 1.
+async fn assert_store_intact(cluster: &Cluster) {
     let mut command = Command::new(binary());
     command.arg("inspect").arg(&cluster.node(1).data);
     let output = command.output().await.expect("the binary runs");
@@ -82,28 +79,28 @@ async fn must_be_whole(cluster: &Cluster) {
     assert!(output.status.success(), "{error}");
 }
 
-/// F23: power loss left a store that would not open. Here it opens, with all that was answered.
+/// F23: a power loss left a store that would not open.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_at_any_moment_it_keeps_what_it_answered() {
-    let given = std::env::var(SEED_VARIABLE).ok();
-    let given = given.and_then(|text| text.parse().ok());
-    let seed: u64 = given.unwrap_or_else(rand::random);
-    println!("REPRODUCE WITH: {SEED_VARIABLE}={seed}");
+async fn random_kills_lose_no_acknowledged_job() {
+    let seed = fermata_e2e::seed();
     let mut random = StdRng::seed_from_u64(seed);
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_nodes(1).await;
     define(&cluster).await;
     for kill in 0..KILLS {
-        let answered = Arc::new(AtomicU64::new(0));
+        let acknowledged = Arc::new(AtomicU64::new(0));
         let launchers: Vec<_> = (0..LAUNCHERS)
             .map(|launcher| {
-                let (client, answered) = (impatient(&cluster), Arc::clone(&answered));
+                let (client, acknowledged) =
+                    (short_timeout_client(&cluster), Arc::clone(&acknowledged));
                 let name = format!("k{kill}-{launcher}");
-                tokio::spawn(async move { launch_until_it_fails(&client, &name, &answered).await })
+                tokio::spawn(
+                    async move { launch_until_it_fails(&client, &name, &acknowledged).await },
+                )
             })
             .collect();
-        let wanted = random.random_range(1..60);
-        wait_for("some launches are answered", DEADLINE, async || {
-            (answered.load(Ordering::Relaxed) >= wanted).then_some(())
+        let expected = random.random_range(1..60);
+        wait_for("some launches are acknowledged", DEADLINE, async || {
+            (acknowledged.load(Ordering::Relaxed) >= expected).then_some(())
         })
         .await;
         cluster.kill(1).await;
@@ -111,36 +108,37 @@ async fn killed_at_any_moment_it_keeps_what_it_answered() {
         for launcher in launchers {
             counts.push(launcher.await.expect("a launcher"));
         }
-        must_be_whole(&cluster).await;
+        assert_store_intact(&cluster).await;
         cluster.start_node(1).await;
         cluster.leader().await;
         for (launcher, jobs) in counts.into_iter().enumerate() {
-            must_have(&cluster, &format!("k{kill}-{launcher}"), jobs).await;
+            assert_jobs_exist(&cluster, &format!("k{kill}-{launcher}"), jobs).await;
         }
     }
 }
 
-/// A node on a disk of its own.
-async fn on_a_small_disk() -> (Cluster, SmallDisk) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let disk = SmallDisk::mount(&folder.path().join("node-1"), DISK_BYTES);
+/// A single node on a tmpfs.
+async fn start_on_small_disk() -> (Cluster, SmallDisk) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let disk = SmallDisk::mount(&directory.path().join("node-1"), DISK_BYTES);
     let options = ClusterOptions {
         nodes: 1,
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start_in(folder, options).await;
+    let cluster = Cluster::start_in(directory, options).await;
     define(&cluster).await;
     (cluster, disk)
 }
 
-/// F24: with a full disk a node did nothing, and a restart did not help.
+/// F24: a node with a full disk hung, and a restart did not help.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_ends_it_and_costs_nothing_that_was_answered() {
-    let (mut cluster, disk) = on_a_small_disk().await;
-    let answered = AtomicU64::new(0);
+#[ignore = "needs root and mount"]
+async fn full_disk_stops_the_node_without_data_loss() {
+    let (mut cluster, disk) = start_on_small_disk().await;
+    let acknowledged = AtomicU64::new(0);
     disk.fill();
-    let jobs = launch_until_it_fails(&impatient(&cluster), "full", &answered).await;
-    let exit = cluster.ended(1).await;
+    let jobs = launch_until_it_fails(&short_timeout_client(&cluster), "full", &acknowledged).await;
+    let exit = cluster.wait_for_exit(1).await;
     assert!(!exit.status.success(), "{}", exit.status);
     assert!(
         exit.output.contains("No space left on device"),
@@ -148,31 +146,32 @@ async fn a_full_disk_ends_it_and_costs_nothing_that_was_answered() {
         exit.output
     );
 
-    // As long as it is full, it says so and stays away, or it comes up with everything.
-    disk.widen();
-    must_be_whole(&cluster).await;
+    // With space available, the node restarts with all acknowledged jobs.
+    disk.restore_size();
+    assert_store_intact(&cluster).await;
     cluster.start_node(1).await;
     cluster.leader().await;
-    must_have(&cluster, "full", jobs).await;
+    assert_jobs_exist(&cluster, "full", jobs).await;
     launch_one(&cluster, "after").await;
     cluster.stop(1).await;
     drop(disk);
 }
 
 async fn launch_one(cluster: &Cluster, id: &str) {
-    let launched = cluster.client().launch(waiting(id.to_owned())).await;
+    let launched = cluster.client().submit_launch(queued_job(id)).send().await;
     launched.expect("a launch");
 }
 
 #[tokio::test]
-async fn a_folder_that_may_not_be_written_to_is_refused() {
-    let (mut cluster, disk) = on_a_small_disk().await;
+#[ignore = "needs root and mount"]
+async fn read_only_directory_is_rejected() {
+    let (mut cluster, disk) = start_on_small_disk().await;
     launch_one(&cluster, "kept-0").await;
     cluster.stop(1).await;
-    disk.protect();
+    disk.make_read_only();
     let command = cluster.serve_command(1);
-    let exit = Process::start("protected", command, cluster.folder());
-    let exit = exit.ended(DEADLINE).await;
+    let exit = Process::start("protected", command, cluster.directory());
+    let exit = exit.wait_for_exit(DEADLINE).await;
     assert!(!exit.status.success(), "{}", exit.output);
     let data = cluster.node(1).data.display().to_string();
     assert!(exit.output.contains(&data), "{}", exit.output);
@@ -181,28 +180,30 @@ async fn a_folder_that_may_not_be_written_to_is_refused() {
         "{}",
         exit.output
     );
-    // To look at it nothing need be written there.
-    must_be_whole(&cluster).await;
+    // Inspection works on a read-only directory.
+    assert_store_intact(&cluster).await;
 
-    disk.unprotect();
+    disk.make_writable();
     cluster.start_node(1).await;
     cluster.leader().await;
-    must_have(&cluster, "kept", 1).await;
+    assert_jobs_exist(&cluster, "kept", 1).await;
     cluster.stop(1).await;
     drop(disk);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sync_that_fails_is_not_answered_and_ends_it() {
-    let mut cluster = Cluster::of(1).await;
+#[ignore = "needs root and strace"]
+async fn failed_sync_stops_the_node_without_acknowledging() {
+    let mut cluster = Cluster::with_nodes(1).await;
     define(&cluster).await;
-    let answered = AtomicU64::new(0);
+    let acknowledged = AtomicU64::new(0);
     launch_one(&cluster, "before-0").await;
     let process = cluster.node(1).process().id();
-    let disk = FaultyDisk::under(process, DiskFault::Failing).await;
-    let jobs = launch_until_it_fails(&impatient(&cluster), "failing", &answered).await;
-    assert_eq!(jobs, 0, "what was not synced was answered");
-    let exit = cluster.ended(1).await;
+    let disk = FaultyDisk::attach(process, DiskFault::Failing).await;
+    let jobs =
+        launch_until_it_fails(&short_timeout_client(&cluster), "failing", &acknowledged).await;
+    assert_eq!(jobs, 0, "a launch was acknowledged without a sync");
+    let exit = cluster.wait_for_exit(1).await;
     drop(disk);
     assert!(!exit.status.success(), "{}", exit.status);
     assert!(
@@ -211,109 +212,112 @@ async fn a_sync_that_fails_is_not_answered_and_ends_it() {
         exit.output
     );
 
-    must_be_whole(&cluster).await;
+    assert_store_intact(&cluster).await;
     cluster.start_node(1).await;
     cluster.leader().await;
-    must_have(&cluster, "before", 1).await;
+    assert_jobs_exist(&cluster, "before", 1).await;
     launch_one(&cluster, "after").await;
 }
 
-/// Durable before answered, seen from outside.
+/// A slow sync must delay every response.
 #[tokio::test]
-async fn no_launch_is_answered_before_its_sync_has_ended() {
+#[ignore = "needs root and strace"]
+async fn launch_is_acknowledged_only_after_its_sync() {
     const DELAY: Duration = Duration::from_millis(400);
-    let cluster = Cluster::of(1).await;
+    let cluster = Cluster::with_nodes(1).await;
     define(&cluster).await;
     let process = cluster.node(1).process().id();
-    let disk = FaultyDisk::under(process, DiskFault::Slow(DELAY)).await;
+    let disk = FaultyDisk::attach(process, DiskFault::Slow(DELAY)).await;
     for number in 0..3 {
         let sent = Instant::now();
         launch_one(&cluster, &format!("slow-{number}")).await;
         assert!(
             sent.elapsed() >= DELAY,
-            "answered after {:?}",
+            "acknowledged after {:?}",
             sent.elapsed()
         );
     }
-    disk.mend().await;
+    disk.detach().await;
     launch_one(&cluster, "quick").await;
 }
 
-/// A follower whose folder is put back to what it was some entries ago lacks what it had
-/// acknowledged. The leader says so, tells it, and goes on with the others. The follower ends with the
-/// reason, and does not start in that folder again, whoever leads.
+/// A follower that is restored from an old copy lacks entries that it acknowledged. The leader
+/// reports that and continues with the others. The follower exits and never starts in that
+/// directory again.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_backup_of_a_follower_is_refused_and_costs_nothing_that_was_answered() {
+async fn rolled_back_follower_is_rejected_without_data_loss() {
     let mut cluster = Cluster::start().await;
     define(&cluster).await;
     launch_one(&cluster, "before-0").await;
     let follower = cluster.follower().await;
     let data = cluster.node(follower).data.clone();
-    let backup = cluster.folder().join("backup");
+    let backup = cluster.directory().join("backup");
     cluster.stop(follower).await;
-    copy_folder(&data, &backup);
+    copy_directory(&data, &backup);
     cluster.start_node(follower).await;
     let leader = cluster.leader().await;
     for number in 0..20 {
         launch_one(&cluster, &format!("meanwhile-{number}")).await;
     }
     cluster.stop(follower).await;
-    fs::remove_dir_all(&data).expect("its folder");
-    copy_folder(&backup, &data);
-    let must_be_refused = async |cluster: &Cluster| {
+    fs::remove_dir_all(&data).expect("the data directory");
+    copy_directory(&backup, &data);
+    let assert_rejected = async |cluster: &Cluster| {
         let process = Process::start(
-            "put-back",
+            "rolled-back",
             cluster.serve_command(follower),
-            cluster.folder(),
+            cluster.directory(),
         );
-        let exit = process.ended(DEADLINE).await;
+        let exit = process.wait_for_exit(DEADLINE).await;
         assert_eq!(exit.status.code(), Some(1), "{}", exit.output);
-        let folder = data.display().to_string();
+        let directory = data.display().to_string();
         for part in [
-            &*folder,
+            &*directory,
             "was rolled back",
             "with an empty data directory and a new",
         ] {
             assert!(exit.output.contains(part), "no {part}: {}", exit.output);
         }
     };
-    must_be_refused(&cluster).await;
-    let said = cluster.node(leader).process().output();
+    assert_rejected(&cluster).await;
+    let log = cluster.node(leader).process().output();
     assert!(
-        said.contains(&format!("node {follower} is missing entry"))
-            && said.contains("with an empty data directory and a new node id"),
-        "{said}"
+        log.contains(&format!("node {follower} is missing entry"))
+            && log.contains("with an empty data directory and a new node id"),
+        "{log}"
     );
     launch_one(&cluster, "after-0").await;
-    let view = cluster.view(leader).await.expect("the leader goes on");
+    let view = cluster
+        .view(leader)
+        .await
+        .expect("the leader still responds");
     assert_eq!(view.leader, Some(leader), "{view:?}");
 
-    // Nobody is left who knows: it keeps itself out, and gives its vote to nobody.
+    // The directory is marked, so it is rejected even without the leader that saw the loss.
     cluster.kill(leader).await;
-    must_be_refused(&cluster).await;
+    assert_rejected(&cluster).await;
     cluster.start_node(leader).await;
-    must_have(&cluster, "before", 1).await;
-    must_have(&cluster, "meanwhile", 20).await;
-    must_have(&cluster, "after", 1).await;
+    assert_jobs_exist(&cluster, "before", 1).await;
+    assert_jobs_exist(&cluster, "meanwhile", 20).await;
+    assert_jobs_exist(&cluster, "after", 1).await;
 }
 
-/// The log's files, the oldest first.
+/// The log segments, oldest first.
 fn log_files(data: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(data.join("log")).expect("the log");
-    let paths = entries.map(|entry| entry.expect("listed").path());
+    let paths = entries.map(|entry| entry.expect("a directory entry").path());
     let is_log = |path: &PathBuf| path.extension().is_some_and(|end| end == "wal");
     let mut files: Vec<PathBuf> = paths.filter(is_log).collect();
     files.sort();
     files
 }
 
-/// F23: power loss left a store that would not open, or opened wrong.
+/// F23: a power loss left a store that would not open, or opened with wrong data.
 ///
-/// All nodes lose power. One has a torn tail: it is repaired. One has a flipped bit further up: it
-/// refuses with the file's name, and votes for nobody, so that the first stays without a leader.
-/// With the third all goes on, and no confirmed start is lost.
+/// All nodes are killed. One repairs a torn tail. One has a flipped bit, so it names the file and
+/// exits without voting. With the third node the cluster recovers, and no confirmed start is lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn f23_torn_tails_are_repaired_and_other_damage_votes_for_nobody() {
+async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
     const JOBS: u64 = 20;
     let mut cluster = Cluster::start().await;
     cluster.define_event("hold", json!({})).await;
@@ -321,58 +325,60 @@ async fn f23_torn_tails_are_repaired_and_other_damage_votes_for_nobody() {
     for number in 0..JOBS {
         let job = format!("job-{number}");
         assert_eq!(api.launch_by_caller(&job, "hold").await.status, 201);
-        api.must_say(&job, "started", &json!({"attempt": 1})).await;
+        api.must_post_job(&job, "started", &json!({"attempt": 1}))
+            .await;
     }
     for node in 1..=3 {
         cluster.kill(node).await;
     }
-    let spoil = |node: u64, spoil: &dyn Fn(&mut Vec<u8>)| {
+    let corrupt = |node: u64, corrupt: &dyn Fn(&mut Vec<u8>)| {
         let file = log_files(&cluster.node(node).data).pop();
-        let file = file.expect("a file of the log");
+        let file = file.expect("a log segment");
         let mut bytes = fs::read(&file).expect("the log");
-        spoil(&mut bytes);
+        corrupt(&mut bytes);
         fs::write(&file, bytes).expect("the log");
         file
     };
-    spoil(1, &|bytes| bytes.truncate(bytes.len() - 3));
-    let damaged = spoil(2, &|bytes| {
+    corrupt(1, &|bytes| bytes.truncate(bytes.len() - 3));
+    let damaged = corrupt(2, &|bytes| {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 0x40;
     });
 
     cluster.start_node(1).await;
-    let exit = Process::start("damaged", cluster.serve_command(2), cluster.folder());
-    let exit = exit.ended(DEADLINE).await;
+    let exit = Process::start("damaged", cluster.serve_command(2), cluster.directory());
+    let exit = exit.wait_for_exit(DEADLINE).await;
     assert!(!exit.status.success(), "{}", exit.output);
     let damaged = damaged.display().to_string();
     assert!(exit.output.contains(&damaged), "{}", exit.output);
-    // Two would be a majority; what is asked of the first shows that there is none.
+    // Node 1 would have a quorum if the damaged node had voted.
     let alone = cluster.api(1).get("/v1/jobs/job-0").await;
     assert_eq!(alone.status, 503, "{}", alone.json);
-    let view = cluster.view(1).await.expect("it answers");
+    let view = cluster.view(1).await.expect("the node responds");
     assert_eq!((view.leader, view.has_quorum), (None, false));
 
     cluster.start_node(3).await;
     cluster.leader().await;
     let api = cluster.api(1);
     for number in 0..JOBS {
-        assert_eq!(api.standing(&format!("job-{number}")).await, "active#1");
+        assert_eq!(api.job_status(&format!("job-{number}")).await, "active#1");
     }
     assert_eq!(api.launch_by_caller("after", "hold").await.status, 201);
 }
 
-/// F24: with a disk that was full or hung, the leader stayed the leader and did nothing.
+/// F24: a leader with a full or hung disk kept leading and did nothing.
 ///
-/// Launches go on through the others. Who has no space says so and ends; after space is back a plain
-/// restart suffices. Whose disk hangs does not hold the others up, and goes on when it does no more.
+/// Launches continue through the other nodes. With a full disk the node exits, and restarts once
+/// there is space. With a hung disk it resumes when the sync returns.
 #[tokio::test(flavor = "multi_thread")]
-async fn f24_a_leader_whose_disk_is_full_or_hangs_holds_nobody_up() {
+#[ignore = "needs root, mount and strace"]
+async fn f24_leader_with_full_or_hung_disk_is_replaced() {
     const HANGS: Duration = Duration::from_secs(60);
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let disks: Vec<SmallDisk> = (1..=3)
-        .map(|node| SmallDisk::mount(&folder.path().join(format!("node-{node}")), DISK_BYTES))
+        .map(|node| SmallDisk::mount(&directory.path().join(format!("node-{node}")), DISK_BYTES))
         .collect();
-    let mut cluster = Cluster::start_in(folder, ClusterOptions::default()).await;
+    let mut cluster = Cluster::start_in(directory, ClusterOptions::default()).await;
     define(&cluster).await;
     let client = cluster.client();
 
@@ -380,39 +386,45 @@ async fn f24_a_leader_whose_disk_is_full_or_hangs_holds_nobody_up() {
     let disk = &disks[usize::try_from(leader).expect("a small id") - 1];
     disk.fill();
     let mut full = 0;
-    wait_for(
-        "what is left of the disk is used up",
-        DEADLINE,
-        async || {
-            for _ in 0..10 {
-                let launched = client.launch(waiting(format!("full-{full}"))).await;
-                launched.expect("a launch goes on");
-                full += 1;
-            }
-            cluster.view(leader).await.is_none().then_some(())
-        },
-    )
+    wait_for("the remaining space is used", DEADLINE, async || {
+        for _ in 0..10 {
+            let launched = client
+                .submit_launch(queued_job(&format!("full-{full}")))
+                .send()
+                .await;
+            launched.expect("the launch succeeds");
+            full += 1;
+        }
+        cluster.view(leader).await.is_none().then_some(())
+    })
     .await;
-    let exit = cluster.ended(leader).await;
+    let exit = cluster.wait_for_exit(leader).await;
     assert!(!exit.status.success(), "{}", exit.status);
-    let said = &exit.output;
-    assert!(said.contains("No space left on device"), "{said}");
-    disk.widen();
+    let log = &exit.output;
+    assert!(log.contains("No space left on device"), "{log}");
+    disk.restore_size();
     cluster.start_node(leader).await;
-    must_have(&cluster, "full", full).await;
+    assert_jobs_exist(&cluster, "full", full).await;
 
     let leader = cluster.leader().await;
     let process = cluster.node(leader).process().id();
-    let disk = FaultyDisk::under(process, DiskFault::Slow(HANGS)).await;
-    let begun = Instant::now();
+    let disk = FaultyDisk::attach(process, DiskFault::Slow(HANGS)).await;
+    let started_at = Instant::now();
     for number in 0..10 {
-        let launched = client.launch(waiting(format!("hung-{number}"))).await;
-        launched.expect("a launch goes on");
+        let launched = client
+            .submit_launch(queued_job(&format!("hung-{number}")))
+            .send()
+            .await;
+        launched.expect("the launch succeeds");
     }
-    assert!(begun.elapsed() < HANGS / 2, "after {:?}", begun.elapsed());
-    // It stands in its sync until the tracer goes.
-    disk.mend().await;
-    must_have(&cluster, "hung", 10).await;
+    assert!(
+        started_at.elapsed() < HANGS / 2,
+        "after {:?}",
+        started_at.elapsed()
+    );
+    // The sync blocks until strace detaches.
+    disk.detach().await;
+    assert_jobs_exist(&cluster, "hung", 10).await;
     cluster.leader().await;
     launch_one(&cluster, "after").await;
     for node in 1..=3 {

@@ -1,26 +1,26 @@
-//! A pool with an amount and fixed windows: what its event says, and what the audit passed it to.
+//! A pool with a concurrency limit and a fixed-window rate.
 
 use fermata_audit::{Expectation, Rate, Windows};
 use serde_json::{Value, json};
 
 use crate::wait::now_us;
 
-/// More jobs than ever wait in a run.
+/// More than any run queues.
 const QUEUE_MAX: u64 = 100_000;
 
-/// Its sizes.
+/// The limits of the pool.
 #[derive(Clone, Copy, Debug)]
-pub struct Rated {
-    /// Most jobs at once.
+pub struct RatedPool {
+    /// The concurrency limit.
     pub amount: u64,
-    /// Most starts in a window.
+    /// The rate.
     pub starts_per_window: u64,
-    /// The length of a window, which is aligned to UTC, in seconds.
+    /// The length of the UTC-aligned window.
     pub window_s: u32,
 }
 
-impl Rated {
-    /// An event whose jobs share a key, or are a pool by themselves.
+impl RatedPool {
+    /// An event with these limits, optionally in a shared pool.
     #[must_use]
     pub fn event(&self, cap_key: Option<&str>) -> Value {
         let mut job = json!({"type": "job", "amount": self.amount, "rate": self.starts_per_window,
@@ -31,7 +31,7 @@ impl Rated {
         json!({"limits": [job, {"type": "queue", "amount": QUEUE_MAX}]})
     }
 
-    /// What its pool must keep.
+    /// The same limits, as the audit checks them.
     #[must_use]
     pub fn expectation(&self, pool: &str) -> Expectation {
         Expectation {
@@ -45,14 +45,11 @@ impl Rated {
     }
 }
 
-/// The length of a UTC-aligned window that began a while ago and does not end during a test.
-///
-/// # Panics
-/// Never: of so many lengths one is such.
+/// The length of a UTC-aligned window that is at least ten minutes from both of its boundaries.
 #[must_use]
-pub fn far_window_s() -> i64 {
+pub fn long_window_s() -> i64 {
     let now_s = now_us() / 1_000_000;
     let lengths = 3_600..7_200;
     let far = |length: &i64| (600..length - 600).contains(&(now_s % length));
-    lengths.into_iter().find(far).expect("one of 3,600 lengths")
+    lengths.into_iter().find(far).expect("a suitable length")
 }

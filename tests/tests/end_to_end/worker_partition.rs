@@ -1,27 +1,20 @@
-//! A leader that is cut off, with a worker beside it.
+//! A leader that is partitioned together with a worker.
 
 use std::time::Duration;
 
-use fermata_api::jobs::{AbortReason, JobState, LaunchRequest};
-use fermata_api::params::Params;
+use fermata_api::jobs::{AbortReason, JobState};
 use fermata_api::settings::Settings;
 use fermata_audit::Expectation;
 use fermata_client::Client;
-use fermata_e2e::fleet::online;
+use fermata_e2e::fleet::wait_until_online;
 use fermata_e2e::namespaces::Network;
-use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, Recorder, Worker, WorkerOptions, wait_for};
+use fermata_e2e::{
+    Cluster, ClusterOptions, DEADLINE, Recorder, Worker, WorkerOptions, sleep_job, wait_for,
+};
 use serde_json::json;
 
-/// Longer than the test: whoever runs it is stopped.
+/// Longer than the test, so the job ends only when it is stopped.
 const ENDLESS_S: &str = "300";
-
-fn job(seconds: &str) -> LaunchRequest {
-    LaunchRequest {
-        event: Some("mutex".to_owned()),
-        params: Some(Params::from_json(seconds).expect("a number")),
-        ..LaunchRequest::default()
-    }
-}
 
 fn expectation() -> Expectation {
     Expectation {
@@ -31,13 +24,13 @@ fn expectation() -> Expectation {
     }
 }
 
-/// S41, S42: the worker has stopped what it runs before its slot is in other hands, though neither
-/// hears of the other. The audit lists every overlap and finds none.
+/// S41, S42: the worker stops its job before the slot is reassigned, so the audit finds no overlap.
 #[tokio::test]
-async fn a_worker_beside_a_leader_that_is_cut_off_stops_in_time() {
+#[ignore = "needs root and ip"]
+async fn partitioned_worker_stops_before_its_slot_is_reused() {
     let network = Network::new(3);
     let mut cluster = Cluster::start_with(ClusterOptions {
-        places: network.places(),
+        hosts: network.hosts(),
         flags: vec!["--insecure".to_owned()],
         ..ClusterOptions::default()
     })
@@ -59,33 +52,39 @@ async fn a_worker_beside_a_leader_that_is_cut_off_stops_in_time() {
 
     let leader = cluster.leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
-    let beside = place_of(&network, leader);
-    let far = place_of(&network, others[0]);
-    let worker = |server: &str, place| WorkerOptions {
-        place: Some(place),
+    let beside = host_of(&network, leader);
+    let far = host_of(&network, others[0]);
+    let worker = |server: &str, host| WorkerOptions {
+        host: Some(host),
         ..WorkerOptions::sleeping(server, cluster.urls())
     };
-    let cut_off = Worker::start(worker("a-beside", beside), cluster.folder());
-    let reached = Worker::start(worker("b-far", far), cluster.folder());
-    online(&cluster.client(), "a-beside").await;
-    online(&cluster.client(), "b-far").await;
+    let cut_off = Worker::start(worker("a-beside", beside), cluster.directory());
+    let reached = Worker::start(worker("b-far", far), cluster.directory());
+    wait_until_online(&cluster.client(), "a-beside").await;
+    wait_until_online(&cluster.client(), "b-far").await;
 
-    let of_the_others = Client::connect(others.iter().map(|node| cluster.node(*node).url()));
-    let of_the_others = of_the_others.expect("URLs");
-    let recorder = Recorder::new(of_the_others.clone(), expectation());
-    let held = recorder.launch(job(ENDLESS_S)).await.expect("a launch");
+    let majority = Client::connect(others.iter().map(|node| cluster.node(*node).url()));
+    let majority = majority.expect("URLs");
+    let recorder = Recorder::new(majority.clone(), expectation());
+    let held = recorder
+        .launch(sleep_job("mutex", ENDLESS_S))
+        .await
+        .expect("a launch");
     for _ in 0..5 {
-        recorder.launch(job("0.2")).await.expect("a launch");
+        recorder
+            .launch(sleep_job("mutex", "0.2"))
+            .await
+            .expect("a launch");
     }
-    wait_for("the job runs beside the leader", DEADLINE, async || {
-        let job = of_the_others.job(&held.id).await.ok()?;
+    wait_for("the job runs on the leader's host", DEADLINE, async || {
+        let job = majority.get_job(&held.id).await.ok()?;
         let runs = job.state == JobState::Active && job.server.as_deref() == Some("a-beside");
         runs.then_some(())
     })
     .await;
 
     network.cut(u8::try_from(leader).expect("a small id"));
-    let ended = recorder.read_ends(DEADLINE).await;
+    let ended = recorder.wait_for_jobs(DEADLINE).await;
     assert_eq!(ended[&held.id].reason, Some(AbortReason::ServerLost));
     for job in ended.values().filter(|job| job.id != held.id) {
         assert_eq!(
@@ -96,11 +95,14 @@ async fn a_worker_beside_a_leader_that_is_cut_off_stops_in_time() {
         assert_eq!(job.server.as_deref(), Some("b-far"));
     }
 
-    // Together again: the worker is told, and takes new work.
-    network.mend(u8::try_from(leader).expect("a small id"));
-    online(&cluster.client(), "a-beside").await;
-    let after = recorder.launch(job("0.1")).await.expect("a launch");
-    let ended = recorder.read_ends(DEADLINE).await;
+    // After the partition heals, the worker takes new jobs.
+    network.heal(u8::try_from(leader).expect("a small id"));
+    wait_until_online(&cluster.client(), "a-beside").await;
+    let after = recorder
+        .launch(sleep_job("mutex", "0.1"))
+        .await
+        .expect("a launch");
+    let ended = recorder.wait_for_jobs(DEADLINE).await;
     assert_eq!(ended[&after.id].server.as_deref(), Some("a-beside"));
 
     let report = recorder.audit([cut_off.journal(), reached.journal()]);
@@ -117,6 +119,6 @@ async fn a_worker_beside_a_leader_that_is_cut_off_stops_in_time() {
     }
 }
 
-fn place_of(network: &Network, node: u64) -> fermata_e2e::Place {
-    network.place(u8::try_from(node).expect("a small id"))
+fn host_of(network: &Network, node: u64) -> fermata_e2e::Host {
+    network.host(u8::try_from(node).expect("a small id"))
 }

@@ -1,4 +1,4 @@
-//! Nodes that stand still (SIGSTOP, a frozen machine) and say nothing of it.
+//! Nodes that are paused with SIGSTOP, like a frozen machine.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +7,13 @@ use fermata_e2e::{Cluster, DEADLINE, wait_for};
 use http::Method;
 use serde_json::json;
 
-/// A poll is held for so long, in milliseconds.
-const HELD_MS: u64 = 9_000;
+/// The length of the long poll.
+const LONG_POLL_MS: u64 = 9_000;
 
-/// S42. A worker that polled through a follower hung on the old leader for half a minute, and lost its jobs.
+/// S42: a poll that a follower forwarded must not hang on a paused leader until the worker loses
+/// its jobs.
 #[tokio::test]
-async fn who_waits_at_a_leader_that_stands_still_goes_on_at_the_next_one() {
+async fn forwarded_poll_ends_when_paused_leader_is_replaced() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
@@ -24,8 +25,8 @@ async fn who_waits_at_a_leader_that_stands_still_goes_on_at_the_next_one() {
     let polls = url("/v1/servers/s1/poll");
     assert_eq!(http.post(&polls, &poll(0)).await.status, 200);
 
-    let waiting = poll(HELD_MS);
-    let held = http.ask(Method::POST, &polls).json(&waiting).send();
+    let waiting = poll(LONG_POLL_MS);
+    let held = http.request(Method::POST, &polls).json(&waiting).send();
     let mut held = std::pin::pin!(held);
     let is_held = wait_for("the leader holds the poll", DEADLINE, async || {
         let metrics = http.get(&cluster.url(leader, "/metrics")).await;
@@ -33,27 +34,27 @@ async fn who_waits_at_a_leader_that_stands_still_goes_on_at_the_next_one() {
         text.contains("\nfermata_edge_held 1\n").then_some(())
     });
     tokio::select! {
-        reply = &mut held => panic!("nothing has happened: {}", reply.json),
+        response = &mut held => panic!("the poll returned early: {}", response.json),
         () = is_held => {}
     }
     cluster.node(leader).process().pause();
-    let stood = Instant::now();
-    let reply = held.await;
+    let paused_at = Instant::now();
+    let response = held.await;
     assert_eq!(
-        (reply.status.as_u16(), reply.code()),
+        (response.status.as_u16(), response.code()),
         (503, "unknown_outcome")
     );
-    let waited = stood.elapsed();
-    assert!(waited < Duration::from_millis(HELD_MS), "{waited:?}");
+    let waited = paused_at.elapsed();
+    assert!(waited < Duration::from_millis(LONG_POLL_MS), "{waited:?}");
     let servers = http.get(&url("/v1/servers/s1")).await;
     assert_eq!(servers.status, 200, "{}", servers.json);
     cluster.node(leader).process().resume();
 }
 
-/// F27. What a follower reads first when it goes on was said when it stood still.
+/// F27: messages that were buffered during a pause must not make a follower's copy look fresh.
 #[tokio::test]
-async fn a_follower_that_stood_still_does_not_call_its_copy_new() {
-    const STOOD: Duration = Duration::from_secs(3);
+async fn resumed_follower_reports_its_staleness() {
+    const PAUSE: Duration = Duration::from_secs(3);
     let cluster = Cluster::start().await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let http = cluster.http();
@@ -61,24 +62,24 @@ async fn a_follower_that_stood_still_does_not_call_its_copy_new() {
     let job = json!({"id": "j", "delay_s": 600});
     let launched = http.post(&cluster.url(leader, "/v1/jobs"), &job).await;
     assert_eq!(launched.status, 201);
-    let answered = Instant::now();
-    wait_for("it has stood still for long", DEADLINE, async || {
-        (answered.elapsed() >= STOOD).then_some(())
+    let acknowledged_at = Instant::now();
+    wait_for("the pause is over", DEADLINE, async || {
+        (acknowledged_at.elapsed() >= PAUSE).then_some(())
     })
     .await;
     cluster.node(follower).process().resume();
-    wait_for("it knows the job", DEADLINE, async || {
-        let missed_for = answered.elapsed();
+    wait_for("the follower has the job", DEADLINE, async || {
+        let missed_for = acknowledged_at.elapsed();
         let stale = cluster.url(follower, "/v1/jobs/j?consistency=stale");
         let stale = http.get(&stale).await;
         if stale.status == 200 {
             return Some(());
         }
-        let age: u64 = stale.header(headers::AGE_MS).parse().expect("its age");
+        let age: u64 = stale.header(headers::AGE_MS).parse().expect("an age");
         let age = Duration::from_millis(age + 1);
         assert!(
             age >= missed_for,
-            "{age:?}, and it lacks what is {missed_for:?} old"
+            "the reported age is {age:?}, but a write from {missed_for:?} ago is missing"
         );
         None
     })

@@ -1,4 +1,4 @@
-//! Bad input over HTTP: a 4xx that names the field, and a node that goes on (F38).
+//! Invalid input gets a 4xx response that names the field, and changes nothing (F38).
 
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::routes;
@@ -9,25 +9,25 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// What is sent, and what must be answered.
+/// A request and its expected response.
 struct Case {
-    call: &'static str,
+    route: &'static str,
     body: &'static str,
     status: u16,
     code: &'static str,
-    /// The field that the problem must name; empty where none is at fault.
+    /// The field that the error must name, or an empty string.
     field: &'static str,
 }
 
 const fn case(
-    call: &'static str,
+    route: &'static str,
     body: &'static str,
     status: u16,
     code: &'static str,
     field: &'static str,
 ) -> Case {
     Case {
-        call,
+        route,
         body,
         status,
         code,
@@ -39,7 +39,7 @@ const EVENT: &str = "PUT /v1/events/e";
 const JOBS: &str = "POST /v1/jobs";
 
 const CASES: &[Case] = &[
-    // No JSON, or not what was asked for.
+    // Malformed JSON, or the wrong top-level type.
     case(EVENT, "", 400, "invalid_json", ""),
     case(EVENT, "{", 400, "invalid_json", ""),
     case(EVENT, "{} {}", 400, "invalid_json", ""),
@@ -362,81 +362,80 @@ const CASES: &[Case] = &[
     case("PATCH /v1/jobs", "", 405, "method_not_allowed", ""),
 ];
 
-/// F38: empty texts, NUL, and what is no id or key where one is asked for. Here each is a 4xx that
-/// names the field.
+/// F38: empty strings, NUL, and invalid ids and keys.
 #[tokio::test]
-async fn bad_input_is_answered_with_the_field_at_fault() {
-    let cluster = Cluster::of(1).await;
-    let mut wrong = Vec::new();
+async fn errors_name_the_invalid_field() {
+    let cluster = Cluster::with_nodes(1).await;
+    let mut failures = Vec::new();
     for Case {
-        call,
+        route,
         body,
         status,
         code,
         field,
     } in CASES
     {
-        let (method, path) = call.split_once(' ').expect("a method and a path");
+        let (method, path) = route.split_once(' ').expect("a method and a path");
         let method: Method = method.parse().expect("a method");
-        let mut asking = cluster.http().ask(method, &cluster.url(1, path));
-        if !call.starts_with("GET") && !call.ends_with("cancel") {
-            asking = asking.bytes(body.as_bytes().to_vec());
+        let mut request = cluster.http().request(method, &cluster.url(1, path));
+        if !route.starts_with("GET") && !route.ends_with("cancel") {
+            request = request.bytes(body.as_bytes().to_vec());
         }
-        let reply = asking.send().await;
-        let problem = &reply.json;
-        let is_field_right = match *field {
+        let response = request.send().await;
+        let problem = &response.json;
+        let field_matches = match *field {
             "" => problem["field"].is_null(),
             field => problem["field"] == *field,
         };
-        let is_right = reply.status == *status
-            && reply.code() == *code
-            && is_field_right
+        let matches = response.status == *status
+            && response.code() == *code
+            && field_matches
             && problem["status"] == *status
-            && reply.header("content-type") == "application/problem+json"
+            && response.header("content-type") == "application/problem+json"
             && problem["detail"]
                 .as_str()
                 .is_some_and(|detail| !detail.is_empty());
-        if !is_right {
-            wrong.push(format!(
-                "{call} {body}\n  wanted {status} {code} {field:?}, got {problem}"
+        if !matches {
+            failures.push(format!(
+                "{route} {body}\n  expected {status} {code} {field:?}, got {problem}"
             ));
         }
     }
     assert!(
-        wrong.is_empty(),
+        failures.is_empty(),
         "{} of {}:\n{}",
-        wrong.len(),
+        failures.len(),
         CASES.len(),
-        wrong.join("\n")
+        failures.join("\n")
     );
     assert_nothing_is_stored(&cluster).await;
 }
 
-/// F38: keys of 1 MiB and deep JSON. Here each is refused before it costs anything.
+/// F38: huge values and deeply nested JSON.
 #[tokio::test]
-async fn bodies_that_are_too_large_or_too_deep_are_refused() {
-    let cluster = Cluster::of(1).await;
+async fn oversized_and_deeply_nested_bodies_are_rejected() {
+    let cluster = Cluster::with_nodes(1).await;
     let url = cluster.url(1, "/v1/jobs");
     let http = cluster.http();
 
     let large = format!(r#"{{"params": "{}"}}"#, "x".repeat(BODY_BYTES_MAX));
-    let reply = http
-        .ask(Method::POST, &url)
+    let response = http
+        .request(Method::POST, &url)
         .bytes(large.into_bytes())
         .send()
         .await;
     assert_eq!(
-        (reply.status.as_u16(), reply.code()),
+        (response.status.as_u16(), response.code()),
         (413, "body_too_large")
     );
 
     let over_params = json!({"executor": "caller", "params": "x".repeat(20_000)});
-    let reply = http.post(&url, &over_params).await;
+    let response = http.post(&url, &over_params).await;
     assert_eq!(
-        (reply.status.as_u16(), reply.code()),
+        (response.status.as_u16(), response.code()),
         (400, "invalid_request")
     );
-    assert_eq!(reply.json["field"], "params");
+    assert_eq!(response.json["field"], "params");
 
     let depth = 100_000;
     let deep = format!(
@@ -444,39 +443,40 @@ async fn bodies_that_are_too_large_or_too_deep_are_refused() {
         "[".repeat(depth),
         "]".repeat(depth)
     );
-    let reply = http
-        .ask(Method::POST, &url)
+    let response = http
+        .request(Method::POST, &url)
         .bytes(deep.into_bytes())
         .send()
         .await;
-    assert_eq!(reply.status, 400, "{}", reply.json);
+    assert_eq!(response.status, 400, "{}", response.json);
 
     let many = json!({"jobs": vec![json!({}); 1_001]});
-    let reply = http.post(&url, &many).await;
-    assert_eq!(reply.json["field"], "jobs", "{}", reply.json);
+    let response = http.post(&url, &many).await;
+    assert_eq!(response.json["field"], "jobs", "{}", response.json);
 
-    let reply = http
-        .ask(Method::POST, &url)
+    let response = http
+        .request(Method::POST, &url)
         .bytes(b"{\"id\": \"\xff\"}".to_vec())
         .send()
         .await;
-    assert_eq!((reply.status.as_u16(), reply.code()), (400, "invalid_json"));
-
-    let untyped = http.ask(Method::POST, &url).json(&json!({}));
-    let reply = untyped.header("content-type", "text/plain").send().await;
     assert_eq!(
-        (reply.status.as_u16(), reply.code()),
+        (response.status.as_u16(), response.code()),
+        (400, "invalid_json")
+    );
+
+    let untyped = http.request(Method::POST, &url).json(&json!({}));
+    let response = untyped.header("content-type", "text/plain").send().await;
+    assert_eq!(
+        (response.status.as_u16(), response.code()),
         (415, "unsupported_media_type")
     );
     assert_nothing_is_stored(&cluster).await;
 }
 
-/// F38: bodies of 256 MiB.
-///
-/// A body of 256 MiB is refused by what its head says, before it is sent.
+/// F38: a body of 256 MiB is rejected from its `Content-Length`, before it is sent.
 #[tokio::test]
-async fn a_body_that_only_says_that_it_is_huge_is_refused_before_it_comes() {
-    let cluster = Cluster::of(1).await;
+async fn huge_content_length_is_rejected_before_the_body() {
+    let cluster = Cluster::with_nodes(1).await;
     let mut stream = TcpStream::connect(cluster.node(1).client)
         .await
         .expect("a connection");
@@ -486,19 +486,18 @@ async fn a_body_that_only_says_that_it_is_huge_is_refused_before_it_comes() {
         .write_all(head.as_bytes())
         .await
         .expect("the head is sent");
-    let mut answer = vec![0; 64];
-    let read = timeout(DEADLINE, stream.read(&mut answer)).await;
-    let length = read.expect("an answer in time").expect("an answer");
-    let answer = String::from_utf8_lossy(&answer[..length]);
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+    let mut response = vec![0; 64];
+    let read = timeout(DEADLINE, stream.read(&mut response)).await;
+    let length = read.expect("a response in time").expect("a response");
+    let response = String::from_utf8_lossy(&response[..length]);
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
     assert_nothing_is_stored(&cluster).await;
 }
 
-/// F38: different keys stay different; every key that is accepted can be read, overridden and
-/// reset.
+/// F38: distinct keys stay distinct, and every accepted key can be read, overridden and reset.
 #[tokio::test]
-async fn every_key_that_is_accepted_can_be_reached() {
-    let cluster = Cluster::of(1).await;
+async fn every_accepted_key_is_addressable() {
+    let cluster = Cluster::with_nodes(1).await;
     let client = cluster.client();
     let longest = "k".repeat(128);
     let keys = [
@@ -521,16 +520,16 @@ async fn every_key_that_is_accepted_can_be_reached() {
             {"type": "job", "amount": 5, "rate": 5, "window": 604_800, "align": "utc", "cap_key": key},
         ]);
         let launch = json!({"id": format!("key-{number}"), "executor": "caller", "limits": limits});
-        let reply = cluster
+        let response = cluster
             .http()
             .post(&cluster.url(1, "/v1/jobs"), &launch)
             .await;
-        assert_eq!(reply.status, 201, "{key:?}: {}", reply.json);
+        assert_eq!(response.status, 201, "{key:?}: {}", response.json);
     }
     for key in keys {
         let id = format!("cap:{key}");
         let pool = client
-            .pool(&id)
+            .get_pool(&id)
             .await
             .unwrap_or_else(|error| panic!("{id:?}: {error}"));
         assert_eq!((pool.id, pool.running), (id.clone(), 1));
@@ -541,31 +540,31 @@ async fn every_key_that_is_accepted_can_be_reached() {
             .reset_window(&id)
             .await
             .unwrap_or_else(|error| panic!("{id:?}: {error}"));
-        let pool = client.pool(&id).await.expect("the pool");
+        let pool = client.get_pool(&id).await.expect("the pool");
         assert!(
             pool.window.is_none() && pool.r#override.is_some(),
             "{pool:?}"
         );
     }
     let windows = client
-        .windows(&fermata_api::query::PageQuery::default())
+        .list_windows(&fermata_api::query::PageQuery::default())
         .await;
     assert_eq!(windows.expect("the windows").items, []);
 
     let too_long = "k".repeat(129);
     let path = routes::path(routes::WINDOW, &format!("cap:{too_long}"));
-    let reply = cluster
+    let response = cluster
         .http()
-        .ask(Method::DELETE, &cluster.url(1, &path))
+        .request(Method::DELETE, &cluster.url(1, &path))
         .send()
         .await;
-    assert_eq!(reply.status, 400, "{}", reply.json);
+    assert_eq!(response.status, 400, "{}", response.json);
 }
 
 async fn assert_nothing_is_stored(cluster: &Cluster) {
     for list in ["/v1/events", "/v1/jobs", "/v1/servers", "/v1/windows"] {
-        let reply = cluster.http().get(&cluster.url(1, list)).await;
-        assert_eq!(reply.status, 200);
-        assert_eq!(reply.json["items"], Value::Array(Vec::new()), "{list}");
+        let response = cluster.http().get(&cluster.url(1, list)).await;
+        assert_eq!(response.status, 200);
+        assert_eq!(response.json["items"], Value::Array(Vec::new()), "{list}");
     }
 }

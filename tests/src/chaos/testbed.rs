@@ -1,4 +1,4 @@
-//! The stage of a story: nodes, workers and load, and what they stand on.
+//! The nodes, workers and load of a scenario, with their network, disks and clocks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,32 +15,32 @@ use rand::seq::IndexedRandom;
 use serde_json::json;
 
 use super::load::{Load, RESET_POOL};
-use super::{ChaosReport, Story, clocks, resets};
+use super::{ChaosReport, FaultScenario, clocks, resets};
 use crate::clock::WallClock;
 use crate::disk::SmallDisk;
 use crate::fleet::Fleet;
 use crate::namespaces::Network;
 use crate::wait::DEADLINE;
-use crate::{Cluster, ClusterOptions, Place, WorkerOptions};
+use crate::{Cluster, ClusterOptions, Host, WorkerOptions};
 
 pub(super) const NODES: u8 = 3;
 /// Capacity of a worker.
 const MAX_JOBS: u64 = 8;
 /// Request and worker timeout. Short, because some nodes will never respond.
 const TIMEOUT_S: u64 = 1;
-/// Launches that are answered before something else happens.
-const CALM_LAUNCHES: u32 = 6;
-/// Room on a small disk: two files of the log, and what snapshots take beside them.
+/// Successful launches between rounds.
+const RECOVERY_LAUNCHES: u32 = 6;
+/// Enough for two log segments and the snapshots.
 const DISK_BYTES: u64 = 128 << 20;
-/// Changes that are read at once, where resets are looked for.
+/// The page size for reading the audit log.
 const AUDIT_PAGE: u32 = 1_000;
-/// For how long an ended job is known, in seconds; the longest that may be.
+/// The longest allowed retention of finished jobs.
 const RETENTION_S: u64 = 366 * 86_400;
 
-static STAGES: AtomicU32 = AtomicU32::new(1);
+static TESTBEDS: AtomicU32 = AtomicU32::new(1);
 
-/// Nodes, workers, clients. What is dropped first stands above what it stands on.
-pub(super) struct Stage {
+/// Fields drop in order, so processes end before their disks and network are removed.
+pub(super) struct Testbed {
     pub(super) load: Load,
     pub(super) fleet: Fleet,
     pub(super) cluster: Cluster,
@@ -49,49 +49,58 @@ pub(super) struct Stage {
     pub(super) disks: Vec<SmallDisk>,
     network: Option<Network>,
     pub(super) random: StdRng,
-    /// Which stage of this process it is.
+    /// Distinguishes the testbeds of one process.
     number: u32,
     injected: BTreeMap<String, u64>,
 }
 
-impl Stage {
-    pub(super) async fn set(story: Story, seed: u64) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+impl Testbed {
+    pub(super) async fn for_scenario(scenario: FaultScenario, seed: u64) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let network = matches!(
-            story,
-            Story::CutLeader | Story::CutFollower | Story::CutOneWay | Story::CutWorker
+            scenario,
+            FaultScenario::CutLeader
+                | FaultScenario::CutFollower
+                | FaultScenario::CutOneWay
+                | FaultScenario::CutWorker
         )
         .then(|| Network::new(NODES));
-        let disks = match story {
-            Story::FullDisk => small_disks(folder.path()),
+        let disks = match scenario {
+            FaultScenario::FullDisk => small_disks(directory.path()),
             _ => Vec::new(),
         };
-        let clocks: Vec<WallClock> = match story {
-            Story::ClockSteps => (1..=NODES)
-                .map(|node| WallClock::new(folder.path(), &format!("node-{node}")))
+        let clocks: Vec<WallClock> = match scenario {
+            FaultScenario::ClockSteps => (1..=NODES)
+                .map(|node| WallClock::new(directory.path(), &format!("node-{node}")))
                 .collect(),
             _ => Vec::new(),
         };
         let mut options = ClusterOptions::default();
         if let Some(network) = &network {
-            options.places = network.places();
+            options.hosts = network.hosts();
             options.flags = ["--insecure", "--profile", "fast"]
                 .map(str::to_owned)
                 .to_vec();
         } else {
-            let own = Place::own();
-            options.places = vec![own; NODES.into()];
+            let shared = Host::loopback();
+            options.hosts = vec![shared; NODES.into()];
         }
-        for (place, clock) in options.places.iter_mut().zip(&clocks) {
-            place.environment = clock.environment();
+        for (host, clock) in options.hosts.iter_mut().zip(&clocks) {
+            host.environment = clock.environment();
         }
-        let cluster = Cluster::start_in(folder, options).await;
-        let stage = Self::start(cluster, TIMEOUT_S, story == Story::CutWorker, seed).await;
+        let cluster = Cluster::start_in(directory, options).await;
+        let testbed = Self::start(
+            cluster,
+            TIMEOUT_S,
+            scenario == FaultScenario::CutWorker,
+            seed,
+        )
+        .await;
         Self {
             clocks,
             disks,
             network,
-            ..stage
+            ..testbed
         }
     }
 
@@ -120,23 +129,23 @@ impl Stage {
             ..Settings::default()
         };
         client.put_settings(&settings).await.expect("settings");
-        let number = STAGES.fetch_add(1, Ordering::Relaxed);
-        let mut fleet = Fleet::new(cluster.folder());
+        let number = TESTBEDS.fetch_add(1, Ordering::Relaxed);
+        let mut fleet = Fleet::new(cluster.directory());
         for node in 1..=NODES {
             let server = worker(node.into(), number);
-            let mut place = colocate.then(|| cluster.node(node.into()).place.clone());
+            let mut host = colocate.then(|| cluster.node(node.into()).host.clone());
             if cluster.is_secured() {
                 let request = json!({"id": server, "role": "worker", "server": server});
-                place = Some(cluster.client_place(&cluster.create_key(request).await.1));
+                host = Some(cluster.client_host(&cluster.create_key(request).await.1));
             }
             fleet.start(WorkerOptions {
                 max_jobs: MAX_JOBS,
-                place,
+                host,
                 ..WorkerOptions::sleeping(&server, cluster.urls())
             });
         }
-        fleet.online(&client).await;
-        let load = Load::begin(&cluster, &client, seed).await;
+        fleet.wait_until_online(&client).await;
+        let load = Load::start(&cluster, &client, seed).await;
         Self {
             load,
             fleet,
@@ -151,53 +160,53 @@ impl Stage {
         }
     }
 
-    /// Notes what is done now.
-    pub(super) fn did(&mut self, what: &str) {
+    /// Counts an injected fault.
+    pub(super) fn count_fault(&mut self, what: &str) {
         *self.injected.entry(what.to_owned()).or_default() += 1;
     }
 
-    /// Waits until all is well and the load has gone on for a while.
-    pub(super) async fn calm(&mut self) {
+    /// Waits for a leader and [`RECOVERY_LAUNCHES`] launches.
+    pub(super) async fn wait_for_recovery(&mut self) {
         self.cluster.leader().await;
-        self.load.goes_on(CALM_LAUNCHES).await;
+        self.load.wait_for_progress(RECOVERY_LAUNCHES).await;
     }
 
-    /// Waits until the load goes on in spite of what was done.
-    pub(super) async fn goes_on(&mut self) {
-        self.load.goes_on(2).await;
+    /// Waits until launches succeed despite the fault.
+    pub(super) async fn wait_for_progress(&mut self) {
+        self.load.wait_for_progress(2).await;
     }
 
     pub(super) fn network(&self) -> &Network {
-        self.network.as_ref().expect("a story with a network")
+        self.network.as_ref().expect("a scenario with a network")
     }
 
-    /// The worker in a node's place.
-    pub(super) fn worker_beside(&self, node: u64) -> String {
+    /// The id of the worker on a node's host.
+    pub(super) fn worker_on_host(&self, node: u64) -> String {
         worker(node, self.number)
     }
 
-    /// Any of the nodes.
+    /// A random node.
     pub(super) fn any_node(&mut self) -> u64 {
         let nodes: Vec<u64> = self.cluster.nodes().iter().map(|node| node.id).collect();
         *nodes.choose(&mut self.random).expect("nodes")
     }
 
-    /// The nodes but this one.
-    pub(super) fn others(&self, but: u64) -> Vec<u64> {
+    /// All nodes except one.
+    pub(super) fn others(&self, except: u64) -> Vec<u64> {
         let nodes = self.cluster.nodes().iter().map(|node| node.id);
-        nodes.filter(|node| *node != but).collect()
+        nodes.filter(|node| *node != except).collect()
     }
 
-    /// Ends everything in order, and looks at what is left.
-    pub(super) async fn clear<S>(mut self, story: S) -> ChaosReport<S> {
+    /// Shuts everything down and runs the checks.
+    pub(super) async fn finish<S>(mut self, scenario: S) -> ChaosReport<S> {
         let (cancels, resets) = self.load.end().await;
-        let reset_places = self.reset_places().await;
+        let reset_indexes = self.reset_indexes().await;
         let workers = self.fleet.stop(DEADLINE).await;
-        let mut faults = Vec::new();
+        let mut failures = Vec::new();
         for node in 1..=NODES {
             let exit = self.cluster.stop(node.into()).await;
             if !exit.status.success() {
-                faults.push(format!("node {node} exited with {}", exit.status));
+                failures.push(format!("node {node} exited with {}", exit.status));
             }
         }
         let recorder = &self.load.recorder;
@@ -205,57 +214,57 @@ impl Stage {
             recorder.disturbed(disturbed);
         }
         let audit = recorder.audit(workers.journals.iter().map(PathBuf::as_path));
-        faults.extend(resets::check(&workers.begins, &reset_places));
-        faults.extend(clocks::check(&workers.begins));
-        let left = workers.left_behind.into_iter();
-        faults.extend(left.map(|process| format!("leftover process: {process}")));
-        let is_well = audit.holds() && faults.is_empty();
-        let kept = (!is_well).then(|| {
-            recorder.save(&self.cluster.folder().join("clients.jsonl"));
-            self.cluster.keep_folder()
+        failures.extend(resets::check(&workers.begins, &reset_indexes));
+        failures.extend(clocks::check(&workers.begins));
+        let left = workers.leftover_processes.into_iter();
+        failures.extend(left.map(|process| format!("leftover process: {process}")));
+        let passed = audit.holds() && failures.is_empty();
+        let kept = (!passed).then(|| {
+            recorder.save(&self.cluster.directory().join("clients.jsonl"));
+            self.cluster.keep_directory()
         });
-        // Before the folder in which they are mounted.
+        // Unmount before the directory is removed.
         drop(self.disks);
         ChaosReport {
-            story,
+            scenario,
             audit,
             injected: self.injected,
             cancels,
             resets,
-            faults,
+            failures,
             kept,
         }
     }
 
-    /// The log's indexes at which windows were reset.
-    async fn reset_places(&self) -> Vec<u64> {
-        let mut places = Vec::new();
+    /// The log indexes of the window resets.
+    async fn reset_indexes(&self) -> Vec<u64> {
+        let mut indexes = Vec::new();
         let mut query = PageQuery {
             limit: Some(AUDIT_PAGE),
             ..PageQuery::default()
         };
         loop {
-            let page = self.client.audit(&query).await.expect("the changes");
+            let page = self.client.audit(&query).await.expect("the audit log");
             let resets = page.items.iter().filter(|record| {
                 record.action == AuditAction::ResetWindow
                     && record.target.as_deref() == Some(RESET_POOL)
             });
-            places.extend(resets.map(|record| record.index));
+            indexes.extend(resets.map(|record| record.index));
             query.after = page.after;
             if query.after.is_none() {
-                return places;
+                return indexes;
             }
         }
     }
 }
 
-/// The id of a worker; no other run has it.
-fn worker(node: u64, stage: u32) -> String {
-    format!("w{node}-{}-{stage}", std::process::id())
+/// A worker id that is unique on this machine.
+fn worker(node: u64, testbed: u32) -> String {
+    format!("w{node}-{}-{testbed}", std::process::id())
 }
 
-fn small_disks(folder: &Path) -> Vec<SmallDisk> {
-    let nodes = (1..=NODES).map(|node| folder.join(format!("node-{node}")));
+fn small_disks(directory: &Path) -> Vec<SmallDisk> {
+    let nodes = (1..=NODES).map(|node| directory.join(format!("node-{node}")));
     nodes
         .map(|data| SmallDisk::mount(&data, DISK_BYTES))
         .collect()

@@ -1,58 +1,55 @@
-//! Members come and go: under load, dead, wiped, and under wrong addresses (F28).
+//! Membership changes under load, and with dead, wiped or misaddressed nodes (F28).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fermata_api::cluster::WarningCode;
-use fermata_api::jobs::LaunchRequest;
-use fermata_api::params::Params;
-use fermata_e2e::{Cluster, DEADLINE, Process, Rated, Recorder, Worker, WorkerOptions, wait_for};
+use fermata_e2e::{
+    Cluster, DEADLINE, Process, RatedPool, Recorder, Worker, WorkerOptions, sleep_job, wait_for,
+};
 use http::{Method, StatusCode};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-const SIZES: Rated = Rated {
+const LIMITS: RatedPool = RatedPool {
     amount: 4,
     starts_per_window: 30,
     window_s: 2,
 };
-/// Launches that must be accepted between two changes of the members.
-const BETWEEN: usize = 10;
+/// Launches that must be accepted between two membership changes.
+const LAUNCHES_PER_CHANGE: usize = 10;
 
 async fn define(cluster: &Cluster) {
-    cluster.define_event("sync", SIZES.event(Some("crm"))).await;
+    cluster
+        .define_event("sync", LIMITS.event(Some("crm")))
+        .await;
 }
 
-fn job() -> LaunchRequest {
-    LaunchRequest {
-        event: Some("sync".to_owned()),
-        params: Some(Params::from_json("0.05").expect("a number")),
-        ..LaunchRequest::default()
-    }
-}
-
-/// A launch through any node is answered in time.
-async fn launches_go_on(cluster: &Cluster) {
-    let launched = cluster.client().launch(job()).await;
+/// Asserts that a launch succeeds.
+async fn assert_launch_succeeds(cluster: &Cluster) {
+    let launched = cluster
+        .client()
+        .submit_launch(sleep_job("sync", "0.05"))
+        .send()
+        .await;
     launched.expect("a launch is accepted");
 }
 
-/// F28: changes of the members stopped the work, or made two majorities. Here, from one node to five
-/// and down to one again, every launch is counted once.
+/// F28: membership changes stopped the work or made two majorities.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_and_shrinks_under_load() {
-    let mut cluster = Cluster::of(1).await;
+async fn cluster_grows_and_shrinks_under_load() {
+    let mut cluster = Cluster::with_nodes(1).await;
     define(&cluster).await;
     for _ in 2..=5 {
         cluster.add_node().await;
     }
-    // It is told of one node, which goes: the others it has learned.
+    // The worker knows only a node that is later removed, so it must discover the others.
     let options = WorkerOptions::sleeping("east", vec![cluster.node(1).url()]);
-    let worker = Worker::start(options, cluster.folder());
+    let worker = Worker::start(options, cluster.directory());
     let recorder = Arc::new(Recorder::new(
         cluster.client(),
-        SIZES.expectation("cap:crm"),
+        LIMITS.expectation("cap:crm"),
     ));
     let stop = Arc::new(AtomicBool::new(false));
     let mut launchers = JoinSet::new();
@@ -60,128 +57,133 @@ async fn a_cluster_grows_and_shrinks_under_load() {
         let (recorder, stop) = (Arc::clone(&recorder), Arc::clone(&stop));
         launchers.spawn(async move {
             while !stop.load(Ordering::Relaxed) {
-                // What became of it is recorded.
-                let _ = recorder.launch(job()).await;
+                // The recorder keeps the outcome.
+                let _ = recorder.launch(sleep_job("sync", "0.05")).await;
             }
         });
     }
-    let more = async || {
-        let load = recorder.accepted() + BETWEEN;
+    let wait_for_launches = async || {
+        let load = recorder.accepted() + LAUNCHES_PER_CHANGE;
         wait_for("more launches were accepted", DEADLINE, async || {
             (recorder.accepted() >= load).then_some(())
         })
         .await;
     };
-    // Down to one, whoever leads, and up to three again.
+    // Shrink to one node, whichever leads, and grow to three.
     for id in [2, 5, 1, 4] {
-        more().await;
+        wait_for_launches().await;
         cluster.remove_node(id).await;
         cluster.kill(id).await;
     }
     for _ in 0..2 {
-        more().await;
+        wait_for_launches().await;
         cluster.add_node().await;
     }
-    more().await;
+    wait_for_launches().await;
     stop.store(true, Ordering::Relaxed);
     launchers.join_all().await;
     let view = cluster.client().cluster().await.expect("a view");
     let voters: Vec<u64> = view.nodes.iter().map(|node| node.id).collect();
     assert_eq!(voters, [3, 6, 7]);
 
-    recorder.read_ends(Duration::from_secs(60)).await;
+    recorder.wait_for_jobs(Duration::from_secs(60)).await;
     let report = recorder.audit([worker.journal()]);
     assert!(report.holds(), "{report}");
     assert!(report.overlaps.is_empty(), "{report}");
-    assert!(report.counts.accepted >= 7 * BETWEEN as u64, "{report}");
+    assert!(
+        report.counts.accepted >= 7 * LAUNCHES_PER_CHANGE as u64,
+        "{report}"
+    );
 }
 
-/// F28: a dead node could not be taken out, and came back. Here it is replaced, and told why it is
-/// refused.
+/// F28: a dead node could not be removed, and came back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_node_is_replaced_and_does_not_come_back() {
+async fn replaced_node_cannot_rejoin() {
     let mut cluster = Cluster::start().await;
     define(&cluster).await;
     cluster.kill(3).await;
     cluster.remove_node(3).await;
     assert_eq!(cluster.add_node().await, 4);
-    // The new one counts: with it, two of three go on.
+    // The new node counts towards the quorum.
     let follower = if cluster.leader().await == 2 { 1 } else { 2 };
     cluster.kill(follower).await;
-    launches_go_on(&cluster).await;
+    assert_launch_succeeds(&cluster).await;
     cluster.start_node(follower).await;
 
-    // The old one is told why, and work goes on without it.
+    // The removed node learns why it is rejected.
     cluster.start_node(3).await;
-    wait_for("the removed node says so", DEADLINE, async || {
+    wait_for("the removed node logs its removal", DEADLINE, async || {
         let log = cluster.node(3).process().output();
         log.contains("was removed from this cluster").then_some(())
     })
     .await;
-    let answer = cluster.http().get(&cluster.url(3, "/v1/jobs")).await;
-    assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
-    let detail = answer.json["detail"].to_string();
+    let response = cluster.http().get(&cluster.url(3, "/v1/jobs")).await;
+    assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE);
+    let detail = response.json["detail"].to_string();
     assert!(detail.contains("was removed from this cluster"), "{detail}");
-    let view = cluster.view(3).await.expect("it answers");
+    let view = cluster.view(3).await.expect("the node responds");
     assert_eq!(view.warnings[0].code, WarningCode::KeptOut, "{view:?}");
 
-    // With an empty folder it would be let in, and count for the majority, were its id not known.
+    // The id is rejected even with an empty directory, or the node would count towards the quorum.
     cluster.kill(3).await;
-    std::fs::remove_dir_all(&cluster.node(3).data).expect("its folder");
-    let empty = Process::start("empty", cluster.join_command(3), cluster.folder());
-    let exit = empty.ended(DEADLINE).await;
-    let said = exit.output;
-    assert!(said.contains("its id cannot be reused"), "{said}");
+    std::fs::remove_dir_all(&cluster.node(3).data).expect("the data directory");
+    let empty = Process::start("empty", cluster.join_command(3), cluster.directory());
+    let exit = empty.wait_for_exit(DEADLINE).await;
+    let log = exit.output;
+    assert!(log.contains("its id cannot be reused"), "{log}");
     let audit = cluster.http().get(&cluster.url(4, "/v1/audit")).await;
     let audit = audit.json["items"].to_string();
     for change in ["add_member", "remove_member"] {
         assert!(audit.contains(change), "{audit}");
     }
-    launches_go_on(&cluster).await;
-    let view = cluster.view(4).await.expect("it answers");
+    assert_launch_succeeds(&cluster).await;
+    let view = cluster.view(4).await.expect("the node responds");
     assert!(view.nodes.iter().all(|node| node.id != 3), "{view:?}");
 }
 
-/// F28: a wiped node came back and voted against what it had acknowledged. Here it is refused, with
-/// the remedy.
+/// F28: a wiped node came back and voted against entries that it had acknowledged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_folder_under_an_old_id_is_refused() {
+async fn wiped_node_cannot_reuse_its_id() {
     let mut cluster = Cluster::start().await;
     define(&cluster).await;
     let id = cluster.follower().await;
     cluster.kill(id).await;
-    std::fs::remove_dir_all(&cluster.node(id).data).expect("its folder");
-    // Founding again would be another cluster: the founder, too, comes back as one that joins.
+    std::fs::remove_dir_all(&cluster.node(id).data).expect("the data directory");
+    // Join even if this is node 1, because bootstrapping would create another cluster.
     let command = cluster.join_command(id);
-    let process = Process::start("wiped", command, cluster.folder());
-    let exit = process.ended(DEADLINE).await;
+    let process = Process::start("wiped", command, cluster.directory());
+    let exit = process.wait_for_exit(DEADLINE).await;
     assert_ne!(exit.status.code(), Some(0));
-    let said = exit.output;
-    assert!(said.contains("never used"), "the remedy is named: {said}");
-    launches_go_on(&cluster).await;
+    let log = exit.output;
+    assert!(log.contains("never used"), "the remedy is missing: {log}");
+    assert_launch_succeeds(&cluster).await;
     cluster.remove_node(id).await;
     cluster.add_node().await;
-    launches_go_on(&cluster).await;
+    assert_launch_succeeds(&cluster).await;
 }
 
-/// F28: a member under a wrong address cost the majority. Here work goes on while it is tried.
+/// F28: adding a member with a wrong address cost the quorum.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_address_does_no_harm() {
+async fn unreachable_new_member_does_not_affect_the_quorum() {
     let cluster = Cluster::start().await;
     define(&cluster).await;
     let leader = cluster.leader().await;
     let url = cluster.url(leader, "/v1/cluster/members");
     let nowhere =
         json!({"id": 9, "peer_address": "127.0.0.1:1", "client_url": "http://127.0.0.1:1"});
-    let adding = cluster.http().ask(Method::POST, &url).json(&nowhere).send();
+    let adding = cluster
+        .http()
+        .request(Method::POST, &url)
+        .json(&nowhere)
+        .send();
     let meanwhile = async {
-        for _ in 0..BETWEEN {
-            launches_go_on(&cluster).await;
+        for _ in 0..LAUNCHES_PER_CHANGE {
+            assert_launch_succeeds(&cluster).await;
         }
     };
     let (added, ()) = tokio::join!(adding, meanwhile);
     assert_ne!(added.status, StatusCode::OK, "{}", added.json);
-    let view = cluster.view(leader).await.expect("it answers");
+    let view = cluster.view(leader).await.expect("the node responds");
     let voters: Vec<u64> = view
         .nodes
         .iter()
@@ -190,12 +192,12 @@ async fn a_wrong_address_does_no_harm() {
         .collect();
     assert_eq!((view.leader, voters), (Some(leader), vec![1, 2, 3]));
     cluster.remove_node(9).await;
-    launches_go_on(&cluster).await;
+    assert_launch_succeeds(&cluster).await;
 }
 
-/// It sees nothing happen any more, and held its answers all the same.
+/// A removed node sees no more changes, so it must end its long polls.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_at_a_node_that_is_removed_is_answered() {
+async fn removed_node_ends_its_long_polls() {
     let cluster = Cluster::start().await;
     let id = cluster.follower().await;
     let job = json!({"id": "j", "delay_s": 3_600});

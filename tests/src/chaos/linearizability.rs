@@ -1,14 +1,14 @@
-//! Clients of a pool with a rate alone, each of whose operations is recorded with its answer: what the
-//! audit searches for an order of.
+//! Clients of a rate-limited pool. They record every request and response for the audit's
+//! linearizability check.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::jobs::{CompletedRequest, Executor, JobState, LaunchRequest};
+use fermata_api::jobs::{Executor, JobState};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::PageQuery;
 use fermata_audit::{Answer, Answered, Ask, Operation, Ration, Record};
-use fermata_client::{Client, ClientError};
+use fermata_client::Client;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
@@ -16,27 +16,27 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{Recorder, now_us};
 
-/// The event whose jobs make up the pool.
-pub(super) const RATIONED: &str = "rationed";
+/// The event of the pool's jobs.
+pub(super) const EVENT: &str = "rationed";
 const POOL: &str = "cap:ration";
 const RATE: u64 = 6;
-/// Longer than any run: what the window counts stays until a reset.
+/// Longer than any run, so only a reset clears the count.
 const WINDOW_S: u64 = 604_800;
-/// A caller that is never silent for too long.
-const LEASE_S: u64 = 86_400;
-/// A client begins an operation this often at most, so that the search stays short.
-const TURN: Duration = Duration::from_millis(150);
-/// How often a job that was put back meanwhile is looked at, to confirm its new attempt.
-const LOOKS_MAX: u32 = 5;
+/// Long enough that no lease expires.
+const LEASE: Duration = Duration::from_secs(86_400);
+/// The minimum time between a client's operations, which keeps the search short.
+const INTERVAL: Duration = Duration::from_millis(150);
+/// Tries to confirm a job that keeps being requeued.
+const CONFIRM_TRIES_MAX: u32 = 5;
 
-/// The event.
+/// The event's definition.
 pub(super) fn definition() -> Value {
     json!({"limits": [{"type": "job", "rate": RATE, "window": WINDOW_S, "style": "sliding",
         "cap_key": "ration"}]})
 }
 
-/// What the pool must keep.
-pub(super) fn ration() -> Record {
+/// The rate that the audit checks.
+pub(super) fn expectation() -> Record {
     Record::Ration(Ration {
         pool: POOL.to_owned(),
         rate: RATE,
@@ -44,21 +44,21 @@ pub(super) fn ration() -> Record {
 }
 
 /// One client.
-pub(super) struct Rationer {
+pub(super) struct RateClient {
     pub(super) name: String,
     pub(super) client: Client,
     pub(super) recorder: Arc<Recorder>,
     pub(super) random: StdRng,
 }
 
-impl Rationer {
-    /// Launches, confirms, cancels, resets and counts until all is over.
-    pub(super) async fn work(mut self, is_over: impl Fn() -> bool) {
+impl RateClient {
+    /// Launches, confirms, cancels, resets and reads the count until `is_done`.
+    pub(super) async fn run(mut self, is_done: impl Fn() -> bool) {
         let mut number = 0;
-        let mut turns = interval(TURN);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !is_over() {
-            turns.tick().await;
+        let mut ticks = interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !is_done() {
+            ticks.tick().await;
             let sent_us = now_us();
             match self.random.random_range(0..8) {
                 0 => {
@@ -71,38 +71,35 @@ impl Rationer {
                 }
                 _ => {
                     number += 1;
-                    let job = format!("{RATIONED}-{}-{number}", self.name);
+                    let job = format!("{EVENT}-{}-{number}", self.name);
                     self.launch(job).await;
                 }
             }
         }
     }
 
-    /// How many starts the window counts.
+    /// The window's current count.
     async fn count(&self) -> Option<u64> {
-        let page = self.client.windows(&PageQuery::default()).await.ok()?;
+        let page = self.client.list_windows(&PageQuery::default()).await.ok()?;
         let window = page.items.iter().find(|window| window.id == POOL);
         Some(window.map_or(0, |window| window.count))
     }
 
-    /// Launches a job, then cancels it or has it run.
+    /// Launches a job, then cancels or confirms it.
     async fn launch(&mut self, job: String) {
-        let request = LaunchRequest {
-            id: Some(job.clone()),
-            event: Some(RATIONED.to_owned()),
-            executor: Some(Executor::Caller),
-            lease_s: Some(LEASE_S),
-            ..LaunchRequest::default()
-        };
+        let request = self
+            .client
+            .submit(EVENT)
+            .id(&job)
+            .executor(Executor::Caller)
+            .lease(LEASE);
         let sent_us = now_us();
-        let answer = match self.client.launch(request).await {
-            // Without a queue limit only what was started and put back is queued.
+        let answer = match request.send().await {
+            // The pool has no queue, so a queued job was started and requeued.
             Ok(job) if matches!(job.state, JobState::Starting | JobState::Queued) => {
                 Some(Answer::Started)
             }
-            Err(ClientError::Refused(problem)) if problem.code == ErrorCode::RateLimited => {
-                Some(Answer::Aborted)
-            }
+            Err(error) if error.code() == Some(ErrorCode::RateLimited) => Some(Answer::Aborted),
             _ => None,
         };
         self.record(Ask::Launch(job.clone()), sent_us, answer);
@@ -111,12 +108,10 @@ impl Rationer {
         }
         if self.random.random_bool(0.3) {
             let sent_us = now_us();
-            let answer = match self.client.cancel(&job).await {
+            let answer = match self.client.cancel_job(&job).await {
                 Ok(_) => Some(Answer::Done),
-                // One that was sent again finds its own work done.
-                Err(ClientError::Refused(problem)) if problem.code == ErrorCode::Final => {
-                    Some(Answer::Done)
-                }
+                // A retry finds the job already cancelled.
+                Err(error) if error.code() == Some(ErrorCode::Final) => Some(Answer::Done),
                 Err(_) => None,
             };
             self.record(Ask::Cancel(job), sent_us, answer);
@@ -125,18 +120,18 @@ impl Rationer {
         }
     }
 
-    /// Confirms whatever attempt a job is at, and ends it.
+    /// Confirms the job's current attempt and completes it.
     async fn confirm(&self, job: String) {
         let sent_us = now_us();
         let mut confirmed = None;
-        for _ in 0..LOOKS_MAX {
-            let Ok(view) = self.client.job(&job).await else {
+        for _ in 0..CONFIRM_TRIES_MAX {
+            let Ok(view) = self.client.get_job(&job).await else {
                 break;
             };
-            match self.client.started(&job, view.attempt).await {
+            match self.client.confirm_job(&job, view.attempt).await {
                 Ok(_) => confirmed = Some(view.attempt),
-                // It was put back in between.
-                Err(ClientError::Refused(problem)) if problem.code == ErrorCode::StaleAttempt => {
+                // The job was requeued after the read.
+                Err(error) if error.code() == Some(ErrorCode::StaleAttempt) => {
                     continue;
                 }
                 Err(_) => {}
@@ -146,13 +141,8 @@ impl Rationer {
         let answer = confirmed.map(|_| Answer::Done);
         self.record(Ask::Confirm(job.clone()), sent_us, answer);
         if let Some(attempt) = confirmed {
-            // Its end moves nothing.
-            let ended = CompletedRequest {
-                attempt,
-                code: 0,
-                description: None,
-            };
-            let _ = self.client.completed(&job, &ended).await;
+            // Completion does not change the count.
+            let _ = self.client.complete_job(&job, attempt, 0).send().await;
         }
     }
 
