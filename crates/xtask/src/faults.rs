@@ -5,7 +5,7 @@
 //! ```text
 //! Fault: a window lasts one instant too long
 //! Rule: S25
-//! Test: fermata-pool --test cases every_case_gives_what_it_expects
+//! Test: fermata-pool --test integration cases::all_cases_pass
 //! ```
 //!
 //! Each patch is applied to a copy of the tree in `target/faults`. The copy must compile, and the
@@ -184,11 +184,8 @@ fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
         .map(|package| format!("--config=profile.dev.package.{package}.codegen-units=255"))
         .collect();
     arguments.extend(profiles.iter().map(String::as_str));
-    match fault.target.first().map(String::as_str) {
-        // Selecting a package changes features and rebuilds dependencies. The target name is enough.
-        Some("--test") => arguments.push("--workspace"),
-        _ => arguments.extend(["--package", &fault.package]),
-    }
+    // Every crate has a target named `integration`, so `--workspace` would rebuild them all.
+    arguments.extend(["--package", &fault.package]);
     arguments.extend(fault.target.iter().map(String::as_str));
     let cargo_test = || {
         let mut command = cargo(copy, &arguments);
@@ -205,7 +202,9 @@ fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
     if !built.status.success() {
         return Err(failed("the patched tree does not compile", &built));
     }
-    let ran = cargo_test().args(["--", "--exact", &fault.test]).output()?;
+    let ran = cargo_test()
+        .args(["--", "--include-ignored", "--exact", &fault.test])
+        .output()?;
     let text = String::from_utf8_lossy(&ran.stdout);
     if !text.contains("running 1 test") {
         let reason = format!("there is no test {}", fault.test);

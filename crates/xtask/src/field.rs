@@ -38,7 +38,7 @@ pub(crate) fn errors(root: &Path) -> Vec<(String, Option<usize>, String)> {
                 }
             }
             None => {
-                let message = "expected | row | what happened elsewhere | `file` | `test` |";
+                let message = "expected | row | failure | `file` | `test` |";
                 errors.push((TABLE.to_owned(), at, message.to_owned()));
             }
         }

@@ -18,7 +18,7 @@ usage: cargo xtask COMMAND
   verify --only GROUP...  Run the named groups
   verify --list           List the groups
   fix                     Apply rustfmt and clippy's automatic fixes
-  tidy [DIRECTORY]        Check imports, layout, sizes and test rules
+  tidy [DIRECTORY]        Check imports, layout, sizes, links and test rules
   faults [NAME...]        Check that tests catch the planted faults (all, or by substring)
   faults --list           List the planted faults";
 

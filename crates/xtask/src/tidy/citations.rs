@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::tree::SEMANTICS;
 use super::{Findings, Tree};
 
+const SEMANTICS: &str = "crates/pool/SEMANTICS.md";
+
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
-    let Some(semantics) = &tree.semantics else {
+    let Some((_, semantics)) = tree.pages.iter().find(|(path, _)| path == SEMANTICS) else {
         return;
     };
     let numbered = semantics.lines().filter_map(|line| line.split_once(". "));

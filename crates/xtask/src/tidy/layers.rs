@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::source::Source;
+use super::source::{Source, tokenize};
 use super::{Findings, Tree};
 
 struct Crate {
@@ -30,6 +30,7 @@ const CRATES: &[Crate] = &[
             "engine",
             "query",
             "explain",
+            "compat",
         ],
         shared_types: &["Pool", "Launch"],
     },
@@ -74,6 +75,7 @@ const CRATES: &[Crate] = &[
             "endpoints",
             "worker",
             "permit",
+            "compat",
         ],
         shared_types: &[],
     },
@@ -152,6 +154,8 @@ fn check_paths(rules: &Crate, file: &File<'_>, findings: &mut Findings) {
                 module.push(name);
                 inline_module_ends.push(file.block_end(at + 2));
             }
+            // A re-export keeps a released path, and gives the layer no new dependency.
+            ["pub", "use", "crate", "::", "compat", ..] => at += 4,
             ["crate" | "super" | "self", "::" | "as", ..] => {
                 at = file.resolve(at, module.clone(), &mut targets);
                 continue;
@@ -272,18 +276,4 @@ impl<'a> File<'a> {
             .flat_map(|at| at..self.block_end(at))
             .collect()
     }
-}
-
-/// Splits code into words, `::` and single punctuation characters, with their offsets.
-fn tokenize(code: &[u8]) -> Vec<(usize, &str)> {
-    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
-    let mut tokens = Vec::new();
-    let mut offset = 0;
-    for token in code.chunk_by(|a, b| is_word(a) && is_word(b) || [*a, *b] == *b"::") {
-        if !token[0].is_ascii_whitespace() {
-            tokens.push((offset, str::from_utf8(token).unwrap_or_default()));
-        }
-        offset += token.len();
-    }
-    tokens
 }

@@ -6,6 +6,8 @@ mod citations;
 mod imports;
 mod layers;
 mod layout;
+mod links;
+mod released_code;
 mod size;
 mod source;
 mod test_rules;
@@ -50,6 +52,8 @@ pub(crate) fn run(root: &Path) -> bool {
             imports::check(&tree, &mut findings);
             layers::check(&tree, &mut findings);
             layout::check(&tree, &mut findings);
+            links::check(root, &tree, &mut findings);
+            released_code::check(&tree, &mut findings);
             test_rules::check(&tree, &mut findings);
             size::check(&tree, &mut findings);
             for (path, error) in faults::errors(root) {

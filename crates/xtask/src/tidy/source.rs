@@ -175,6 +175,19 @@ impl Source {
     }
 }
 
+/// Splits code into words, `::` and single punctuation characters, with their offsets.
+pub(super) fn tokenize(code: &[u8]) -> Vec<(usize, &str)> {
+    let mut tokens = Vec::new();
+    let mut offset = 0;
+    for token in code.chunk_by(|a, b| is_word(*a) && is_word(*b) || [*a, *b] == *b"::") {
+        if !token[0].is_ascii_whitespace() {
+            tokens.push((offset, str::from_utf8(token).unwrap_or_default()));
+        }
+        offset += token.len();
+    }
+    tokens
+}
+
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }

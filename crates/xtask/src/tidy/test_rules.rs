@@ -1,4 +1,7 @@
-//! Checks that no test is ignored or sleeps.
+//! Checks test targets, ignored tests and sleeps.
+//!
+//! Each crate has one integration test target, because every target is linked separately. A test
+//! may be ignored only for something that it needs, and `verify` still runs it.
 //!
 //! A fixed sleep is slow on a fast machine and flaky on a slow one, so tests poll a condition with a
 //! deadline. Each harness listed in `waits.txt` may sleep in one place, its polling loop.
@@ -7,6 +10,39 @@ use super::tree::WAITS;
 use super::{Findings, Tree};
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
+    check_targets(tree, findings);
+    for source in &tree.sources {
+        for at in source.ignored_tests() {
+            if !source.text[at..].starts_with("ignore = \"needs ") {
+                let message = "ignored test: only #[ignore = \"needs …\"] is allowed";
+                findings.error(&source.path, Some(source.line_of(at)), message);
+            }
+        }
+    }
+    check_sleeps(tree, findings);
+}
+
+fn check_targets(tree: &Tree, findings: &mut Findings) {
+    for source in &tree.sources {
+        let parts: Vec<&str> = source.path.split('/').collect();
+        let (target, path) = match &parts[..] {
+            ["crates", _, "tests", path @ ..] => ("integration", path),
+            ["tests", "tests", path @ ..] => ("end_to_end", path),
+            _ => continue,
+        };
+        if matches!(path, [_] | [_, "main.rs"]) && path[0] != target {
+            let message = format!("extra test target: make it a module of tests/{target}");
+            findings.error(&source.path, None, &message);
+        }
+    }
+    for (path, text) in &tree.manifests {
+        if let Some(at) = text.lines().position(|line| line.trim() == "[[test]]") {
+            findings.error(path, Some(at + 1), "extra test target: remove [[test]]");
+        }
+    }
+}
+
+fn check_sleeps(tree: &Tree, findings: &mut Findings) {
     let waits: Vec<&str> = tree.waits.iter().flat_map(|text| text.lines()).collect();
     let waits: Vec<&str> = waits
         .into_iter()
@@ -14,9 +50,6 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         .filter(|l| !l.is_empty() && !l.starts_with('#'))
         .collect();
     for source in &tree.sources {
-        for at in source.ignored_tests() {
-            findings.error(&source.path, Some(source.line_of(at)), "ignored test");
-        }
         let allowed = usize::from(waits.contains(&source.path.as_str()));
         for at in source.sleeps_in_tests().into_iter().skip(allowed) {
             let message = format!(

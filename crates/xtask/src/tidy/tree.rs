@@ -9,6 +9,9 @@ use super::source::Source;
 /// Generated directories.
 const GENERATED: &[&str] = &["target", "node_modules"];
 
+/// Frozen copies of released examples, which no rule may force to change.
+const FROZEN: &str = "/released_examples/";
+
 pub(super) struct Tree {
     /// Names of the top-level directories.
     pub(super) top_directories: Vec<String>,
@@ -18,16 +21,14 @@ pub(super) struct Tree {
     pub(super) sources: Vec<Source>,
     /// The manifests among them, with their text.
     pub(super) manifests: Vec<(String, String)>,
+    /// The Markdown files among them, with their text.
+    pub(super) pages: Vec<(String, String)>,
     /// The list of files that may sleep in a polling loop.
     pub(super) waits: Option<String>,
-    /// The rules of the product.
-    pub(super) semantics: Option<String>,
 }
 
 /// Where [`Tree::waits`] are listed.
 pub(super) const WAITS: &str = "crates/xtask/waits.txt";
-/// Where [`Tree::semantics`] are written.
-pub(super) const SEMANTICS: &str = "crates/pool/SEMANTICS.md";
 
 impl Tree {
     pub(super) fn read(root: &Path) -> io::Result<Tree> {
@@ -36,20 +37,20 @@ impl Tree {
             paths: Vec::new(),
             sources: Vec::new(),
             manifests: Vec::new(),
+            pages: Vec::new(),
             waits: None,
-            semantics: None,
         };
         tree.read_directory(root, "")?;
         for path in &tree.paths {
             let text = || fs::read_to_string(root.join(path));
-            if path.ends_with(".rs") {
+            if path.ends_with(".rs") && !path.contains(FROZEN) {
                 tree.sources.push(Source::new(path.clone(), text()?));
             } else if path == "Cargo.toml" || path.ends_with("/Cargo.toml") {
                 tree.manifests.push((path.clone(), text()?));
             } else if path == WAITS {
                 tree.waits = Some(text()?);
-            } else if path == SEMANTICS {
-                tree.semantics = Some(text()?);
+            } else if path.ends_with(".md") {
+                tree.pages.push((path.clone(), text()?));
             }
         }
         Ok(tree)

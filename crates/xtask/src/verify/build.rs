@@ -34,9 +34,10 @@ pub(super) struct Build {
 }
 
 pub(super) struct Test {
-    /// `PACKAGE_DIRECTORY/TARGET NAME`, such as `crates/fermata/cli exec::some_test`.
+    /// `PACKAGE_DIRECTORY/TARGET NAME`, such as `crates/fermata/integration exec::some_test`.
     pub(super) id: String,
     pub(super) name: String,
+    pub(super) is_ignored: bool,
     pub(super) executable: PathBuf,
     pub(super) package_directory: PathBuf,
 }
@@ -62,11 +63,12 @@ impl Build {
             }
             let directory = Path::new(manifest).parent().unwrap_or(&root);
             let package = directory.strip_prefix(&root).map_err(io::Error::other)?;
-            let list = stdout_of(Command::new(executable).args(["--list", "--format=terse"]))?;
-            let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
-            build.tests.extend(names.map(|name| Test {
+            let ignored = list_tests(executable, &["--ignored"])?;
+            let names = list_tests(executable, &[])?;
+            build.tests.extend(names.into_iter().map(|name| Test {
                 id: format!("{}/{target} {name}", package.display()),
-                name: name.to_owned(),
+                is_ignored: ignored.contains(&name),
+                name,
                 executable: executable.into(),
                 package_directory: directory.to_owned(),
             }));
@@ -79,6 +81,13 @@ impl Build {
         let path = self.binaries.get(name).map(PathBuf::as_path);
         path.ok_or_else(|| io::Error::other(format!("{name} was not built")))
     }
+}
+
+fn list_tests(executable: &str, filter: &[&str]) -> io::Result<Vec<String>> {
+    let mut command = Command::new(executable);
+    let list = stdout_of(command.args(["--list", "--format=terse"]).args(filter))?;
+    let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// Runs a command that must succeed.

@@ -57,7 +57,7 @@ mod tests {
     use super::Counts;
 
     #[test]
-    fn lines_of_results_are_counted() {
+    fn only_summary_lines_are_counted() {
         let cases = [
             (
                 "test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 9 filtered out",
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_add_up() {
+    fn summaries_add_up() {
         let mut counts = Counts::default();
         counts.add_line("1 passed, 2 failed");
         counts.add_line("3 passed, 4 failed");

@@ -20,47 +20,44 @@ pub(crate) enum Group {
     Seeds,
     Chaos,
     Upgrade,
+    Semver,
     Faults,
 }
 
 /// Tests that need more than Rust, by prefix of the test id. Unlisted tests are in the default tier.
+/// Exactly these tests must be `#[ignore]`d, so that plain `cargo test` passes for any user.
 pub(super) const REQUIREMENTS: &[(Group, &[&str])] = &[
     (
         Group::Tools,
         &[
             // strace
-            "crates/replica/store durable::what_is_acknowledged_was_synced",
+            "crates/replica/integration store::fsync::writes_are_synced",
             // faketime
             "tests/end_to_end clocks::",
-            "tests/end_to_end chaos::clocks_that_step",
+            "tests/end_to_end chaos::clock_steps",
             // openssl, curl
-            "crates/fermata/cli certificates::a_running_node",
-            "crates/fermata/cli certificates::certificates_are",
+            "crates/fermata/integration certificates::running_node_",
+            "crates/fermata/integration certificates::certificates_are",
             // script
-            "crates/fermata/cli exec::a_command_beside_a_terminal",
-            "crates/fermata/cli exec::at_a_terminal",
-            "crates/fermata/cli exec::the_keyboard",
+            "crates/fermata/integration exec::terminal_",
         ],
     ),
     (
         Group::Root,
         &[
             // Network namespaces
-            "tests/end_to_end cut_off::",
-            "tests/end_to_end partition::",
-            "tests/end_to_end chaos::a_cut_in_one_direction",
-            "tests/end_to_end chaos::a_follower_that_is_cut_off",
-            "tests/end_to_end chaos::a_leader_that_is_cut_off",
-            "tests/end_to_end chaos::a_worker_cut_off",
+            "tests/end_to_end peer_partitions::",
+            "tests/end_to_end worker_partition::",
+            "tests/end_to_end chaos::cut_",
             // Mounts
-            "tests/end_to_end chaos::a_full_disk",
-            "tests/end_to_end store::a_folder_that_may_not_be_written_to",
-            "tests/end_to_end store::a_full_disk",
+            "tests/end_to_end chaos::full_disk",
+            "tests/end_to_end store::read_only_directory",
+            "tests/end_to_end store::full_disk",
             "tests/end_to_end store::f24_",
             // strace attached to a running process, which many distributions reserve for root
-            "tests/end_to_end chaos::a_slow_disk",
-            "tests/end_to_end store::a_sync_that_fails",
-            "tests/end_to_end store::no_launch_is_answered_before_its_sync",
+            "tests/end_to_end chaos::slow_disk",
+            "tests/end_to_end store::failed_sync",
+            "tests/end_to_end store::launch_is_acknowledged_only_after",
         ],
     ),
 ];
@@ -84,6 +81,7 @@ impl Group {
         Self::Seeds,
         Self::Chaos,
         Self::Upgrade,
+        Self::Semver,
         Self::Faults,
     ];
 
@@ -91,14 +89,14 @@ impl Group {
     fn describe(self) -> (&'static str, &'static str) {
         match self {
             Self::Format => ("format", "rustfmt"),
-            Self::Tidy => ("tidy", "import, layout, size and test rules"),
+            Self::Tidy => ("tidy", "import, layout, size, link and test rules"),
             Self::Lints => ("lints", "clippy"),
             Self::Docs => ("docs", "rustdoc warnings"),
             Self::Tests => ("tests", "unit and integration tests"),
             Self::EndToEnd => ("end-to-end", "clusters of real processes"),
             Self::DocTests => ("doc-tests", "examples in doc comments"),
             Self::Simulation => ("simulation", "7 simulation seeds"),
-            Self::Cases => ("cases", "JSON scenarios of the pool"),
+            Self::Cases => ("cases", "JSON scenarios of the pool, on every format"),
             Self::Tools => (
                 "tools",
                 "tests that need strace, faketime, script, openssl or curl",
@@ -109,7 +107,11 @@ impl Group {
             Self::Integrations => ("integrations", "deployment, monitoring and OpenAPI checks"),
             Self::Seeds => ("seeds", "300 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
-            Self::Upgrade => ("upgrade", "upgrade from the released version (git history)"),
+            Self::Upgrade => ("upgrade", "upgrades from both releases (git history)"),
+            Self::Semver => (
+                "semver",
+                "Rust API breaks (cargo-semver-checks, git history)",
+            ),
             Self::Faults => ("faults", "planted faults (git, strace)"),
         }
     }
@@ -134,6 +136,7 @@ impl Group {
                 | Self::Seeds
                 | Self::Chaos
                 | Self::Upgrade
+                | Self::Semver
                 | Self::Faults
         )
     }
@@ -141,7 +144,13 @@ impl Group {
     pub(super) fn needs_build(self) -> bool {
         !matches!(
             self,
-            Self::Format | Self::Tidy | Self::Lints | Self::Docs | Self::Scripts | Self::Seeds
+            Self::Format
+                | Self::Tidy
+                | Self::Lints
+                | Self::Docs
+                | Self::Scripts
+                | Self::Seeds
+                | Self::Semver
         )
     }
 
@@ -175,13 +184,26 @@ impl Group {
     }
 }
 
+/// Fails unless a test is ignored exactly if [`REQUIREMENTS`] lists it.
+pub(super) fn check_ignored(id: &str, is_ignored: bool) -> Result<(), String> {
+    let mut lists = REQUIREMENTS.iter();
+    match (
+        is_ignored,
+        lists.any(|(_, prefixes)| has_prefix(id, prefixes)),
+    ) {
+        (true, false) => Err(format!("{id} is ignored, but is not in REQUIREMENTS")),
+        (false, true) => Err(format!("{id} is in REQUIREMENTS, but is not ignored")),
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn has_prefix(id: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| id.starts_with(prefix))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Group, REQUIREMENTS};
+    use super::{Group, REQUIREMENTS, check_ignored};
 
     #[test]
     fn options_select_groups() {
@@ -200,7 +222,16 @@ mod tests {
         for id in ["crates/new/target test", "tests/new test"] {
             assert!(default.contains(&Group::of_test(id)), "{id}");
         }
-        assert!(!default.contains(&Group::of_test("tests/end_to_end cut_off::new")));
+        assert!(!default.contains(&Group::of_test("tests/end_to_end peer_partitions::new")));
+    }
+
+    #[test]
+    fn ignored_tests_must_match_requirements() {
+        let (listed, unlisted) = ("tests/end_to_end clocks::new", "tests/end_to_end new");
+        assert!(check_ignored(listed, true).is_ok());
+        assert!(check_ignored(unlisted, false).is_ok());
+        assert!(check_ignored(listed, false).is_err());
+        assert!(check_ignored(unlisted, true).is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Builds the workspace once and runs the selected groups of checks.
 //!
-//! A failure does not stop the run, and an ignored test is a failure. The last line is
-//! `N passed, N failed`: tests, doc tests and cases count individually, any other check as one.
+//! A failure does not stop the run. Ignored tests run in the `tools` and `root` groups. The last line
+//! is `N passed, N failed`: tests, doc tests and cases count individually, any other check as one.
 
 mod build;
 mod counts;

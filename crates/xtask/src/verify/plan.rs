@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use super::build::{Build, Test, stdout_of};
 use super::environment;
-use super::groups::{Group, REQUIREMENTS, has_prefix};
+use super::groups::{Group, REQUIREMENTS, check_ignored, has_prefix};
 use super::job::{Job, Kind, Load};
 use crate::cargo;
 
@@ -46,6 +46,8 @@ const SEED_RANGES: [(&str, &str); 4] = [
     ("wan", "1..51"),
 ];
 const CASES_DIRECTORY: &str = "crates/pool/tests/cases";
+/// A copy of the pool's `FORMAT_LATEST`, because xtask imports no workspace crate.
+const FORMAT_LATEST: u32 = 3;
 const CHAOS_SECONDS: &str = "20";
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -54,11 +56,12 @@ const BACKGROUND_TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const GROUP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
+/// Under `cargo test`, an exclusive end-to-end test relies on `Slot::exclusive` instead.
 const LOADS: &[(Load, &[&str])] = &[
     (
         Load::Exclusive,
         &[
-            "crates/replica/cluster proposals::who_handed_over",
+            "crates/replica/integration cluster::proposals::former_leader_reports",
             "tests/end_to_end launches::f36_",
             "tests/end_to_end logs::f39_",
         ],
@@ -66,22 +69,22 @@ const LOADS: &[(Load, &[&str])] = &[
     (
         Load::Busy,
         &[
-            "crates/fermata/cli nodes::connections_leave",
-            "crates/fermata/cli recovery::",
-            "crates/replica/cluster ",
-            "crates/replica/store damage::",
-            "crates/replica/store killed::",
-            "crates/server/edge forwarding::",
+            "crates/fermata/integration nodes::idle_connections",
+            "crates/fermata/integration recovery::",
+            "crates/replica/integration cluster::",
+            "crates/replica/integration store::corruption::",
+            "crates/replica/integration store::crash_recovery::",
+            "crates/server/integration forwarding::",
             "tests/end_to_end chaos::",
             "tests/end_to_end crashes::killed_nodes",
             "tests/end_to_end demo::",
-            "tests/end_to_end inspect::a_snapshot",
-            "tests/end_to_end members::a_cluster_grows",
+            "tests/end_to_end inspect::corrupt_snapshot",
+            "tests/end_to_end membership::cluster_grows",
             "tests/end_to_end secrets::",
             "tests/end_to_end security_rollout::",
             "tests/end_to_end snapshots::",
-            "tests/end_to_end store::killed_at",
-            "tests/end_to_end workers::",
+            "tests/end_to_end store::random_kills",
+            "tests/end_to_end soak::",
         ],
     ),
     (
@@ -103,7 +106,10 @@ pub(super) fn stages(root: &Path, groups: &[Group], build: &Build) -> io::Result
     for &group in groups {
         let jobs = jobs(root, group, build)?;
         // These check timing or run builds of their own, so they get the whole machine.
-        if matches!(group, Group::Chaos | Group::Upgrade | Group::Faults) {
+        if matches!(
+            group,
+            Group::Chaos | Group::Upgrade | Group::Semver | Group::Faults
+        ) {
             stages.push(jobs);
         } else {
             stages[0].extend(jobs);
@@ -118,6 +124,9 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         Group::Format | Group::Tidy => return Ok(Vec::new()),
         Group::Tests | Group::EndToEnd | Group::Tools | Group::Root => {
             check_prefixes(&build.tests)?;
+            for test in &build.tests {
+                check_ignored(&test.id, test.is_ignored).map_err(io::Error::other)?;
+            }
             let tests = build
                 .tests
                 .iter()
@@ -144,15 +153,15 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             (command, Kind::Check)
         }
         Group::Seeds => return Ok(seed_jobs(root)),
-        Group::Cases => {
-            let mut command = environment::for_test(build.binary("run_cases")?);
-            command.args(case_files(root)?);
-            (command, Kind::Suite)
-        }
+        Group::Cases => return case_jobs(root, build),
         Group::Upgrade => {
             let mut command = environment::for_build_and_test(root.join("scripts/upgrade-test"));
             command.env("FERMATA_BIN", build.binary("fermata")?);
             (command, Kind::Streamed)
+        }
+        Group::Semver => {
+            let script = root.join("scripts/check-semver");
+            (environment::for_build_and_test(script), Kind::Streamed)
         }
         Group::Faults => {
             let mut command = environment::for_build_and_test(build.binary("fermata-xtask")?);
@@ -162,7 +171,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     };
     command.current_dir(root);
     let load = match group {
-        Group::Upgrade | Group::Faults => Load::Exclusive,
+        Group::Upgrade | Group::Semver | Group::Faults => Load::Exclusive,
         _ => Load::Background,
     };
     Ok(vec![Job {
@@ -190,7 +199,7 @@ fn check_prefixes(tests: &[Test]) -> io::Result<()> {
 fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
     let mut command = environment::for_test(&test.executable);
     command
-        .args(["--exact", &test.name, "--nocapture"])
+        .args(["--exact", &test.name, "--include-ignored", "--nocapture"])
         .current_dir(&test.package_directory)
         .env("FERMATA_BIN", build.binary("fermata")?);
     let listed = LOADS
@@ -282,6 +291,26 @@ fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
     Ok(jobs.chain([vendor]).collect())
 }
 
+/// One job per format. The runner skips the cases that do not apply to it.
+fn case_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
+    let (runner, files) = (build.binary("run_cases")?, case_files(root)?);
+    let jobs = (1..=FORMAT_LATEST).map(|format| {
+        let mut command = environment::for_test(runner);
+        command
+            .args(["--format", &format.to_string()])
+            .args(&files)
+            .current_dir(root);
+        Job {
+            name: format!("cases on format {format}"),
+            command,
+            kind: Kind::Suite,
+            load: Load::Background,
+            timeout: GROUP_TIMEOUT,
+        }
+    });
+    Ok(jobs.collect())
+}
+
 fn case_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     let context = |error| io::Error::other(format!("{CASES_DIRECTORY}: {error}"));
     let mut files = Vec::new();
@@ -296,4 +325,16 @@ fn case_files(root: &Path) -> io::Result<Vec<PathBuf>> {
     }
     files.sort();
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FORMAT_LATEST;
+
+    #[test]
+    fn cases_run_up_to_the_latest_format() {
+        let path = crate::root().join("crates/pool/src/model/format/mod.rs");
+        let source = std::fs::read_to_string(path).unwrap();
+        assert!(source.contains(&format!("FORMAT_LATEST: u32 = {FORMAT_LATEST};")));
+    }
 }

@@ -1,0 +1,15 @@
+//! Runs `tidy` on small trees: a valid one passes, and each rule violation is reported.
+
+#![expect(clippy::expect_used, reason = "tests fail by panicking")]
+
+mod citations;
+mod dependencies;
+mod faults;
+mod field_table;
+mod harness;
+mod layers;
+mod layout;
+mod links;
+mod released_code;
+mod sizes;
+mod test_rules;
