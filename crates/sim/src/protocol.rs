@@ -211,9 +211,7 @@ async fn handle(replica: &Replica, request: Request) -> Response {
     }
 }
 
-/// Like the HTTP server, proposes the form of the command that the cluster's format needs.
 async fn propose(replica: &Replica, command: Command) -> Response {
-    let command = command.for_format(replica.read(Pool::format));
     match replica.propose(command).await {
         Ok(Outcome::Refused(refusal)) => Response::Refused(refusal),
         Ok(outcome) => Response::Done(outcome),

@@ -7,8 +7,7 @@
 //! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.
 
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::find_attribute;
-use crate::model::attribute::{Attribute, check_attributes};
+use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::command::{Command, Entry};
 use crate::model::job::JobNumber;
 use crate::model::legacy::commands::{legacy_command, upgrade};
@@ -122,12 +121,10 @@ impl Pool {
         attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let outcome = match command {
-            Command::Launch(launch) => {
-                return self.launch(&Submission::new(launch, attributes), context);
-            }
+        match command {
+            Command::Launch(launch) => self.launch(&Submission::new(launch, attributes), context),
             Command::Started { job, attempt, from } => {
-                return self.started(job, *attempt, from.as_ref(), context);
+                self.started(job, *attempt, from.as_ref(), context)
             }
             Command::Completed {
                 job,
@@ -138,19 +135,32 @@ impl Pool {
             } => {
                 let attempt = (&**job, *attempt, from.as_ref());
                 let report = Report::from_attributes(attributes);
-                return self.completed_with_report(attempt, (*code, description), &report, context);
+                self.completed_with_report(attempt, (*code, description), &report, context)
             }
-            Command::Cancel { job } => return self.cancel(job, context),
+            Command::Cancel { job } => self.cancel(job, context),
             Command::AttemptMissing { job, attempt, from } => {
-                return self.attempt_missing(job, *attempt, from, context);
+                self.attempt_missing(job, *attempt, from, context)
             }
-            Command::CallerSeen { job } => return self.caller_seen(job),
-            Command::LeaseExpired { job } => return self.lease_expired(job, context),
+            Command::CallerSeen { job } => self.caller_seen(job),
+            Command::LeaseExpired { job } => self.lease_expired(job, context),
             Command::StartActionFailed {
                 job,
                 attempt,
                 description,
-            } => return self.start_action_failed(job, *attempt, description, context),
+            } => self.start_action_failed(job, *attempt, description, context),
+            other => self
+                .dispatch_non_job(other, attributes, context)
+                .map(PendingOutcome::Plain),
+        }
+    }
+
+    fn dispatch_non_job(
+        &mut self,
+        command: &Command,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        match command {
             Command::PutEvent { event, if_revision } => {
                 self.put_event(event, *if_revision, attributes)
             }
@@ -215,8 +225,17 @@ impl Pool {
             Command::With { .. } | legacy_command!() => {
                 Err(nested("two lists of attributes", "one list"))
             }
-        };
-        outcome.map(PendingOutcome::Plain)
+            Command::Launch(_)
+            | Command::Started { .. }
+            | Command::Completed { .. }
+            | Command::Cancel { .. }
+            | Command::AttemptMissing { .. }
+            | Command::CallerSeen { .. }
+            | Command::LeaseExpired { .. }
+            | Command::StartActionFailed { .. } => {
+                unreachable!("the caller handles these commands")
+            }
+        }
     }
 }
 

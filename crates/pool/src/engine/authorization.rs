@@ -4,8 +4,8 @@
 //! when they are applied, because a concurrent command may have taken the id or the server.
 
 use crate::engine::resolve::PendingSpecs;
-use crate::find_attribute;
 use crate::model::access::{ApiKey, BOOTSTRAP, Role};
+use crate::model::attribute::find_attribute;
 use crate::model::job::JobNumber;
 use crate::model::job_spec::SourcedLimit;
 use crate::model::limits::{InvalidField, Limit, LimitKind};

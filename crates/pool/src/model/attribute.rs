@@ -88,10 +88,10 @@ impl Attribute {
 /// Returns the value of one variant in a list of attributes.
 ///
 /// ```
-/// use fermata_pool::attribute::Attribute;
+/// use fermata_pool::attribute::{Attribute, find_attribute};
 ///
 /// let attributes = [Attribute::Count(7)];
-/// assert_eq!(fermata_pool::find_attribute!(attributes, Count), Some(&7));
+/// assert_eq!(find_attribute!(attributes, Count), Some(&7));
 /// ```
 #[macro_export]
 macro_rules! find_attribute {
@@ -102,6 +102,8 @@ macro_rules! find_attribute {
         })
     };
 }
+
+pub use find_attribute;
 
 /// Checks that the command takes each attribute, and that none is repeated.
 pub(crate) fn check_attributes(

@@ -1,7 +1,6 @@
 //! A launch with its attributes: the only form of a launch that the engine knows.
 
-use crate::find_attribute;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Launch;
 use crate::model::limits::InvalidField;
 use crate::model::quota::LaunchOptions;

@@ -3,9 +3,8 @@
 //! Format 2 has rows of its own for a trace context and for an event without inherited rates. They
 //! are written on that format, and stay valid after an upgrade.
 
-use crate::find_attribute;
 use crate::model::access::JobOrigin;
-use crate::model::attribute::{Attribute, DefinitionId};
+use crate::model::attribute::{Attribute, DefinitionId, find_attribute};
 use crate::model::job::JobNumber;
 use crate::model::trace::TraceContext;
 use crate::state::Pool;

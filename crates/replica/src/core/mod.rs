@@ -66,7 +66,7 @@ pub(crate) struct Core {
     pub(crate) network: Network,
     pub(crate) forwards: Forwards,
     /// Handles forwarded requests.
-    pub(crate) forwarded: OnceLock<ForwardedHandler>,
+    forwarded: Mutex<Option<ForwardedHandler>>,
     pub(crate) time: Clocks,
     clock_state: Mutex<ClockState>,
     /// Each peer's latest status, with its monotonic arrival time in microseconds.
@@ -142,7 +142,7 @@ impl Core {
             dialer: parts.dialer,
             network: parts.network,
             forwards: parts.forwards,
-            forwarded: OnceLock::new(),
+            forwarded: Mutex::new(None),
             time: parts.time,
             clock_state: Mutex::default(),
             reports: Mutex::default(),
@@ -256,6 +256,12 @@ impl Core {
 
     pub(crate) fn leases(&self) -> MutexGuard<'_, Option<Leases>> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn forwarded(&self) -> MutexGuard<'_, Option<ForwardedHandler>> {
+        self.forwarded
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn clock_state(&self) -> MutexGuard<'_, ClockState> {

@@ -162,20 +162,25 @@ impl Replica {
     ///
     /// # Errors
     /// As [`Replica::propose`].
-    pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
+    pub async fn propose_all(&self, mut commands: Vec<Command>) -> Result<Proposed, ProposeError> {
         let core = &self.inner.core;
         self.ensure_leader()?;
         let mut proposed = Proposed {
             index: *core.state.applied().borrow(),
             outcomes: Vec::with_capacity(commands.len()),
         };
-        // An older follower could not decode a newer command, so it must never reach the log.
-        let newest = commands.iter().max_by_key(|command| command.format());
-        if let Some(command) = newest.filter(|command| command.format() > FORMAT_FIRST)
-            && let Err(refusal) = command.check_format(self.read(Pool::format))
+        // An older follower could not decode a newer command, so convert or reject it.
+        let newest = commands.iter().map(Command::format).max();
+        if let Some(newest) = newest.filter(|newest| *newest > FORMAT_FIRST)
+            && let format = self.read(Pool::format)
+            && format < newest
         {
-            proposed.outcomes = vec![Outcome::Refused(refusal); commands.len()];
-            return Ok(proposed);
+            commands = Vec::from_iter(commands.into_iter().map(|it| it.for_format(format)));
+            let newest = commands.iter().max_by_key(|command| command.format());
+            if let Some(Err(refusal)) = newest.map(|command| command.check_format(format)) {
+                proposed.outcomes = vec![Outcome::Refused(refusal); commands.len()];
+                return Ok(proposed);
+            }
         }
         let mut refused = None;
         for answer in core.queue.enqueue(commands)? {
@@ -273,8 +278,11 @@ impl Replica {
 
     /// Sets the handler for forwarded requests, once. Until then they fail as unreachable.
     pub fn answer_forwarded(&self, answer: ForwardedHandler) {
-        if self.inner.core.forwarded.set(answer).is_err() {
-            tracing::warn!("forwarded request handler is already set; ignoring the new one");
+        match &mut *self.inner.core.forwarded() {
+            Some(_) => {
+                tracing::warn!("forwarded request handler is already set; ignoring the new one");
+            }
+            unset => *unset = Some(answer),
         }
     }
 
@@ -419,7 +427,11 @@ impl Replica {
             let _ = core.raft.shutdown().await;
             flushed.await
         });
-        let flushed = stopping.await.map_err(|_| ReplicaError::Stopped)?;
+        let flushed = stopping.await;
+        // The handler usually holds a clone of this replica, which would keep its threads alive.
+        let handler = self.inner.core.forwarded().take();
+        drop(handler);
+        let flushed = flushed.map_err(|_| ReplicaError::Stopped)?;
         flushed.map_err(|cause| ReplicaError::Flush {
             cause: Arc::new(cause),
         })

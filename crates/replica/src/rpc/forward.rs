@@ -44,7 +44,8 @@ pub(crate) async fn serve(core: &Arc<Core>, connection: Connection) -> Result<()
             let (core, outbox) = (Arc::clone(core), Arc::clone(&outbox));
             tasks.spawn(async move {
                 let respond = async {
-                    match core.forwarded.get() {
+                    let handler = core.forwarded().clone();
+                    match handler {
                         Some(handler) => outbox.respond(number, handler(tail).await).await,
                         None => {
                             outbox

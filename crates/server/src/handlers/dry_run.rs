@@ -5,7 +5,6 @@
 use axum::response::Response;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::why::DryRunResponse;
-use fermata_pool::format::FORMAT_FIRST;
 use http::StatusCode;
 
 use super::launch::in_batch;
@@ -60,6 +59,5 @@ impl AppState {
 
 /// The oldest format that can express the launch.
 fn format_of(job: &NewJob) -> u32 {
-    let command = job.clone().into_command(&[]);
-    command.for_format(FORMAT_FIRST).format()
+    job.clone().into_command(&[]).format_min()
 }

@@ -2,7 +2,6 @@
 
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
-use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_FIRST;
 use fermata_replica::{FormatBlocker, NodeId};
 
@@ -10,17 +9,6 @@ use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 impl AppState {
-    /// Converts a command with attributes for a cluster whose format has none.
-    pub(super) fn for_cluster_format(&self, command: Command) -> Command {
-        match command {
-            Command::With { .. } | Command::By { .. } => {
-                command.for_format(self.replica.read(Pool::format))
-            }
-            // Most commands need no lock on the state.
-            _ => command,
-        }
-    }
-
     /// Fails unless the cluster has at least this format.
     pub(crate) async fn require_format(&self, format: u32) -> Result<(), ApiError> {
         if format <= FORMAT_FIRST {

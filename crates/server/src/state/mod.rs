@@ -124,8 +124,7 @@ impl AppState {
         deadline: Deadline,
         command: Command,
     ) -> Result<Outcome, ApiError> {
-        let command = self.for_cluster_format(command);
-        self.require_format(command.format()).await?;
+        self.require_format(command.format_min()).await?;
         let proposal = self.metrics.time_commit(self.replica.propose(command));
         let proposal = timeout_at(deadline.at, proposal);
         match proposal.await.map_err(|_| ApiError::unknown())?? {
@@ -164,9 +163,7 @@ impl AppState {
         deadline: Deadline,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ApiError> {
-        let commands = commands.into_iter().map(|it| self.for_cluster_format(it));
-        let commands = Vec::from_iter(commands);
-        let Some(format) = commands.iter().map(Command::format).max() else {
+        let Some(format) = commands.iter().map(Command::format_min).max() else {
             return Ok(Vec::new());
         };
         self.require_format(format).await?;

@@ -76,6 +76,19 @@ pub(crate) struct Node {
     _directory: TempDir,
 }
 
+/// Otherwise the nodes of finished tests would keep running in this process.
+impl Drop for Node {
+    fn drop(&mut self) {
+        let replica = self.replica.clone();
+        std::thread::spawn(move || {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build().unwrap();
+            // The test may have stopped the node already.
+            let _ = runtime.block_on(replica.shutdown());
+        });
+    }
+}
+
 /// A response with its body.
 #[derive(Debug)]
 pub(crate) struct Response {

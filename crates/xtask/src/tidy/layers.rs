@@ -156,6 +156,8 @@ fn check_paths(rules: &Crate, file: &File<'_>, findings: &mut Findings) {
             }
             // A re-export keeps a released path, and gives the layer no new dependency.
             ["pub", "use", "crate", "::", "compat", ..] => at += 4,
+            // An exported macro must use public paths.
+            ["$", "crate", ..] => at += 1,
             ["crate" | "super" | "self", "::" | "as", ..] => {
                 at = file.resolve(at, module.clone(), &mut targets);
                 continue;

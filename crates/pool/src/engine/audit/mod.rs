@@ -10,8 +10,7 @@ mod diff;
 mod legacy;
 
 use crate::engine::context::PendingOutcome;
-use crate::find_attribute;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{
     ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX,
 };

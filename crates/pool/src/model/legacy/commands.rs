@@ -1,9 +1,8 @@
 //! Converts between attributes and the commands that format 2 has in their place (S74).
 
-use crate::find_attribute;
-use crate::model::attribute::{Attribute, check_attributes};
+use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::command::Command;
-use crate::model::format::Features;
+use crate::model::format::{Features, QUOTAS};
 use crate::model::quota::{LaunchOptions, Report};
 use crate::model::submission::Submission;
 use crate::model::trace::TraceContext;
@@ -25,6 +24,19 @@ macro_rules! legacy_command {
 pub(crate) use legacy_command;
 
 impl Command {
+    /// The oldest format for which [`Command::for_format`] gives a command that it can apply.
+    #[must_use]
+    pub fn format_min(&self) -> u32 {
+        match self {
+            Command::By { command, .. } => command.format_min(),
+            Command::With {
+                command,
+                attributes,
+            } if fits_format_2(command, attributes) => QUOTAS,
+            command => command.format(),
+        }
+    }
+
     /// The equivalent command for a cluster on this format. A command that the format cannot
     /// express is returned unchanged.
     #[must_use]

@@ -69,6 +69,28 @@ impl Model {
                     self.acknowledge(command)
                 }
             },
+            Command::Reset { scope } => self.reset(|name| *name == **scope),
+            Command::ResetAll => self.reset(|_| true),
+            Command::PutOverride { scope, sizes } if !is_valid_override(scope, sizes) => {
+                Response::Refused("invalid_request")
+            }
+            // Deleting a missing override does nothing.
+            Command::DeleteOverride { scope } if self.override_of(scope).is_none() => {
+                Response::Done
+            }
+            Command::PutOverride { .. }
+            | Command::DeleteOverride { .. }
+            | Command::ResetStats
+            | Command::RaiseFormat { .. } => self.acknowledge(command),
+            other => self.presence_command(other),
+        };
+        self.schedule();
+        response
+    }
+
+    /// Commands that change whether a server takes jobs.
+    fn presence_command(&mut self, command: &Command) -> Response {
+        match command {
             Command::ServerSeen(holder) => self.worker_command(holder, true, Model::seen),
             Command::ServerOffline(holder) => {
                 self.worker_command(holder, false, |model, holder| {
@@ -96,23 +118,8 @@ impl Model {
                     model.release_server(&holder.server, false);
                 })
             }
-            Command::Reset { scope } => self.reset(|name| *name == **scope),
-            Command::ResetAll => self.reset(|_| true),
-            Command::PutOverride { scope, sizes } if !is_valid_override(scope, sizes) => {
-                Response::Refused("invalid_request")
-            }
-            // Deleting a missing override does nothing.
-            Command::DeleteOverride { scope } if self.override_of(scope).is_none() => {
-                Response::Done
-            }
-            Command::PutOverride { .. }
-            | Command::DeleteOverride { .. }
-            | Command::ResetStats
-            | Command::RaiseFormat { .. } => self.acknowledge(command),
             other => self.quota_command(other),
-        };
-        self.schedule();
-        response
+        }
     }
 
     fn has_active_jobs(&self, server: &str) -> bool {

@@ -1,6 +1,4 @@
-//! A cluster on format 1.
-
-use fermata_server::member::{FORMAT_LATEST, Start};
+//! Clusters on older formats.
 
 use super::*;
 
@@ -64,4 +62,24 @@ async fn a_poll_drops_its_report_and_keeps_the_lease() {
     let ended = json!({"job": "j", "attempt": 1, "code": 0, "throttled": {"retry_after_s": 9}});
     node.poll(json!({"completed": [ended]})).await;
     assert_eq!(get(&node, "jobs/j").await["code"], 75);
+}
+
+#[tokio::test]
+async fn format_2_stores_every_attribute() {
+    let node = node_on(2).await;
+    let event = json!({"limits": [rate("k", 100, "wait")], "inherit_rates": false});
+    assert_eq!(
+        ok(node.put("/v1/events/e", event).await)["inherit_rates"],
+        false
+    );
+    let large = json!({"count": 9_000_000_000_u64});
+    assert_eq!(
+        ok(node.put("/v1/overrides/cap:p", large.clone()).await)["count"],
+        large["count"]
+    );
+    let body = json!({"event": "e", "tenant": "a", "cost": {"rate:k": 60}});
+    assert_eq!(ok(launch(&node, "j", body).await)["tenant"], "a");
+    activate(&node, "j", 1).await;
+    ok(complete(&node, "j", 1, json!({"cost": {"rate:k": 10}})).await);
+    assert_eq!(get(&node, "windows/rate:k").await["count"], 10);
 }

@@ -10,13 +10,21 @@ mod reports;
 mod takes;
 mod tenants;
 
+use fermata_server::Options;
+use fermata_server::member::{FORMAT_LATEST, Start, UpgradePolicy};
 use serde_json::{Value, json};
 
 use crate::harness::{self, Node, Response};
 
 /// A node on which unconfirmed starts outlast the test.
 async fn node() -> Node {
-    let node = harness::single_node().await;
+    node_on(FORMAT_LATEST).await
+}
+
+async fn node_on(format: u32) -> Node {
+    let binary = (format, UpgradePolicy::Automatic);
+    let node = Node::configured_binary(1, Start::Bootstrap, Options::default(), binary).await;
+    assert_eq!(get(&node, "cluster").await["format"], format);
     ok(node
         .put("/v1/settings", json!({"start_timeout_s": 3600}))
         .await);

@@ -90,7 +90,12 @@ async fn a_throttled_caller_waits_and_starts_again() {
 
 #[tokio::test]
 async fn a_worker_reports_through_its_poll() {
-    let node = node().await;
+    for format in 2..=FORMAT_LATEST {
+        check_poll_reports(node_on(format).await).await;
+    }
+}
+
+async fn check_poll_reports(node: Node) {
     ok(node.put("/v1/servers/s1", json!({})).await);
     node.poll(json!({})).await;
     let mut body = job();
