@@ -145,11 +145,8 @@ impl ClientError {
 
     /// Returns the job if its launch was aborted or a request about it was rejected.
     #[must_use]
-    pub fn job(&self) -> Option<&Job> {
-        match self {
-            Self::JobRefused(problem) => problem.job.as_deref(),
-            _ => None,
-        }
+    pub fn job(&self) -> Option<Job> {
+        self.problem()?.job.map(|job| *job)
     }
 
     /// Returns how long to wait before a retry may succeed, if the rejection says so.

@@ -53,7 +53,7 @@ impl Client {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
         let response = self.send(&call).await?;
         response.value().or_else(|error| match error.job() {
-            Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job.clone()),
+            Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job),
             _ => Err(error),
         })
     }

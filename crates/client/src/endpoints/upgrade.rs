@@ -1,7 +1,7 @@
 //! Format upgrades, and the requests that need format 2.
 
 use fermata_api::audit::{AuditEntry, AuditQuery};
-use fermata_api::cluster::{FormatView, NodeView, UpgradeRequest};
+use fermata_api::cluster::{ClusterView, FormatView, NodeView, UpgradeRequest};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -27,7 +27,15 @@ impl Client {
     pub async fn upgrade_cluster(&self) -> Result<FormatView, ClientError> {
         let request = UpgradeRequest::default();
         let response = self.post(routes::UPGRADE.to_owned(), &request).await;
-        self.explain_old_nodes(2, response).await
+        let view: FormatView = self.explain_old_nodes(2, response).await?;
+        // An old leader reports success at its own newest format, although other nodes are newer.
+        if let Ok(cluster) = self.cluster().await
+            && let Some(newest) = cluster.nodes.iter().filter_map(|it| it.format_max).max()
+            && let Some(error) = old_nodes_error(&cluster, newest)
+        {
+            return Err(error);
+        }
+        Ok(view)
     }
 
     /// Like [`Client::audit`], with the before and after values of each change.
@@ -55,23 +63,28 @@ impl Client {
         let Ok(cluster) = self.cluster().await else {
             return response;
         };
-        let describe = |node: &NodeView| match node.format_max {
-            None => Some(format!("node {} is unreachable", node.id)),
-            Some(max) if max < format => Some(format!(
-                "node {} runs a binary that supports only format {max}",
-                node.id
-            )),
-            Some(_) => None,
-        };
-        let blockers: Vec<String> = cluster.nodes.iter().filter_map(describe).collect();
-        if cluster.format >= format || blockers.is_empty() {
-            return response;
-        }
-        let detail = format!(
-            "this request needs format {format}, but the cluster is on format {}: {}",
-            cluster.format,
-            blockers.join("; ")
-        );
-        Err(ProblemDetails::new(ErrorCode::MembershipConflict, detail).into())
+        old_nodes_error(&cluster, format).map_or(response, Err)
     }
+}
+
+/// Names the nodes that keep the cluster below `format`, if there are any.
+fn old_nodes_error(cluster: &ClusterView, format: u32) -> Option<ClientError> {
+    let describe = |node: &NodeView| match node.format_max {
+        None => Some(format!("node {} is unreachable", node.id)),
+        Some(max) if max < format => Some(format!(
+            "node {} runs a binary that supports only format {max}",
+            node.id
+        )),
+        Some(_) => None,
+    };
+    let blockers: Vec<String> = cluster.nodes.iter().filter_map(describe).collect();
+    if cluster.format >= format || blockers.is_empty() {
+        return None;
+    }
+    let detail = format!(
+        "this request needs format {format}, but the cluster is on format {}: {}",
+        cluster.format,
+        blockers.join("; ")
+    );
+    Some(ProblemDetails::new(ErrorCode::MembershipConflict, detail).into())
 }

@@ -77,6 +77,8 @@ async fn rejection_with_a_job_is_refused() {
         "completed",
     ] {
         let result = call(method, 409, &body).await;
+        let job = result.as_ref().err().and_then(ClientError::job);
+        assert_eq!(job.map(|job| job.state), Some(JobState::Aborted));
         let Err(ClientError::Refused(problem)) = result else {
             panic!("{method}: {result:?}");
         };

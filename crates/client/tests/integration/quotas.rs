@@ -106,7 +106,7 @@ async fn job_in_a_429_keeps_tenant_and_cost() {
         let error = result.expect_err("a 429");
         assert_eq!(error.code(), Some(ErrorCode::RateLimited));
         assert_eq!(error.retry_after(), Some(Duration::from_millis(1_500)));
-        assert_whole(error.job().expect("a job"));
+        assert_whole(&error.job().expect("a job"));
         assert_whole(&error.problem().and_then(|it| it.job).expect("a job"));
 
         let (result, _) = tokio::join!(

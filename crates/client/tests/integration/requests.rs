@@ -870,3 +870,23 @@ async fn an_election_moves_only_requests_that_are_safe_to_repeat() {
     assert_eq!(error.code(), Some(ErrorCode::NotFound));
     assert!(new.is_idle());
 }
+
+#[tokio::test]
+async fn upgrade_fails_if_the_leader_is_older_than_another_node() {
+    let mut node = FakeNode::start().await;
+    for (follower_max, code) in [(2, None), (3, Some(ErrorCode::MembershipConflict))] {
+        let client = Client::connect([&node.url]).expect("a valid URL");
+        let call = tokio::spawn(async move { client.upgrade_cluster().await });
+        let view = json!({"format": 2, "format_max": 2, "held_back_by": []});
+        node.next_request().await.respond(200, &view);
+        let nodes = [(1, "leader", 2), (2, "follower", follower_max)].map(|(id, role, max)| {
+            json!({"id": id, "role": role, "voter": true, "peer_address": "n:1", "format_max": max})
+        });
+        let cluster = json!({"cluster_id": "c", "node": 1, "term": 1, "has_quorum": true,
+                             "format": 2, "nodes": nodes});
+        node.next_request().await.respond(200, &cluster);
+        let result = call.await.expect("no panic");
+        assert_eq!(result.is_ok(), code.is_none(), "{result:?}");
+        assert_eq!(result.err().and_then(|error| error.code()), code);
+    }
+}
