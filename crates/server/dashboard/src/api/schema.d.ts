@@ -1347,7 +1347,7 @@ export interface components {
             /** @description Problems that need an operator's attention. */
             warnings?: components["schemas"]["Warning"][];
         };
-        /** @description Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the `JobView`. */
+        /** @description Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the job. */
         CompletedRequest: {
             /**
              * Format: int32
@@ -1749,7 +1749,7 @@ export interface components {
             /**
              * Format: int32
              * @description The exit code. An `aborted` job has one if it exited after it was told to stop (S54), so use
-             *     `JobView::has_succeeded` to test for success.
+             *     `Job::has_succeeded` to test for success.
              */
             code?: number | null;
             /** @description The costs given at launch, by window id (S62). */
@@ -2045,7 +2045,7 @@ export interface components {
             /** @description A human-readable message. */
             text: string;
         };
-        /** @description Like `BatchAnswer`, in a response to `Prefer: return=minimal`. */
+        /** @description The response to a batch launch with `Prefer: return=minimal`. */
         MinimalBatch: {
             /** @description One result per job, in request order. */
             results: components["schemas"]["MinimalResult"][];
@@ -2057,7 +2057,7 @@ export interface components {
             /** @description The state when the request was applied. */
             state: components["schemas"]["JobState"];
         };
-        /** @description Like `LaunchResult`, with a `MinimalJob`. */
+        /** @description The result of one batch item, with a `MinimalJob`. */
         MinimalResult: {
             job?: components["schemas"]["MinimalJob"] | null;
             problem?: components["schemas"]["Problem"] | null;
@@ -2706,11 +2706,11 @@ export interface components {
          * @description An HTTP request that the leader sends when an attempt starts. The attempt cannot be offered or
          *     confirmed until the request finishes.
          *
-         *     The start has already been counted against the rate limits (S13). The request is a `POST` of a
-         *     `crate::servers::StartNotice`, with the job and attempt as its `Idempotency-Key`. Any 2xx
-         *     status is a success, and redirects are not followed. It is sent at least once for every offered
-         *     attempt, and again for the next attempt after a leader change or a start timeout (S15, S39). Its
-         *     duration counts toward `start_timeout`.
+         *     The start has already been counted against the rate limits (S13). The request is a `POST` of the
+         *     offer and its `server`, with the job and attempt as its `Idempotency-Key`. Any 2xx status is a
+         *     success, and redirects are not followed. It is sent at least once for every offered attempt, and
+         *     again for the next attempt after a leader change or a start timeout (S15, S39). Its duration
+         *     counts toward `start_timeout`.
          *
          *     Anyone who can read the event can read the headers.
          */
@@ -4283,8 +4283,8 @@ export interface operations {
         parameters: {
             query?: {
                 /**
-                 * @description Predicts the outcome without launching. Returns a `crate::why::WhyView`, or a
-                 *     `crate::why::DryRunAnswer` for a batch. Cannot be combined with `wait`.
+                 * @description Predicts the outcome without launching. Returns an explanation, or one for each item of a
+                 *     batch. Cannot be combined with `wait`.
                  */
                 dry_run?: boolean;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
