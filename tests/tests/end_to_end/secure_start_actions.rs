@@ -72,7 +72,7 @@ async fn start_actions_verify_the_receiver_and_obey_the_host_list() {
     assert_fails(&cluster, "wrong-name", "name", "not valid for name").await;
 
     restart(&mut cluster, &[&trust, "--start-action-hosts=127.0.0.1"]).await;
-    assert_fails(&cluster, "a directory entry", "ip", "returned 409").await;
+    assert_fails(&cluster, "listed", "ip", "returned 409").await;
     assert_fails(&cluster, "unlisted", "name", "--start-action-hosts").await;
     let saved = cluster
         .api(1)
