@@ -106,7 +106,7 @@ fn writes_are_synced_before_acknowledgement() {
         // Slow syncs expose a missing wait even on a fast disk.
         .args(["-e", "inject=fsync,fdatasync:delay_enter=50000"])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", TEST, "--test-threads", "1"])
+        .args(["--exact", TEST, "--ignored", "--test-threads", "1"])
         .env(CHILD, directory.path())
         .status()
         .expect("this test needs strace: install the package of that name");

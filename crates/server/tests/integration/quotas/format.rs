@@ -73,10 +73,8 @@ async fn format_2_stores_every_attribute() {
         false
     );
     let large = json!({"count": 9_000_000_000_u64});
-    assert_eq!(
-        ok(node.put("/v1/overrides/cap:p", large.clone()).await)["count"],
-        large["count"]
-    );
+    let put = ok(node.put("/v1/overrides/cap:p", large.clone()).await);
+    assert_eq!(put["override"], large);
     let body = json!({"event": "e", "tenant": "a", "cost": {"rate:k": 60}});
     assert_eq!(ok(launch(&node, "j", body).await)["tenant"], "a");
     activate(&node, "j", 1).await;
