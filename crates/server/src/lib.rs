@@ -61,6 +61,7 @@ pub use config::{
     AllowedHosts, Auth, AuthConfigError, AuthMode, Config, InvalidHost, Options, PublicUrl, TlsMode,
 };
 pub use fermata_replica::RATE_SPANS_TARGET;
+pub use fermata_replica::environment::bind;
 pub use listener::ServeError;
 pub use middleware::observe::REQUEST_SPANS_TARGET;
 pub use tls::peers::PeerTransport;

@@ -19,7 +19,6 @@ use fermata_server::ServeError;
 use fermata_server::member::{Config, FORMAT_LATEST, Replica, Timing, automatic_id};
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
-use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -105,7 +104,7 @@ impl Node {
             address: settings.listen,
             source,
         };
-        let binding = http.spawn(TcpListener::bind(settings.listen));
+        let binding = http.spawn(fermata_server::bind(settings.listen));
         let listener = binding.await.unwrap_or_else(|error| Err(error.into()));
         let listener = listener.map_err(listen_error)?;
         let client_address = listener.local_addr().map_err(listen_error)?;

@@ -15,6 +15,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
+pub use super::dual_stack::bind;
+
 /// Idle time before the first keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
 /// Interval between probes.
@@ -90,7 +92,7 @@ impl Transport for Tcp {
 
     fn listen(&self, address: SocketAddr) -> Later<'_, Box<dyn Accept>> {
         Box::pin(async move {
-            let listener = TcpListener::bind(address).await?;
+            let listener = bind(address).await?;
             Ok(Box::new(listener) as Box<dyn Accept>)
         })
     }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_replica::environment::{Accept, Later, Stream, Transport, configure_socket};
+use fermata_replica::environment::{Accept, Later, Stream, Transport, bind, configure_socket};
 use fermata_replica::format::wire::{self, Greeting};
 use fermata_tls::{Identity, TlsStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -99,7 +99,7 @@ impl Transport for PeerTransport {
     fn listen(&self, address: SocketAddr) -> Later<'_, Box<dyn Accept>> {
         Box::pin(async move {
             Ok(Box::new(Listener {
-                socket: TcpListener::bind(address).await?,
+                socket: bind(address).await?,
                 transport: self.clone(),
                 handshakes: Mutex::default(),
             }) as Box<dyn Accept>)
