@@ -1,4 +1,4 @@
-//! `serve --metrics-pools`.
+//! `serve --metrics-pools` and `--hide-deprecated-metrics`.
 
 use std::io::{Write, read_to_string};
 use std::net::TcpStream;
@@ -8,14 +8,32 @@ use tempfile::TempDir;
 
 use crate::harness::{Cluster, Node};
 
-fn pool_series(node: &Node) -> Vec<String> {
+fn scrape(node: &Node) -> String {
     let mut stream = TcpStream::connect(&node.address).expect("a connection");
     write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").expect("a request");
-    let text = read_to_string(stream).expect("a response");
+    read_to_string(stream).expect("a response")
+}
+
+fn pool_series(node: &Node) -> Vec<String> {
+    let text = scrape(node);
     let series = text
         .lines()
         .filter_map(|line| line.strip_prefix("fermata_pool_"));
     series.map(str::to_owned).collect()
+}
+
+#[test]
+fn deprecated_names_are_reported_unless_hidden() {
+    let directory = TempDir::new().expect("a directory");
+    let default = Node::start(directory.path(), 1, &["--bootstrap"]);
+    let flags = ["--bootstrap", "--hide-deprecated-metrics"];
+    let hidden = Node::start(directory.path(), 2, &flags);
+    for (node, has_aliases) in [(default, true), (hidden, false)] {
+        let text = scrape(&node);
+        assert!(text.contains("\nfermata_jobs_launched_total 0"), "{text}");
+        assert_eq!(text.contains("\nfermata_jobs_launched 0"), has_aliases);
+        assert_eq!(text.contains("Deprecated"), has_aliases, "{text}");
+    }
 }
 
 #[test]

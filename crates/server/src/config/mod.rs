@@ -50,6 +50,8 @@ pub struct Options {
     pub start_action_trust: Trust,
     /// Maximum number of pools with their own metrics.
     pub metrics_pools: usize,
+    /// Omits the deprecated aliases from `/metrics`.
+    pub hide_deprecated_metrics: bool,
 }
 
 /// How a port uses TLS. Adjacent modes interoperate, which allows a roll-out without downtime.

@@ -74,6 +74,8 @@ pub(crate) struct Settings {
     /// Omitted when off, so that the previous release can still read the printed file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     hold_format: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    hide_deprecated_metrics: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ready_file: Option<PathBuf>,
     log: String,
@@ -125,6 +127,7 @@ impl PartialSettings {
             security,
             metrics_pools: self.metrics_pools,
             hold_format: self.hold_format,
+            hide_deprecated_metrics: self.hide_deprecated_metrics,
             ready_file: self.ready_file,
             log: log.filter(),
             log_format: log.log_format.unwrap_or_default(),
@@ -167,6 +170,7 @@ impl Settings {
     pub(crate) fn server_options(&self) -> fermata_server::Options {
         let mut options = self.security.options.clone();
         options.metrics_pools = self.metrics_pools.unwrap_or(0);
+        options.hide_deprecated_metrics = self.hide_deprecated_metrics;
         options
     }
 

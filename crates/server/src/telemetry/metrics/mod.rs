@@ -13,7 +13,7 @@ use http::header::CONTENT_TYPE;
 use prometheus::{TEXT_FORMAT, TextEncoder};
 
 pub(crate) use self::recorder::follow;
-use self::scrape::Scrape;
+use self::scrape::{Scrape, deprecated_alias};
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
@@ -24,6 +24,10 @@ pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, Api
     jobs::collect(&app.replica, &scrape);
     pools::collect(&app.replica, app.options.metrics_pools, &scrape);
     let mut families = scrape.finish();
+    if !app.options.hide_deprecated_metrics {
+        let aliases: Vec<_> = families.iter().filter_map(deprecated_alias).collect();
+        families.extend(aliases);
+    }
     families.extend(app.metrics.registry.gather());
     let text = TextEncoder::new()
         .encode_to_string(&families)

@@ -61,10 +61,7 @@ impl Scrape {
     }
 
     pub(super) fn finish(self) -> Vec<MetricFamily> {
-        let mut families = self.0.gather();
-        let aliases: Vec<_> = families.iter().filter_map(deprecated_alias).collect();
-        families.extend(aliases);
-        families
+        self.0.gather()
     }
 }
 
@@ -72,7 +69,7 @@ fn options(name: &str, help: &str) -> Opts {
     Opts::new(format!("{PREFIX}{name}"), help)
 }
 
-fn deprecated_alias(family: &MetricFamily) -> Option<MetricFamily> {
+pub(super) fn deprecated_alias(family: &MetricFamily) -> Option<MetricFamily> {
     let current = family.name().strip_prefix(PREFIX)?;
     let (_, name, label) = ALIASES.into_iter().find(|(name, ..)| *name == current)?;
     let mut alias = family.clone();
