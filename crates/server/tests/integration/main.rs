@@ -26,6 +26,7 @@ mod openapi;
 mod peer_tls;
 mod poll;
 mod quotas;
+mod repeated_rejections;
 mod retries;
 mod start_actions;
 mod stream;

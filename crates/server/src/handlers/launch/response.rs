@@ -29,6 +29,13 @@ fn mark_minimal(mut response: Response) -> Response {
     response
 }
 
+fn created_or_rejected(launched: Result<Job, ProblemDetails>) -> Response {
+    match launched {
+        Ok(job) => json(StatusCode::CREATED, &job),
+        Err(problem) => response::problem(&problem),
+    }
+}
+
 fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
     if let Some(rate) = rate {
         rate.write(response.headers_mut());
@@ -58,7 +65,8 @@ impl AppState {
         form: Form,
     ) -> Result<Response, ProblemDetails> {
         if form == Form::Full {
-            return Ok(self.launch_response(self.job(&outcome.job)?));
+            let response = created_or_rejected(self.explain(self.job(&outcome.job)?, outcome));
+            return Ok(self.with_rate_headers(&[&outcome.job], response));
         }
         let response = match self.minimal(outcome) {
             Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
@@ -75,7 +83,7 @@ impl AppState {
     ) -> Response {
         match form {
             Form::Full => {
-                let full = |it: &JobOutcome| self.launched(self.job(&it.job)?);
+                let full = |it: &JobOutcome| self.explain(self.job(&it.job)?, it);
                 self.batch_response(&describe_each(items, full).collect())
             }
             Form::Minimal => {
@@ -90,10 +98,20 @@ impl AppState {
 
     fn minimal(&self, outcome: &JobOutcome) -> Result<MinimalJob, ProblemDetails> {
         if matches!(outcome.standing, Standing::Aborted { .. }) {
-            self.launched(self.job(&outcome.job)?)?;
+            self.explain(self.job(&outcome.job)?, outcome)?;
         }
         let state = to_api::standing(&outcome.standing);
         Ok(MinimalJob::new(String::from(&*outcome.job), state))
+    }
+
+    /// A repeat of a rejected launch gets no retry time, because it can never succeed (S40).
+    fn explain(&self, job: Job, outcome: &JobOutcome) -> Result<Job, ProblemDetails> {
+        self.launched(job).map_err(|mut problem| {
+            if outcome.repeated {
+                problem.retry_after_ms = None;
+            }
+            problem
+        })
     }
 
     /// Like [`Job::launched`], with details of the limit that rejected the job.
@@ -161,11 +179,7 @@ impl AppState {
 
     pub(crate) fn launch_response(&self, job: Job) -> Response {
         let id = job.id.clone();
-        let answer = match self.launched(job) {
-            Ok(job) => json(StatusCode::CREATED, &job),
-            Err(problem) => response::problem(&problem),
-        };
-        self.with_rate_headers(&[&id], answer)
+        self.with_rate_headers(&[&id], created_or_rejected(self.launched(job)))
     }
 
     /// Adds the headers of the jobs' tightest rate limit.
