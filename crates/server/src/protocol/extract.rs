@@ -229,9 +229,12 @@ pub(crate) fn expected(
         let revision = current.map_or(NO_REVISION, |current| body.unwrap_or(current));
         return Ok(says(Some(revision), headers::IF_MATCH));
     }
-    // Weak and foreign tags never match.
+    // A proxy that compresses a response weakens its tag, which still names the exact revision.
+    // Foreign tags never match.
     let mut revisions = given.split(',').filter_map(|tag| {
-        let digits = tag.trim().strip_prefix('"')?.strip_suffix('"')?;
+        let tag = tag.trim();
+        let tag = tag.strip_prefix("W/").unwrap_or(tag);
+        let digits = tag.strip_prefix('"')?.strip_suffix('"')?;
         digits.parse::<u64>().ok()
     });
     let matching = revisions.clone().find(|it| Some(*it) == body.or(current));

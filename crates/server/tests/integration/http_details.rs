@@ -36,7 +36,8 @@ async fn if_match_accepts_a_star_and_lists() {
             200
         );
         assert_eq!(put(&["\"98\"", &etag().await]).await, 200);
-        assert_eq!(put(&[&format!("\"98\", W/{}", etag().await)]).await, 412);
+        assert_eq!(put(&[&format!("\"98\", W/{}", etag().await)]).await, 200);
+        assert_eq!(put(&["W/\"98\""]).await, 412);
         let deleted = node
             .send(Method::DELETE, path, &[("if-match", "*")], "")
             .await;

@@ -28,6 +28,7 @@ mod poll;
 mod quotas;
 mod repeated_rejections;
 mod retries;
+mod reverse_proxy;
 mod start_actions;
 mod stream;
 mod threads;

@@ -38,6 +38,8 @@ pub(super) const REQUIREMENTS: &[(Group, &[&str])] = &[
             // openssl, curl
             "crates/fermata/integration certificates::running_node_",
             "crates/fermata/integration certificates::certificates_are",
+            // nginx, curl
+            "crates/server/integration reverse_proxy::",
             // script
             "crates/fermata/integration exec::terminal_",
         ],
@@ -99,7 +101,7 @@ impl Group {
             Self::Cases => ("cases", "JSON scenarios of the pool, on every format"),
             Self::Tools => (
                 "tools",
-                "tests that need strace, faketime, script, openssl or curl",
+                "tests that need strace, faketime, script, openssl, nginx or curl",
             ),
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
             Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
