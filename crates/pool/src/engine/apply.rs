@@ -13,7 +13,6 @@ use crate::model::job::JobNumber;
 use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
-use crate::model::quota::Report;
 use crate::model::stats::Stats;
 use crate::model::submission::Submission;
 use crate::state::Pool;
@@ -134,8 +133,7 @@ impl Pool {
                 from,
             } => {
                 let attempt = (&**job, *attempt, from.as_ref());
-                let report = Report::from_attributes(attributes);
-                self.completed_with_report(attempt, (*code, description), &report, context)
+                self.complete_attempt(attempt, (*code, description), attributes, context)
             }
             Command::Cancel { job } => self.cancel(job, context),
             Command::AttemptMissing { job, attempt, from } => {
@@ -180,7 +178,7 @@ impl Pool {
             Command::PutServer {
                 server,
                 if_revision,
-            } => self.put_server(server, *if_revision),
+            } => self.put_server(server, *if_revision, attributes),
             Command::DeleteServer {
                 server,
                 if_revision,

@@ -54,6 +54,7 @@ impl Pool {
             Some((retry, Failure::new(made, result, &description)))
         });
         if let Some((retry, failure)) = retry {
+            self.record_failed_server(number, attempt.as_deref());
             let server = attempt.and_then(|attempt| attempt.server);
             self.delay_retry(number, pool, retry, failure);
             self.notify_with_server(number, server, context);
@@ -127,6 +128,7 @@ impl Pool {
             });
             self.drop_unused_scope(pool);
         }
+        self.forget_past_attempts(number);
         self.index.leased.remove(&number);
         self.index.finished.insert((now, number));
         self.header.unfinished = self.header.unfinished.saturating_sub(1);

@@ -155,11 +155,15 @@ impl Pool {
         &mut self,
         definition: &ServerDefinition,
         if_revision: Option<u64>,
+        attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
         definition.check().map_err(Refusal::Invalid)?;
         let known = self.index.fleet.number(&definition.id);
         let before = known.and_then(|number| self.servers.get(&number));
         let revision = self.next_revision(before.map(|server| server.revision), if_revision)?;
+        if known.is_none() && self.servers.len() >= SERVERS_MAX {
+            self.expire_next_server();
+        }
         check_count(known.is_some(), self.servers.len(), SERVERS_MAX)?;
         let number = known.unwrap_or_else(|| {
             self.header.last.server += 1;
@@ -179,6 +183,12 @@ impl Pool {
             // Enabling cancels a drain. A worker that is shutting down will report it again.
             server.draining &= !definition.enabled;
         });
+        if !attributes.contains(&Attribute::SelfRegistered) {
+            self.pin_server(number);
+        } else if known.is_none() {
+            self.server_expiries.insert(number, None);
+        }
+        self.reset_server_expiry(number);
         self.offer_server(number);
         Ok(Outcome::Stored { revision })
     }

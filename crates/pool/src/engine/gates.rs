@@ -127,13 +127,21 @@ impl Pool {
 
     /// Picks a server with enough capacity, using the job's algorithm (S18).
     pub(crate) fn pick(&self, interned: &InternedSpec, place: u64) -> Option<ServerNumber> {
-        self.index.fleet.pick(&Request {
+        self.index.fleet.pick(&self.server_request(interned, place))
+    }
+
+    pub(super) fn server_request<'a>(
+        &'a self,
+        interned: &'a InternedSpec,
+        place: u64,
+    ) -> Request<'a> {
+        Request {
             targets: &interned.terms.targets,
             weight: interned.rules.weight,
             algo: interned.terms.algo,
             last_pick: self.last_pick(interned),
             place,
-        })
+        }
     }
 
     /// Returns any server with enough capacity.

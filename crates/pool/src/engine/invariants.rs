@@ -248,6 +248,16 @@ impl Pool {
     }
 
     fn check_servers(&self) -> Result<(), String> {
+        let mut expiries = BTreeSet::new();
+        for (number, at) in self.server_expiries.iter() {
+            if self.servers.get(number).map(|it| it.is_idle()) != Some(at.is_some()) {
+                return Err(format!("{number:?} must expire if and only if it is idle"));
+            }
+            expiries.extend(at.map(|at| (at, *number)));
+        }
+        if !self.index.server_expiries.iter().eq(&expiries) {
+            return Err("the server expiries do not match their index".into());
+        }
         for (number, server) in self.servers.iter() {
             let held = (*number, JobNumber(0))..=(*number, JobNumber(u64::MAX));
             let (mut jobs, mut used) = (0, 0);

@@ -1,10 +1,8 @@
 //! Applies what a completion reports: actual costs and throttles (S65, S67).
 
-use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::model::command::Holder;
+use crate::engine::context::ApplyContext;
 use crate::model::job::{JobNumber, Note, PutBackCause, State};
 use crate::model::limits::InvalidField;
-use crate::model::outcome::Refusal;
 use crate::model::quota::{CODE_THROTTLED, Cost, Report, Settlement, THROTTLES_MAX, Throttle};
 use crate::model::rate::Rate;
 use crate::model::window::meter::Charge;
@@ -80,18 +78,14 @@ impl Pool {
         }
     }
 
-    pub(super) fn completed_with_report(
+    /// Applies the report of an active attempt. Returns whether a throttle requeued the job.
+    pub(super) fn apply_report(
         &mut self,
-        (job, attempt, from): (&str, u32, Option<&Holder>),
-        (mut code, description): (i32, &str),
+        number: JobNumber,
         report: &Report,
+        code: &mut i32,
         context: &mut ApplyContext,
-    ) -> Result<PendingOutcome, Refusal> {
-        if report.is_empty() {
-            return self.completed(job, attempt, code, description, from, context);
-        }
-        report.check().map_err(Refusal::Invalid)?;
-        let number = self.attempt_of(job, attempt, from)?;
+    ) -> bool {
         if let Some(State::Active(active)) = self.jobs.get(&number).map(|job| &job.state)
             && let Some(windows) = self.windows_of(number)
         {
@@ -105,14 +99,14 @@ impl Pool {
                 if backs_off && !is_stopping && throttles < THROTTLES_MAX {
                     self.throttles.insert(number, throttles + 1);
                     self.requeue(number, PutBackCause::Throttled, context);
-                    return Ok(PendingOutcome::first(number));
+                    return true;
                 }
-                if code == 0 {
-                    code = CODE_THROTTLED;
+                if *code == 0 {
+                    *code = CODE_THROTTLED;
                 }
             }
         }
-        self.completed(job, attempt, code, description, from, context)
+        false
     }
 
     /// How often a job was requeued by a throttle (S67).

@@ -123,6 +123,11 @@ impl Pool {
             Row::ParamsKey(_, key) if self.shared_params.get(key).is_none() => {
                 return Err(RestoreError::Inconsistent("a job's parameters are missing"));
             }
+            Row::ServerExpiry(server, at) => {
+                self.index
+                    .server_expiries
+                    .extend(at.map(|at| (at, *server)));
+            }
             Row::Key(stored) => self.index_key(&stored.key),
             Row::Backoff(scope, until) => self.index_backoff(*scope, *until),
             _ => {}

@@ -20,6 +20,7 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         let (number, _) = self.server_named(server)?;
+        self.pin_server(number);
         self.change_server(number, |server| {
             if core::mem::replace(&mut server.definition.enabled, false) {
                 server.revision += 1;
@@ -42,11 +43,16 @@ impl Pool {
         change: impl FnOnce(&mut Server) -> R,
     ) -> Option<R> {
         let fleet = &mut self.index.fleet;
-        self.servers.change(&number, |server| {
+        let (given, idleness_changed) = self.servers.change(&number, |server| {
+            let was_idle = server.is_idle();
             let given = change(server);
             fleet.place(&server.definition.id, number, Some(server));
-            given
-        })
+            (given, server.is_idle() != was_idle)
+        })?;
+        if idleness_changed {
+            self.reset_server_expiry(number);
+        }
+        Some(given)
     }
 
     /// Looks up a server, and checks that the incarnation is current (S42).
@@ -178,14 +184,19 @@ impl Pool {
         }
         self.change_server(number, |server| server.online = false);
         self.requeue_starting(number, PutBackCause::ServerOffline, context);
+        self.remove_server(number);
+        Ok(Outcome::Done)
+    }
+
+    /// Removes the rows of a server that has no jobs.
+    pub(super) fn remove_server(&mut self, number: ServerNumber) {
+        self.pin_server(number);
         self.server_owners.remove(&number);
         if let Some(gone) = self.servers.remove(&number) {
             self.retire_revision(gone.revision);
-            self.index
-                .fleet
-                .define(number, &gone.definition.groups, &[]);
+            let fleet = &mut self.index.fleet;
+            fleet.define(number, &gone.definition.groups, &[]);
+            fleet.place(&gone.definition.id, number, None);
         }
-        self.index.fleet.place(server, number, None);
-        Ok(Outcome::Done)
     }
 }

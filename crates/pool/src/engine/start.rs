@@ -55,6 +55,8 @@ impl Pool {
     ) {
         let (number, pool, interned) = (it.number(), it.pool, &*it.interned);
         let rules = &interned.rules;
+        let server =
+            server.map(|usual| self.server_for_retry(it, context.place()).unwrap_or(usual));
         let taken = self.charge_start(it);
         self.header.stats.acquired += taken.as_slice().len() as u64;
         for ticket in taken.as_slice() {

@@ -21,6 +21,7 @@ impl Pool {
         self.end_overrides();
         self.sweep_windows();
         self.evict_finished();
+        self.expire_servers();
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
         self.offer_opened_rates();

@@ -357,6 +357,8 @@ impl Pool {
             rows.extend(options.map(|options| Row::JobOptions(job, options)));
             let attributes = self.job_attributes.get(&job).cloned();
             rows.extend(attributes.map(|list| Row::JobAttributes(job, list)));
+            let past = self.past_attempts.get(&job);
+            rows.extend(past.map(|past| Row::PastAttempts(job, Cow::Borrowed(past))));
             if let Some(head) = self.index.managed.get(job)
                 && let Some(queue) = self.queues.get(&head.job.queue)
             {

@@ -4,7 +4,7 @@
 //! attributes in [`Command::With`], and the job or definition that it creates keeps them.
 
 use crate::model::command::Command;
-use crate::model::format::ATTRIBUTES;
+use crate::model::format::{ATTRIBUTES, WORKER_CHURN};
 use crate::model::limits::InvalidField;
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::trace::TraceContext;
@@ -33,6 +33,10 @@ pub enum Attribute {
     Throttle(Throttle),
     /// The count of an override, up to 10^12. It replaces the override's own count (S68).
     Count(u64),
+    /// The executor stopped a completed attempt for its own reasons, and asks to requeue it (S75).
+    Interrupted,
+    /// A worker defines its own server, which may therefore expire (S77).
+    SelfRegistered,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -50,12 +54,13 @@ enum Target {
     Completion,
     Event,
     Override,
+    Server,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
-        use Target::{Completion, Event, Launch, Override};
+        use Target::{Completion, Event, Launch, Override, Server};
         match self {
             Self::Key(_) => ("key", ATTRIBUTES, &[Launch]),
             Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
@@ -64,6 +69,8 @@ impl Attribute {
             Self::NoInheritedRates => ("inherit_rates", ATTRIBUTES, &[Launch, Event]),
             Self::Throttle(_) => ("throttled", ATTRIBUTES, &[Completion]),
             Self::Count(_) => ("count", ATTRIBUTES, &[Override]),
+            Self::Interrupted => ("requeue", WORKER_CHURN, &[Completion]),
+            Self::SelfRegistered => ("registration", WORKER_CHURN, &[Server]),
         }
     }
 
@@ -115,6 +122,7 @@ pub(crate) fn check_attributes(
         Command::Completed { .. } => Some(Target::Completion),
         Command::PutEvent { .. } => Some(Target::Event),
         Command::PutOverride { .. } => Some(Target::Override),
+        Command::PutServer { .. } => Some(Target::Server),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {

@@ -387,6 +387,25 @@ impl Failure {
     }
 }
 
+/// How often an interrupted job is requeued without using a retry (S75).
+pub const INTERRUPTIONS_MAX: u32 = 10;
+
+/// The exit code of an interrupted attempt that reported 0 and cannot be requeued: `EX_TEMPFAIL`.
+pub const CODE_INTERRUPTED: i32 = 75;
+
+/// How many servers a retry avoids (S76).
+pub const FAILED_SERVERS_MAX: usize = 8;
+
+/// What a job's earlier attempts mean for its next ones. Stored since format 3.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PastAttempts {
+    /// How many were interrupted and requeued (S75).
+    pub interruptions: u32,
+    /// The distinct servers on which they failed, the most recent last (S76).
+    pub failed_on: Vec<Arc<str>>,
+}
+
 /// Why a job was requeued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PutBackCause {
@@ -400,6 +419,8 @@ pub enum PutBackCause {
     ServerDraining,
     /// The attempt was throttled (S67). Since format 2.
     Throttled,
+    /// Its executor interrupted the attempt (S75). Since format 3.
+    Interrupted,
 }
 
 /// A limit mismatch between two jobs in a pool (S35).

@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of superseded incarnations kept per server.
 pub const SUPERSEDED_MAX: usize = 64;
 
+/// How long a server that no admin configured stays offline and without jobs before it is deleted,
+/// in seconds (S77).
+pub const SERVER_EXPIRY_S: u64 = 86_400;
+
 /// A target that executes jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Server {
@@ -50,6 +54,11 @@ impl Server {
             None => u32::MAX,
             Some(max_jobs) => max_jobs.saturating_sub(self.used),
         }
+    }
+
+    /// Whether it is offline and has no jobs (S77).
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.online && self.jobs == 0
     }
 
     /// The targets that match this server: the wildcard, its id and its groups.

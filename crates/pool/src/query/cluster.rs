@@ -25,8 +25,8 @@ impl Pool {
         self.header.stamp
     }
 
-    /// When the leader must next propose an entry: for a delay, start timeout, override expiry,
-    /// awaited rate or time limit. Returns the state's current time if work is left over.
+    /// When the leader must next propose an entry: for a delay, start timeout, override or server
+    /// expiry, awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         if self.has_leftover_heads() || self.exceeds_finished_max() || self.must_free_memory() {
@@ -43,7 +43,8 @@ impl Pool {
             .into_iter()
             .filter_map(|set| set.first())
             .map(|(at, _)| *at);
-        jobs.chain(scopes).min()
+        let server = index.server_expiries.first().map(|(at, _)| *at);
+        jobs.chain(scopes).chain(server).min()
     }
 
     /// The format version of the state and its rules. It starts at

@@ -9,10 +9,10 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, Features, MEMORY_BUDGET, QUOTAS,
-    SHARED_PARAMS,
+    SHARED_PARAMS, WORKER_CHURN,
 };
 use crate::model::job::{
-    Job, JobNumber, KindNumber, Params, ScopeNumber, ServerNumber, TermsNumber,
+    Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
 };
 use crate::model::job_spec::Terms;
 use crate::model::queue::{ManagedQueue, QueueKey};
@@ -213,6 +213,18 @@ tables! {
     in definition_attributes: Table<DefinitionId, Arc<[Attribute]>>,
         write |id, list| (id.clone(), Arc::clone(list)),
         read (id, list);
+
+    /// The earlier attempts of an unfinished job (S75, S76).
+    PastAttempts(job: JobNumber, past: Cow<'a, PastAttempts>) since WORKER_CHURN
+    in past_attempts: PagedTable<JobNumber, PastAttempts>,
+        write |job, it| (*job, Cow::Borrowed(it)),
+        read (job, past.into_owned());
+
+    /// A server that no admin configured, and when it expires if it is idle (S77).
+    ServerExpiry(server: ServerNumber, at: Option<Instant>) since WORKER_CHURN
+    in server_expiries: Table<ServerNumber, Option<Instant>>,
+        write |server, at| (*server, *at),
+        read (server, at);
 }
 
 impl Pool {

@@ -2,7 +2,7 @@
 
 use super::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, QUOTAS,
-    SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
+    SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, WORKER_CHURN,
 };
 
 /// The rules of one format.
@@ -39,6 +39,23 @@ impl Features {
     #[must_use]
     pub fn keeps_trace_context(self) -> bool {
         self.format >= TRACE_CONTEXT
+    }
+
+    /// An interrupted attempt can be requeued without using a retry (S75).
+    #[must_use]
+    pub fn requeues_interrupted_jobs(self) -> bool {
+        self.format >= WORKER_CHURN
+    }
+
+    /// A retry prefers a server on which the job has not failed (S76).
+    pub(crate) fn retries_on_another_server(self) -> bool {
+        self.format >= WORKER_CHURN
+    }
+
+    /// Idle servers that no admin configured expire (S77).
+    #[must_use]
+    pub fn expires_servers(self) -> bool {
+        self.format >= WORKER_CHURN
     }
 
     /// Audit records hold before and after values instead of text (S53).

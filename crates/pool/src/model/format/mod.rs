@@ -50,6 +50,10 @@ pub const QUOTAS: u32 = 2;
 /// From this format on, commands, jobs and definitions have attribute lists (S74).
 pub const ATTRIBUTES: u32 = 3;
 
+/// From this format on, interrupted jobs can be requeued, retries prefer another server, and servers
+/// expire (S75–S77).
+pub const WORKER_CHURN: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -56,6 +56,8 @@ pub(crate) struct Index {
     pub(crate) fleet: Fleet,
     /// Attempts by the server that holds them.
     pub(crate) held: SortedSet<(ServerNumber, JobNumber)>,
+    /// Idle servers that no admin configured, by expiry time (S77).
+    pub(crate) server_expiries: SortedSet<(Instant, ServerNumber)>,
     /// How many jobs are starting or active.
     pub(crate) running: u64,
     /// Delayed jobs by due time.

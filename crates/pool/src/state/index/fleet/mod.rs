@@ -5,21 +5,19 @@
 //! replaces the id to make comparisons cheap. The least loaded server for a weight is either the
 //! first of a higher class or the first that fits in the weight's own class. Waiting heads are
 //! sorted by weight and queue order, with one representative per waiter class.
-//!
-//! Some cases need a linear scan. Servers that are too full are skipped one by one within the
-//! weight's own class, and by `round_robin` and `prefer_*` for weights above 1. `random` enumerates
-//! the eligible servers for weights above 1 or multiple targets.
+
+mod selection;
 
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::definitions::Algo;
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::server::{ANY_SERVER, Server};
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
+
+pub(crate) use selection::Request;
 
 /// An integer that sorts like the server's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,18 +63,6 @@ struct Placed {
     jobs: u32,
     room: u32,
     groups: Vec<Arc<str>>,
-}
-
-/// A job's server requirements.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Request<'a> {
-    pub(crate) targets: &'a [Box<str>],
-    pub(crate) weight: u32,
-    pub(crate) algo: Algo,
-    /// The last pick of the event, for `round_robin`.
-    pub(crate) last_pick: Option<&'a str>,
-    /// The start's position in the log, for `random`.
-    pub(crate) place: u64,
 }
 
 impl Fleet {
@@ -265,79 +251,6 @@ impl Fleet {
         }
     }
 
-    /// Resolves targets to the groups and servers that have free capacity.
-    fn named<'a>(&'a self, targets: &'a [Box<str>]) -> impl Iterator<Item = Target<'a>> {
-        let every = targets
-            .is_empty()
-            .then(|| self.groups.get(ANY_SERVER))
-            .flatten();
-        let groups = targets.iter().filter_map(|name| self.groups.get(&**name));
-        let single = targets
-            .iter()
-            .filter_map(|name| self.placed.get(&self.number(name)?));
-        every
-            .into_iter()
-            .chain(groups)
-            .map(Target::Group)
-            .chain(single.map(Target::Single))
-    }
-
-    /// Picks a server with enough capacity (S18).
-    pub(crate) fn pick(&self, request: &Request<'_>) -> Option<ServerNumber> {
-        let named = self.named(request.targets);
-        let weight = request.weight;
-        let label = match request.algo {
-            Algo::FewestJobs => named.filter_map(|it| it.least_loaded(weight)).min()?.1,
-            Algo::PreferFirst => named.filter_map(|it| it.first_from(None, weight)).min()?,
-            Algo::PreferLast => named.filter_map(|it| it.last(weight)).max()?,
-            Algo::RoundRobin => {
-                let next = request.last_pick.and_then(|last| {
-                    let from = self.label_after(last)?;
-                    let eligible = self.named(request.targets);
-                    eligible
-                        .filter_map(|it| it.first_from(Some(from), weight))
-                        .min()
-                });
-                match next {
-                    Some(next) => next,
-                    None => named.filter_map(|it| it.first_from(None, weight)).min()?,
-                }
-            }
-            Algo::Random => match self.all_eligible(request) {
-                Some(all) => {
-                    let chosen = request.place.checked_rem(all.len() as u64)?;
-                    Label(all.nth(usize::try_from(chosen).ok()?)?)
-                }
-                None => {
-                    let eligible = named.flat_map(|it| it.eligible_from(None, weight));
-                    let eligible: BTreeSet<Label> = eligible.collect();
-                    let chosen = request.place.checked_rem(eligible.len() as u64)?;
-                    eligible.into_iter().nth(usize::try_from(chosen).ok()?)?
-                }
-            },
-        };
-        self.labels.get(&label).copied()
-    }
-
-    /// The eligible servers, if they are exactly the available servers of one group.
-    fn all_eligible(&self, request: &Request<'_>) -> Option<&Ranked> {
-        let name = match request.targets {
-            [] => ANY_SERVER,
-            // A group name may also be a server id.
-            [name] if self.number(name).is_none() => name,
-            _ => return None,
-        };
-        let group = self.groups.get(name).filter(|_| request.weight == 1);
-        group.map(|group| &group.ranked)
-    }
-
-    /// The label of the first server after an id.
-    fn label_after(&self, id: &str) -> Option<Label> {
-        let after = (Excluded(id), Unbounded);
-        let next = self.numbers.range::<str, _>(after).next();
-        next.map(|(_, (_, label))| *label)
-    }
-
     /// Adds or removes a waiting head under each of its targets.
     pub(crate) fn register(
         &mut self,
@@ -390,75 +303,6 @@ fn best_within(
         next = heads.range((weight + 1, 0, ScopeNumber(0))..).next();
     }
     best
-}
-
-enum Target<'a> {
-    Group(&'a Group),
-    Single(&'a Placed),
-}
-
-impl<'a> Target<'a> {
-    /// The eligible server with the fewest jobs. The lowest id wins a tie.
-    fn least_loaded(&self, weight: u32) -> Option<(u32, Label)> {
-        let group = match self {
-            Target::Single(server) => {
-                return (server.room >= weight).then_some((server.jobs, server.label));
-            }
-            Target::Group(group) => group,
-        };
-        let own = weight.ilog2();
-        let mut best: Option<(u32, Label)> = None;
-        let mut next = own;
-        if !weight.is_power_of_two() {
-            // Some servers in the weight's own size class may be too full.
-            let fits = |label| group.by_id.get(&label).is_some_and(|room| *room >= weight);
-            best = group
-                .by_load
-                .range((own, 0, Label(0))..(own + 1, 0, Label(0)))
-                .find(|(_, _, label)| fits(*label))
-                .map(|(_, jobs, label)| (*jobs, *label));
-            next = own + 1;
-        }
-        let highest = group.by_load.last()?.0;
-        while next <= highest {
-            let (class, jobs, label) = group.by_load.range((next, 0, Label(0))..).next()?;
-            if best.is_none_or(|best| (*jobs, *label) < best) {
-                best = Some((*jobs, *label));
-            }
-            next = class + 1;
-        }
-        best
-    }
-
-    /// The first eligible server at or after `from`.
-    fn first_from(&self, from: Option<Label>, weight: u32) -> Option<Label> {
-        self.eligible_from(from, weight).next()
-    }
-
-    fn last(&self, weight: u32) -> Option<Label> {
-        self.eligible_from(None, weight).next_back()
-    }
-
-    fn eligible_from(
-        &self,
-        from: Option<Label>,
-        weight: u32,
-    ) -> impl DoubleEndedIterator<Item = Label> + use<'a> {
-        let from = from.unwrap_or(Label(0));
-        let (group, single) = match self {
-            Target::Group(group) => (Some(*group), None),
-            Target::Single(server) => (None, Some(*server)),
-        };
-        let single = single
-            .filter(|server| server.room >= weight && server.label >= from)
-            .map(|server| server.label);
-        let members = group.map(|group| group.by_id.range(from..));
-        let members = members.into_iter().flatten();
-        let members = members
-            .filter(move |(_, room)| **room >= weight)
-            .map(|(label, _)| *label);
-        members.chain(single)
-    }
 }
 
 #[cfg(test)]
