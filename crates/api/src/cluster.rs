@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::time::Timestamp;
+
 /// One node's view of the cluster: `GET /v1/cluster`.
 ///
 /// The node queries its peers and omits the details of those that do not respond in time. This
@@ -41,14 +43,40 @@ pub struct ClusterStatus {
     /// Absent if the responding node runs release 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkView>,
+    /// The responding node's certificate and CA, and the certificates that its peers present.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<CertificateView>,
 }
 
 impl ClusterStatus {
     /// Combines the parts of the response.
     #[must_use]
     pub fn new(cluster: ClusterView, network: Option<NetworkView>) -> Self {
-        Self { cluster, network }
+        Self {
+            cluster,
+            network,
+            certificates: Vec::new(),
+        }
     }
+}
+
+/// A certificate in use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct CertificateView {
+    /// The node that uses it.
+    pub node: u64,
+    /// `node` for the node's own chain, or `ca` for the CA that signed it.
+    pub certificate: String,
+    /// When it expires. Absent if the handshake with a peer failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+    /// A human-readable message, if it expires within 30 days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// A human-readable message, if it has expired or the responding node rejects it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// The responding node's timers and its round trips to the other nodes.

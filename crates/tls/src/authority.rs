@@ -67,7 +67,10 @@ impl Authority {
         let invalid = |reason: &str| TlsError::file(certificate, reason);
         let bundle = pem::read(certificate)?;
         let pair = KeyPair::from_pem(&String::from_utf8_lossy(&pem::read(key)?)).map_err(|_| {
-            TlsError::file(key, "expected an unencrypted PKCS #8 key in PEM format")
+            TlsError::file(
+                key,
+                "expected an unencrypted RSA, P-256, P-384 or Ed25519 key in PKCS #8 PEM format",
+            )
         })?;
         for der in pem::certificates(&bundle).map_err(invalid)? {
             let parsed = pem::parse(&der).map_err(invalid)?;

@@ -63,6 +63,12 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
         Tls::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "the certificate is not signed by a trusted CA".to_owned(),
+        Tls::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => "the certificate's CA uses an unsupported key or hash, such as P-521 or SHA-1: \
+              expected RSA (2048 to 8192 bits), P-256 or P-384 with SHA-256 or SHA-384, or Ed25519"
+            .to_owned(),
         Tls::InvalidCertificate(error) => error.to_string(),
         Tls::NoCertificatesPresented => "no certificate was presented".to_owned(),
         Tls::InvalidMessage(InvalidMessage::InvalidContentType) => {

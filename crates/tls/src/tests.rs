@@ -4,13 +4,17 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose as Usage, date_time_ymd};
 use rustls::ClientConfig;
+use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier;
 use tempfile::{TempDir, tempdir};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
 
+use crate::peer_verifier::PeerVerifier;
 use crate::provider::provider;
 use crate::{Authority, Identity, Issued, TlsError, certificate_hosts, handshake_failure, pem};
 
@@ -165,4 +169,46 @@ fn a_loaded_ca_issues_certificates_that_do_not_outlive_it() {
         certificate_hosts(&dir.path().join("cert")).unwrap(),
         ["n.test", "::1"]
     );
+}
+
+#[test]
+fn appended_ca_needs_no_newline() {
+    let [first, second] = [(); 2].map(|()| Authority::generate().unwrap());
+    let (one, two) = (first.certificate_pem().trim_end(), second.certificate_pem());
+    for (bundle, count) in [
+        (format!("{one}{two}"), 2),
+        (format!("\u{feff}{one}\r\n\u{feff}{two}"), 2),
+        (format!("{one}\n  {}", two.replace('\n', "\n  ")), 2),
+        (format!("{one}\n# {}", two.replace('\n', "\n# ")), 1),
+    ] {
+        assert_eq!(
+            pem::roots(bundle.as_bytes()).unwrap().len(),
+            count,
+            "{bundle}"
+        );
+    }
+}
+
+#[test]
+fn p521_ca_is_named_in_the_error() {
+    let file = include_bytes!("../tests/data/p521.pem");
+    let verifier = PeerVerifier::new(Arc::new(pem::roots(file).unwrap())).unwrap();
+    for leaf in &pem::certificates(file).unwrap()[1..] {
+        let issued_s = pem::parse(leaf).unwrap().validity().not_before.timestamp();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(issued_s.cast_unsigned()));
+        let error = verifier.verify_client_cert(leaf, &[], now).unwrap_err();
+        let reason = handshake_failure(&error).unwrap();
+        assert!(reason.contains("P-521"), "{reason}");
+    }
+}
+
+#[test]
+fn unrelated_ca_does_not_affect_the_expiry() {
+    let ca = Authority::generate().unwrap();
+    let dir = directory(&ca, &issue(&ca, 1));
+    let expected = load(dir.path()).unwrap().ca_expires_at_s();
+    let expired = unusual(&ca, |params| params.not_after = date_time_ymd(2020, 1, 1));
+    let bundle = expired.certificate_pem + ca.certificate_pem();
+    fs::write(dir.path().join("ca"), bundle).unwrap();
+    assert_eq!(load(dir.path()).unwrap().ca_expires_at_s(), expected);
 }

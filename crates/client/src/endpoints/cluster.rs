@@ -1,7 +1,9 @@
 //! Cluster membership, leadership transfer and the audit log.
 
 use fermata_api::audit::AuditRecord;
-use fermata_api::cluster::{ClusterStatus, ClusterView, MemberBody, NetworkView, TransferRequest};
+use fermata_api::cluster::{
+    CertificateView, ClusterStatus, ClusterView, MemberBody, NetworkView, TransferRequest,
+};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use http::Method;
@@ -37,7 +39,7 @@ impl Client {
         self.get(routes::CLUSTER.to_owned()).await
     }
 
-    /// Like [`Client::cluster`], with the responding node's timers and round trips.
+    /// Like [`Client::cluster`], with the responding node's timers, round trips and certificates.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -45,13 +47,20 @@ impl Client {
         #[derive(serde::Deserialize)]
         struct Additions {
             network: Option<NetworkView>,
+            #[serde(default)]
+            certificates: Vec<CertificateView>,
         }
 
         // Decoded in two parts, because `flatten` would bypass the fallbacks for unknown values.
         let request = ApiRequest::new(Method::GET, routes::CLUSTER);
         let response = self.send(&request).await?;
-        let Additions { network } = response.value()?;
-        Ok(ClusterStatus::new(response.value()?, network))
+        let Additions {
+            network,
+            certificates,
+        } = response.value()?;
+        let mut status = ClusterStatus::new(response.value()?, network);
+        status.certificates = certificates;
+        Ok(status)
     }
 
     /// Adds a node.

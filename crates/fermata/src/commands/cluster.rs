@@ -1,7 +1,9 @@
 //! `fermata cluster`: cluster status and membership changes.
 
 use clap::Subcommand;
-use fermata_api::cluster::{ClusterView, MemberBody, NodeView, PeerRoundTrip, Role};
+use fermata_api::cluster::{
+    CertificateView, ClusterStatus, ClusterView, MemberBody, NodeView, PeerRoundTrip, Role,
+};
 
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -28,10 +30,11 @@ Reports the view of the first node that responds; pass a single --url to check a
 
 Exit codes:
   0  the cluster has a quorum
-  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter
+  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, or a
+     certificate has expired or is rejected
   5  there is no quorum, or no node responds")]
     Health {
-        /// Also fail if a member is unreachable or not yet a voter
+        /// Also fail if a member is unreachable or not yet a voter, or a certificate has expired
         #[arg(long)]
         strict: bool,
     },
@@ -76,10 +79,12 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
             ClusterAction::Status => {
                 let status = client.cluster_status().await?;
                 let peers = status.network.as_ref().map_or(&[][..], |it| &it.peers);
-                return printer.show(&status, |printer| details(&status.cluster, peers, printer));
+                return printer.show(&status, |printer| {
+                    details(&status.cluster, peers, &status.certificates, printer)
+                });
             }
             ClusterAction::Health { strict } => {
-                return health(&client.cluster().await?, *strict, printer);
+                return health(&client.cluster_status().await?, *strict, printer);
             }
             ClusterAction::Add {
                 id,
@@ -105,11 +110,12 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
                 });
             }
         };
-        printer.show(&view, |printer| details(&view, &[], printer))
+        printer.show(&view, |printer| details(&view, &[], &[], printer))
     })
 }
 
-fn health(view: &ClusterView, strict: bool, printer: Printer) -> Result<(), CommandError> {
+fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), CommandError> {
+    let (view, certificates) = (&report.cluster, &report.certificates);
     let problem = |node: &NodeView| {
         let what = match node.role {
             Role::Unreachable => "is unreachable",
@@ -118,7 +124,12 @@ fn health(view: &ClusterView, strict: bool, printer: Printer) -> Result<(), Comm
         };
         Some(format!("node {} at {} {what}", node.id, node.peer_address))
     };
-    let problems: Vec<String> = view.nodes.iter().filter_map(problem).collect();
+    let mut problems: Vec<String> = view.nodes.iter().filter_map(problem).collect();
+    problems.extend(certificates.iter().filter_map(|it| it.problem.clone()));
+    let warnings: Vec<&String> = certificates
+        .iter()
+        .filter_map(|it| it.warning.as_ref())
+        .collect();
     let voters = || view.nodes.iter().filter(|node| node.voter);
     let reachable = voters()
         .filter(|node| node.role != Role::Unreachable)
@@ -137,6 +148,7 @@ fn health(view: &ClusterView, strict: bool, printer: Printer) -> Result<(), Comm
         "voters": voters,
         "reachable_voters": reachable,
         "problems": problems,
+        "warnings": warnings,
     });
     let shown = printer.show(&summary, |printer| {
         let status = printer.paint(tone, status);
@@ -144,9 +156,12 @@ fn health(view: &ClusterView, strict: bool, printer: Printer) -> Result<(), Comm
             format!("node {id} is the leader")
         });
         let head = format!("{status}: {leader}, {reachable} of {voters} voters reachable\n");
-        problems
+        let text = problems
             .iter()
-            .fold(head, |text, it| text + "  " + &printable(it) + "\n")
+            .fold(head, |text, it| text + "  " + &printable(it) + "\n");
+        warnings.iter().fold(text, |text, it| {
+            text + "  warning: " + &printable(it) + "\n"
+        })
     });
     // A closed pipe must not turn a failed check into success.
     match leader {
@@ -158,7 +173,12 @@ fn health(view: &ClusterView, strict: bool, printer: Printer) -> Result<(), Comm
     }
 }
 
-fn details(view: &ClusterView, peers: &[PeerRoundTrip], printer: Printer) -> String {
+fn details(
+    view: &ClusterView,
+    peers: &[PeerRoundTrip],
+    certificates: &[CertificateView],
+    printer: Printer,
+) -> String {
     let leader = match view.leader {
         Some(leader) => printer.paint(Tone::Good, &format!("node {leader} is the leader")),
         None => printer.paint(Tone::Bad, "no leader"),
@@ -195,6 +215,11 @@ fn details(view: &ClusterView, peers: &[PeerRoundTrip], printer: Printer) -> Str
         .iter()
         .map(|warning| &warning.detail)
         .chain(peers.iter().filter_map(|peer| peer.warning.as_ref()))
+        .chain(
+            certificates
+                .iter()
+                .filter_map(|it| it.problem.as_ref().or(it.warning.as_ref())),
+        )
         .map(|detail| {
             let label = printer.paint(Tone::Bad, "warning");
             format!("\n{label}: {}", printable(detail))

@@ -44,6 +44,8 @@ pub struct Options {
     pub tls: Option<Identity>,
     /// TLS on the client port, which needs `tls`.
     pub client_tls: TlsMode,
+    /// The mode of the peer transport. If it dials TLS, the status reports the peers' certificates.
+    pub peer_tls: TlsMode,
     /// The hosts that start actions may reach.
     pub start_action_hosts: AllowedHosts,
     /// The CAs that `https://` start actions trust.

@@ -149,7 +149,11 @@ impl AppState {
     }
 
     async fn cluster(&self) -> ClusterStatus {
-        let (status, holds) = tokio::join!(self.replica.survey(), hold_warnings(self));
+        let (status, holds, certificates) = tokio::join!(
+            self.replica.survey(),
+            hold_warnings(self),
+            self.certificates()
+        );
         let has_quorum = match status.role {
             // The leader checks its quorum. Other nodes trust it until their election timeout.
             replica::Role::Leader => {
@@ -183,7 +187,9 @@ impl AppState {
                 .chain(holds)
                 .collect(),
         };
-        ClusterStatus::new(cluster, Some(network(&self.replica)))
+        let mut response = ClusterStatus::new(cluster, Some(network(&self.replica)));
+        response.certificates = certificates;
+        response
     }
 }
 

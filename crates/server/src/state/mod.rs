@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod capacity;
+mod certificates;
 pub(crate) mod format;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
@@ -33,6 +34,7 @@ use crate::protocol::extract::header_text;
 use crate::protocol::response::ApiError;
 use crate::state::access::Access;
 use crate::state::capacity::Capacity;
+use crate::state::certificates::PeerCertificates;
 use crate::state::metrics::Metrics;
 use crate::state::notifications::Notifications;
 use crate::state::polls::Polls;
@@ -51,6 +53,7 @@ pub(crate) struct Shared {
     pub(crate) notifications: Notifications,
     pub(crate) capacity: Capacity,
     pub(crate) metrics: Metrics,
+    peer_certificates: PeerCertificates,
     pub(crate) polls: Polls,
     pub(crate) start_actions: StartActions,
     /// Becomes true at shutdown, which ends all long polls.
@@ -82,6 +85,7 @@ impl AppState {
             metrics: Metrics::new(),
             access: Access::default(),
             options,
+            peer_certificates: PeerCertificates::default(),
             polls: Polls::new(),
             start_actions: StartActions::default(),
             closing,

@@ -67,6 +67,7 @@ impl Files {
         let chain = pem::certificates(&contents.certificate).map_err(invalid)?;
         let leaf = chain[0].clone();
         pem::check_validity(&leaf).map_err(|reason| invalid(&reason))?;
+        let expires_at_s = pem::expires_at_s(&chain).map_err(invalid)?;
         let key = self.certified_key(chain, &contents.key)?;
         let peers = self
             .ca
@@ -80,7 +81,7 @@ impl Files {
         clients.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         Ok(Loaded {
             leaf,
-            expires_at_s: pem::expires_at_s(&contents.certificate).map_err(invalid)?,
+            expires_at_s,
             clients: Arc::new(clients),
             peers: peers.transpose()?,
             contents,
@@ -152,7 +153,7 @@ impl Files {
         Ok(PeerConfigs {
             incoming: Arc::new(incoming),
             outgoing: Arc::new(outgoing),
-            ca_expires_at_s: pem::expires_at_s(bundle).map_err(invalid)?,
+            ca_expires_at_s: pem::issuer_expires_at_s(bundle, &key.cert).map_err(invalid)?,
         })
     }
 }

@@ -8,11 +8,12 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use self::files::{Files, Loaded, PeerConfigs};
 use crate::error::TlsError;
+use crate::pem;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,6 +23,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Identity {
     files: Arc<Files>,
+    /// False if a file is a pipe, which can be read only once.
+    is_reloadable: bool,
     state: Arc<Mutex<State>>,
 }
 
@@ -51,6 +54,7 @@ impl Identity {
             failure: None,
         };
         Ok(Self {
+            is_reloadable: files.are_regular(),
             files: Arc::new(files),
             state: Arc::new(Mutex::new(state)),
         })
@@ -73,7 +77,7 @@ impl Identity {
         self.loaded().expires_at_s
     }
 
-    /// The earliest expiry in the CA bundle, in Unix seconds.
+    /// The expiry of the CA that signed the certificate, in Unix seconds.
     #[must_use]
     pub fn ca_expires_at_s(&self) -> Option<i64> {
         self.peers().ok().map(|peers| peers.ca_expires_at_s)
@@ -87,16 +91,29 @@ impl Identity {
 
     /// Reloads the files whenever they change, until cancelled.
     pub async fn watch(self) {
-        // A pipe can be read only once.
-        if !self.files.are_regular() {
+        if !self.is_reloadable {
             return;
         }
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
-            let identity = self.clone();
-            // Fails only when the runtime shuts down.
-            let _ = tokio::task::spawn_blocking(move || identity.reload()).await;
+            self.spawn_reload().await;
         }
+    }
+
+    /// Reloads the files at once. Unlike [`Identity::watch`], it repeats an earlier warning.
+    pub async fn reload_now(&self) {
+        if self.is_reloadable {
+            if let Some(failure) = &mut self.state().failure {
+                failure.clear();
+            }
+            self.spawn_reload().await;
+        }
+    }
+
+    async fn spawn_reload(&self) {
+        let identity = self.clone();
+        // Fails only when the runtime shuts down.
+        let _ = tokio::task::spawn_blocking(move || identity.reload()).await;
     }
 
     /// Keeps the previous version if the files are unusable, and warns once for each cause.
@@ -162,6 +179,23 @@ impl Identity {
         let host = host(address).map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.peers()?.outgoing);
         Ok(connector.connect(host, stream).await?.into())
+    }
+
+    /// Like [`Identity::connect_peer`], but only returns the earliest expiry in the peer's chain, in
+    /// Unix seconds.
+    ///
+    /// # Errors
+    /// The handshake failed, or no CA was loaded.
+    pub async fn peer_expires_at_s<S>(&self, address: &str, stream: S) -> io::Result<i64>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let mut stream = self.connect_peer(address, stream).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let expires_at_s = pem::expires_at_s(chain).map_err(io::Error::other);
+        // The peer may already have rejected our certificate.
+        let _ = stream.shutdown().await;
+        expires_at_s
     }
 
     fn peers(&self) -> io::Result<PeerConfigs> {

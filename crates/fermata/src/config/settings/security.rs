@@ -51,6 +51,7 @@ impl Security {
         let client_tls = given.client_tls.or(required_with(&given.tls_cert));
         let mut options = Options::default();
         options.auth = auth(given)?;
+        options.peer_tls = mode(peer_tls);
         options.client_tls = mode(client_tls);
         options.tls = identity(given, mode(peer_tls), mode(client_tls))?;
         for url in given.public_url.iter().flatten() {
@@ -85,7 +86,7 @@ impl Security {
     }
 
     pub(crate) fn peer_transport(&self) -> PeerTransport {
-        PeerTransport::new(self.options.tls.clone(), mode(self.peer_tls))
+        PeerTransport::new(self.options.tls.clone(), self.options.peer_tls)
     }
 
     /// The prefix of the default advertised URL.
