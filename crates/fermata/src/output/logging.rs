@@ -8,7 +8,8 @@ use std::io::{Write, stderr};
 use fermata_server::REQUEST_SPANS_TARGET;
 use serde::{Deserialize, Serialize};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FmtSpan, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
@@ -16,7 +17,7 @@ use tracing_subscriber::{EnvFilter, Layer};
 use super::otlp::Exporter;
 use super::printer::{Format, Printer, stderr_is_writable};
 use crate::error::CommandError;
-use crate::text::{error_chain, printable};
+use crate::text::{error_chain, printable, printable_json};
 
 /// Raft and its storage log only problems. Rate limit spans (S44) are opt-in.
 const FILTER_DEFAULT: &str =
@@ -98,7 +99,9 @@ pub(crate) fn start_response_warnings(format: Format) -> Result<Log, CommandErro
 /// Prints a warning to stderr, whatever the log filter is.
 pub(crate) fn warn(format: Format, message: &str) {
     let line = match format {
-        Format::Json => serde_json::json!({ "warning": message }).to_string(),
+        Format::Json => {
+            printable_json(&serde_json::json!({ "warning": message }).to_string()).into_owned()
+        }
         Format::Text => format!("warning: {}", printable(message)),
     };
     if stderr_is_writable() {
@@ -124,6 +127,35 @@ impl Drop for Log {
     }
 }
 
+/// Keeps the message and fields of a text log on one line, without control characters.
+struct PrintableFields;
+
+impl<'writer> FormatFields<'writer> for PrintableFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable(&text))
+    }
+}
+
+/// Escapes the control characters that remain in a JSON log. Each write is a whole line.
+struct EscapedStderr;
+
+impl Write for EscapedStderr {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        stderr().write_all(printable_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        stderr().flush()
+    }
+}
+
 fn start(
     filter: String,
     format: Option<LogFormat>,
@@ -140,7 +172,7 @@ fn start(
     let (writer, guard) = NonBlockingBuilder::default()
         .buffered_lines_limit(WAITING_LINES_MAX)
         .thread_name("log")
-        .finish(stderr());
+        .finish(EscapedStderr);
     let log = tracing_subscriber::fmt::layer()
         .with_span_events(FmtSpan::CLOSE)
         // Reporting a failed write to stderr on stderr would panic.
@@ -148,7 +180,7 @@ fn start(
         .with_ansi(Printer::errors(Format::Text).has_colours())
         .with_writer(writer);
     let log = match format.unwrap_or_default() {
-        LogFormat::Text => log.boxed(),
+        LogFormat::Text => log.fmt_fields(PrintableFields).boxed(),
         LogFormat::Json => log.json().boxed(),
     };
     let registry = tracing_subscriber::registry();
