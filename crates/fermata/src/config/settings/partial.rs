@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::builder::BoolishValueParser;
 use serde::{Deserialize, Serialize};
 
+use crate::config::definitions::read_text;
 use crate::config::duration::milliseconds;
 use crate::error::CommandError;
 use crate::output::logging::{LogArgs, LogFormat};
 
+const FILE_BYTES_MAX: usize = 256 * 1024;
 const SECURITY: &str = "Security";
 
 #[derive(Clone, Debug, Default, clap::Args, Deserialize)]
@@ -201,10 +203,7 @@ impl std::fmt::Debug for BootstrapKey {
 
 impl PartialSettings {
     pub(crate) fn read(path: &Path) -> Result<Self, CommandError> {
-        let text = std::fs::read_to_string(path).map_err(|source| CommandError::Unreadable {
-            path: path.to_owned(),
-            source,
-        })?;
+        let text = read_text(path, FILE_BYTES_MAX)?;
         toml::from_str(&text).map_err(|error| CommandError::toml(path, &text, error))
     }
 
