@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::watch::{WaitTimeout, succeeded, wait};
 use super::{view, why};
 use crate::config::arguments::{id, number};
-use crate::config::definitions::{invalid_json, read_text, without_line};
+use crate::config::definitions::{MIB, invalid_json, read_text, without_line};
 use crate::config::duration::seconds;
 use crate::config::launch::LaunchArgs;
 use crate::error::CommandError;
@@ -229,8 +229,8 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
 
 fn params(given: &str) -> Result<Params, CommandError> {
     let json = match given.strip_prefix('@') {
-        Some(file) => read_text(Path::new(file))?,
-        None if given == "-" => read_text(Path::new("-"))?,
+        Some(file) => read_text(Path::new(file), MIB)?,
+        None if given == "-" => read_text(Path::new("-"), MIB)?,
         None => given.to_owned(),
     };
     Params::from_json(&json).map_err(|error| invalid_json("--params", &error))
