@@ -47,7 +47,6 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
 
 pub(super) fn details(job: &Job, printer: Printer) -> String {
     let node = job.workflow.as_ref();
-    let lines = |text: &str| cell(printable(text));
     let one = [
         ("job", Some(cell(&job.id))),
         ("state", Some(state(job))),
@@ -76,7 +75,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("active", job.active_at.map(cell)),
         ("ended", job.ended_at.map(cell)),
         ("lease", job.lease_s.map(|s| cell(format!("{s} s")))),
-        ("params", job.params.as_ref().map(|p| lines(p.as_json()))),
+        ("params", job.params.as_ref().map(|p| cell(p.as_json()))),
         ("inherit_rates", job.inherit_rates.map(enabled)),
     ];
     let costs = job
