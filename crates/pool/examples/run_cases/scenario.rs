@@ -8,6 +8,7 @@ mod parse;
 
 use fermata_calendar::Zone;
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry, Holder, ServerDefinition};
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::job::Note;
@@ -182,13 +183,14 @@ impl Scenario {
                 let (job, attempt) = attempt(value)?;
                 let code = value["code"].as_i64().and_then(|it| i32::try_from(it).ok());
                 let code = code.ok_or("completed has no code")?;
-                vec![Command::Completed {
+                let completed = Command::Completed {
                     job,
                     attempt,
                     code,
                     description: "".into(),
                     from: None,
-                }]
+                };
+                vec![completed.with(flag(value, "interrupted", Attribute::Interrupted))]
             }
             "cancel" => vec![Command::Cancel { job: text(value)? }],
             "put_event" => {
@@ -259,6 +261,7 @@ impl Scenario {
             server: definition,
             if_revision: None,
         };
+        let put = put.with(flag(value, "self_registered", Attribute::SelfRegistered));
         match online {
             None => commands.push(put),
             Some(true) => commands.extend([put, Command::ServerSeen(holder(&id))]),
@@ -333,6 +336,10 @@ impl Scenario {
                 &json!(self.warnings(id)),
             );
         }
+        if let Some(expected) = expect.get("servers") {
+            let actual: Vec<&str> = self.pool.servers("").map(|it| &*it.definition.id).collect();
+            check("servers", expected, &json!(actual));
+        }
         if let Some(expected) = expect.get("wakes_at") {
             let actual = self.pool.next_deadline().map(|at| at.to_string());
             check("wakes_at", expected, &json!(actual));
@@ -383,6 +390,11 @@ impl Scenario {
 
 fn zone(name: &str) -> Result<Zone, Error> {
     Zone::named(name).map_err(|error| error.to_string())
+}
+
+/// The attribute, if `key` is true.
+fn flag(value: &Value, key: &str, attribute: Attribute) -> Vec<Attribute> {
+    Vec::from_iter((value[key] == true).then_some(attribute))
 }
 
 fn holder(server: &str) -> Holder {

@@ -15,6 +15,7 @@ mod rate_checks;
 mod replay;
 #[path = "../../examples/run_cases/scenario.rs"]
 mod scenario;
+mod server_expiry;
 mod waiter_classes;
 
 use std::process::Command;

@@ -430,6 +430,7 @@ fn note(note: &Note) -> String {
                 PutBackCause::ServerOffline => "its server went offline",
                 PutBackCause::ServerDraining => "its server is draining",
                 PutBackCause::Throttled => "it was throttled",
+                PutBackCause::Interrupted => "its worker interrupted it",
             };
             format!("attempt {attempt} requeued: {cause}")
         }

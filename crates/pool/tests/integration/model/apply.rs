@@ -44,6 +44,7 @@ impl Model {
             boundaries,
         });
         self.evict_finished();
+        self.expire_servers();
         for scope in self.scopes() {
             let ends = self.override_of(&scope).and_then(|sizes| sizes.expires_at);
             if ends.is_some_and(|ends| ends <= at) {
@@ -177,7 +178,10 @@ impl Model {
             self.refund(number);
         }
         match due {
-            Some(due) => self.push(Fact::Retried { job: number, due }),
+            Some(due) => {
+                self.remember_server(number);
+                self.push(Fact::Retried { job: number, due });
+            }
             None => self.push(Fact::Ended {
                 job: number,
                 result,

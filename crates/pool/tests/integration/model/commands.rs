@@ -2,6 +2,7 @@
 
 use super::history::{Fact, Job, Lease, Model, Number, Phase, Plan};
 use super::job_spec;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
 use fermata_pool::limits::DURATION_S_MAX;
 use fermata_pool::outcome::{Reason, Standing};
@@ -36,7 +37,14 @@ impl Model {
                 code,
                 from,
                 ..
-            } => self.completed(job, *attempt, *code, from.as_ref(), &Report::default()),
+            } => self.completed(
+                job,
+                *attempt,
+                *code,
+                from.as_ref(),
+                &Report::default(),
+                false,
+            ),
             Command::CompletedWithReport {
                 job,
                 attempt,
@@ -44,7 +52,30 @@ impl Model {
                 from,
                 report,
                 ..
-            } => self.completed(job, *attempt, *code, from.as_ref(), report),
+            } => self.completed(job, *attempt, *code, from.as_ref(), report, false),
+            Command::With {
+                command,
+                attributes,
+            } => match &**command {
+                Command::PutServer { server, .. } => return self.register(&server.id, command),
+                Command::Completed {
+                    job,
+                    attempt,
+                    code,
+                    from,
+                    ..
+                } => {
+                    let report = Report {
+                        costs: find_attribute!(attributes, Costs)
+                            .cloned()
+                            .unwrap_or_default(),
+                        throttle: find_attribute!(attributes, Throttle).cloned(),
+                    };
+                    let is_interrupted = attributes.contains(&Attribute::Interrupted);
+                    self.completed(job, *attempt, *code, from.as_ref(), &report, is_interrupted)
+                }
+                other => panic!("the model knows no attributes of {other:?}"),
+            },
             Command::Cancel { job } => self.cancel(job),
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from)
@@ -216,6 +247,7 @@ impl Model {
         code: i32,
         from: Option<&Holder>,
         report: &Report,
+        is_interrupted: bool,
     ) -> JobResult {
         let job = self.known(id)?;
         self.check_sender(&job, from)?;
@@ -228,7 +260,7 @@ impl Model {
             Phase::Delayed(_) | Phase::Queued => Err("stale_attempt"),
             Phase::Starting => Err("not_active"),
             Phase::Active => {
-                self.report(number, code, report);
+                self.report(number, code, report, is_interrupted);
                 Ok((number, false))
             }
         }

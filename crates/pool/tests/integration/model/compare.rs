@@ -253,6 +253,12 @@ fn servers(model: &Model, pool: &Pool) -> Check {
         same(format!("{id} online"), server.online, view.online)?;
         same(format!("{id} draining"), server.draining, view.draining)?;
         same(format!("{id} heard"), server.lease.heard_at, view.heard_at)?;
+        let expires_at = model.server_expires_at(id);
+        same(
+            format!("{id} expiry"),
+            expires_at,
+            pool.server_expires_at(id),
+        )?;
         let seen_under = server.lease.seen_under as u64;
         same(format!("{id} seen"), seen_under, view.seen_under)?;
     }

@@ -151,6 +151,7 @@ impl Model {
                 if_revision: None,
             });
         }
+        self.push(Fact::SelfRegistered(id.into(), false));
         self.push(Fact::Draining(id.into()));
         self.release_server(id, false);
         Response::Done

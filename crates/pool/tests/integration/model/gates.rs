@@ -148,7 +148,7 @@ impl Model {
         if job.plan.executor == Executor::Caller {
             return None;
         }
-        let eligible = self.eligible(job);
+        let eligible = self.preferred(job, self.eligible(job));
         let jobs = self.jobs();
         let load = |id: &str| jobs.iter().filter(|job| job.server() == Some(id)).count();
         match job.plan.algo {
@@ -388,6 +388,7 @@ impl Model {
                 instants.push(at);
             }
         }
+        instants.extend(self.server_expiries().into_iter().map(|(_, at)| at));
         instants.into_iter().min()
     }
 

@@ -122,6 +122,12 @@ pub(crate) enum Fact {
     },
     /// A job was requeued by a throttle (S67).
     RequeuedByThrottle(Number),
+    /// A job was requeued by an interruption (S75).
+    Interrupted(Number),
+    /// A job's active attempt failed on this server, and is retried (S76).
+    FailedOn(Number, Box<str>),
+    /// Whether a server may expire from here on (S77).
+    SelfRegistered(Box<str>, bool),
     /// The latest version of an event drops inherited rates (S73).
     DropsRates(Box<str>),
     /// A job had to wait for a rate (S44).

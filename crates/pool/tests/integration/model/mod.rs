@@ -5,7 +5,7 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`turns`], [`quotas`], [`apply`], [`commands`] and [`definitions`]. [`scenarios`],
+//! [`turns`], [`quotas`], [`workers`], [`apply`], [`commands`] and [`definitions`]. [`scenarios`],
 //! [`contention`] and [`quota_scenarios`] generate scenarios from [`strategies`], [`proposer`]
 //! turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results.
@@ -34,6 +34,7 @@ mod scenarios;
 mod strategies;
 mod turns;
 mod windows;
+mod workers;
 
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
@@ -53,6 +54,8 @@ const CONTENTION_SCENARIOS: u64 = 500;
 const MIXED_GATE_SCENARIOS: u64 = 400;
 /// Default number of scenarios with costs, backoffs and tenants.
 const QUOTA_SCENARIOS: u64 = 200;
+/// Default number of scenarios with jobs that keep failing.
+const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
 const ENTRIES_PER_PREDICTION: usize = 25;
 /// The same interval for mixed-gate scenarios.
@@ -99,10 +102,12 @@ fn run_scenario(
     let length = scenario.steps.len();
     let mut setup = proposer.begin(scenario);
     upgrade.edit(&mut setup.commands, run.pool.format(), 0, length);
+    workers::add_attributes(&mut setup.commands, run.pool.format(), 0);
     run.apply(setup)?;
     for (position, step) in (1..).zip(&scenario.steps) {
         let mut entry = proposer.entry(step, &run.model);
         upgrade.edit(&mut entry.commands, run.pool.format(), position, length);
+        workers::add_attributes(&mut entry.commands, run.pool.format(), position);
         run.apply(entry)?;
         run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
     }
@@ -235,6 +240,22 @@ fn fixed_seed_quotas_match_the_model() {
 fn random_quotas_match_the_model() {
     let (seed, count) = seed_and_count(QUOTA_SCENARIOS);
     run_scenarios("random_quotas", &quota_scenario(), seed, count);
+}
+
+#[test]
+fn fixed_seed_retries_match_the_model() {
+    run_scenarios(
+        "random_retries",
+        &workers::failing_jobs(),
+        1,
+        RETRY_SCENARIOS,
+    );
+}
+
+#[test]
+fn random_retries_match_the_model() {
+    let (seed, count) = seed_and_count(RETRY_SCENARIOS);
+    run_scenarios("random_retries", &workers::failing_jobs(), seed, count);
 }
 
 /// Runs the case files through both implementations.

@@ -95,12 +95,18 @@ impl Model {
     }
 
     /// Ends an active attempt with a report.
-    pub(crate) fn report(&mut self, number: Number, code: i32, report: &Report) {
+    pub(crate) fn report(
+        &mut self,
+        number: Number,
+        code: i32,
+        report: &Report,
+        is_interrupted: bool,
+    ) {
         for cost in &report.costs {
             self.settle(number, &cost.window, cost.amount);
         }
         let Some(throttle) = &report.throttle else {
-            return self.end(number, Ok(code));
+            return self.end_attempt(number, code, is_interrupted);
         };
         let job = self.job(number);
         let returns = job.stop.is_none() && job.throttles < 10;
@@ -115,7 +121,7 @@ impl Model {
             self.back_off(&scope, throttle.retry_after_s);
         }
         if !returns {
-            return self.end(number, Ok(if code == 0 { 75 } else { code }));
+            return self.end_attempt(number, if code == 0 { 75 } else { code }, is_interrupted);
         }
         self.push(Fact::RequeuedByThrottle(number));
         self.push(Fact::Requeued {

@@ -37,8 +37,8 @@ impl Run {
         let index = self.log.len() as u64 + 1;
         let dry_run = predictions::dry_run(&self.pool, &entry);
         let responses = self.model.apply(index, &entry);
-        // The model knows only the commands of format 2. From format 3 on, the two pools take
-        // turns at receiving those and their equivalents with attributes, and must still agree.
+        // The model takes the commands of format 2 where they exist. From format 3 on, the two pools
+        // take turns at receiving those and their equivalents with attributes, and must agree.
         let encoded = encode(&entry, self.pool.format());
         let (for_pool, for_restored) = match index % 2 {
             0 => (&entry, &encoded),

@@ -1,0 +1,271 @@
+//! The model's interruptions, retry placement and server expiry (S75–S77), and scenarios for them.
+
+use super::commands::Response;
+use super::history::{Fact, Job, Model, Number, Phase};
+use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step, with_worker};
+use super::strategies::id;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Algo, Command, Event, Launch, ServerDefinition, Settings};
+use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, RetryLimit};
+use fermata_pool::time::Instant;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+impl Model {
+    /// Ends an active attempt that no throttle requeues (S75).
+    pub(crate) fn end_attempt(&mut self, number: Number, code: i32, is_interrupted: bool) {
+        if !is_interrupted {
+            return self.end(number, Ok(code));
+        }
+        let is_own = |fact: &&Fact| matches!(fact, Fact::Interrupted(job) if *job == number);
+        if self.job(number).stop.is_some() || self.facts.iter().filter(is_own).count() == 10 {
+            return self.end(number, Ok(if code == 0 { 75 } else { code }));
+        }
+        self.push(Fact::Interrupted(number));
+        self.push(Fact::Requeued {
+            job: number,
+            timeout: false,
+        });
+    }
+
+    /// Records the server of a job that is about to be retried (S76).
+    pub(crate) fn remember_server(&mut self, number: Number) {
+        let raises =
+            |fact: &Fact| matches!(fact, Fact::Configured(Command::RaiseFormat { to: 3.. }));
+        let job = self.job(number);
+        let applies = job.phase == Phase::Active && self.facts.iter().any(raises);
+        let server: Option<Box<str>> = job.server().filter(|_| applies).map(Box::from);
+        if let Some(server) = server {
+            self.push(Fact::FailedOn(number, server));
+        }
+    }
+
+    /// The eligible servers that `algo` chooses from (S76).
+    pub(crate) fn preferred(&self, job: &Job<'_>, mut eligible: Vec<Box<str>>) -> Vec<Box<str>> {
+        let mut newest_first: Vec<&str> = Vec::new();
+        for fact in self.facts.iter().rev() {
+            if let Fact::FailedOn(number, server) = fact
+                && *number == job.number
+                && !newest_first.contains(&&**server)
+            {
+                newest_first.push(server);
+            }
+        }
+        newest_first.truncate(8);
+        let age = |id: &str| {
+            newest_first
+                .iter()
+                .position(|it| *it == id)
+                .unwrap_or(usize::MAX)
+        };
+        let oldest = eligible.iter().map(|id| age(id)).max();
+        eligible.retain(|id| Some(age(id)) == oldest);
+        eligible
+    }
+
+    /// Stores a server's definition for its own worker (S77).
+    pub(crate) fn register(&mut self, id: &str, put: &Command) -> Response {
+        let may_expire = self.server(id).is_none() || self.is_self_registered(id);
+        let response = self.non_job_command(put);
+        if matches!(response, Response::Stored(_)) {
+            self.push(Fact::SelfRegistered(id.into(), may_expire));
+        }
+        response
+    }
+
+    fn is_self_registered(&self, id: &str) -> bool {
+        let last = self.facts.iter().rev().find_map(|fact| match fact {
+            Fact::SelfRegistered(server, is) if **server == *id => Some(*is),
+            Fact::Configured(Command::PutServer { server, .. }) if *server.id == *id => Some(false),
+            _ => None,
+        });
+        last.unwrap_or(false)
+    }
+
+    /// When an existing server expires (S77).
+    pub(crate) fn server_expires_at(&self, id: &str) -> Option<Instant> {
+        if !self.is_self_registered(id) {
+            return None;
+        }
+        let (mut now, mut since) = (Instant::EPOCH, Instant::EPOCH);
+        let (mut online, mut held) = (false, Vec::new());
+        for fact in &self.facts {
+            let was_busy = online || !held.is_empty();
+            match fact {
+                Fact::Entry { at, .. } => now = *at,
+                Fact::SelfRegistered(server, _) if **server == *id => since = now,
+                Fact::Seen { server, .. } if **server == *id => online = true,
+                Fact::Offline(server) | Fact::Configured(Command::DeleteServer { server, .. })
+                    if **server == *id =>
+                {
+                    online = false
+                }
+                Fact::Started(start) if start.server.as_deref() == Some(id) => held.push(start.job),
+                Fact::Requeued { job, .. }
+                | Fact::Retried { job, .. }
+                | Fact::Ended { job, .. } => {
+                    held.retain(|other| other != job);
+                }
+                _ => {}
+            }
+            if was_busy {
+                since = now;
+            }
+        }
+        (!online && held.is_empty()).then(|| since.plus_s(86_400))
+    }
+
+    /// The servers that will expire, with the time.
+    pub(crate) fn server_expiries(&self) -> Vec<(Box<str>, Instant)> {
+        let servers = self.servers();
+        let ids = servers.iter().map(|server| &*server.definition.id);
+        ids.filter_map(|id| Some((id.into(), self.server_expires_at(id)?)))
+            .collect()
+    }
+
+    pub(crate) fn expire_servers(&mut self) {
+        for (server, at) in self.server_expiries() {
+            if at <= self.now() {
+                self.configure(&Command::DeleteServer {
+                    server,
+                    if_revision: None,
+                });
+            }
+        }
+    }
+}
+
+/// Marks some completions as interrupted and most servers as self-registered, from the point where
+/// the format allows it. `position` is that of the entry.
+pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position: usize) {
+    for (place, command) in (position..).zip(commands) {
+        let attribute = match command {
+            Command::RaiseFormat { to } => {
+                format = format.max(*to);
+                continue;
+            }
+            _ if format < 3 => continue,
+            Command::PutServer { .. } if !place.is_multiple_of(4) => Attribute::SelfRegistered,
+            Command::Completed { .. } | Command::CompletedWithReport { .. }
+                if place.is_multiple_of(5) =>
+            {
+                Attribute::Interrupted
+            }
+            _ => continue,
+        };
+        *command = match command.clone().for_format(format) {
+            Command::With {
+                command,
+                mut attributes,
+            } => {
+                attributes.push(attribute);
+                (*command).with(attributes)
+            }
+            plain => plain.with(vec![attribute]),
+        };
+    }
+}
+
+fn failing_event() -> impl Strategy<Value = Event> {
+    let algo = select(vec![
+        Algo::FewestJobs,
+        Algo::RoundRobin,
+        Algo::Random,
+        Algo::PreferFirst,
+        Algo::PreferLast,
+    ]);
+    let targets = select(vec![vec![], vec!["g0"], vec!["s1", "g0"]]);
+    (algo, targets, select(vec![1_u64, 1, 2, 3])).prop_map(|(algo, targets, weight)| {
+        let kinds = [
+            LimitKind::Job(JobLimit {
+                amount: 9,
+                weight: Some(weight),
+                ..JobLimit::default()
+            }),
+            LimitKind::Queue(QueueLimit { amount: 9 }),
+            LimitKind::Retry(RetryLimit {
+                amount: 20,
+                duration: 1,
+                backoff: None,
+            }),
+        ];
+        Event {
+            id: "e".into(),
+            enabled: true,
+            limits: kinds
+                .map(|kind| Limit {
+                    enabled: true,
+                    kind,
+                })
+                .into(),
+            targets: targets.into_iter().map(Into::into).collect(),
+            algo,
+            ..Event::default()
+        }
+    })
+}
+
+/// A few jobs that fail again and again, on up to more servers than a job remembers.
+pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
+    let step = (any::<u8>(), any::<u8>()).prop_map(|(started, failed)| Step {
+        advance: Advance::Us(1_000_000),
+        leader: Leader::Same,
+        operations: vec![
+            Operation::Started {
+                job: started,
+                attempt: 0,
+                from: Sender::Unnamed,
+            },
+            Operation::Completed {
+                job: failed,
+                attempt: 0,
+                code: 1,
+                from: Sender::Unnamed,
+            },
+        ],
+    });
+    let servers = prop::collection::vec((any::<bool>(), 1_u32..9), 1..12);
+    let steps = prop::collection::vec(step, 1..50);
+    (failing_event(), servers, 1_u8..5, steps).prop_map(|(event, servers, jobs, steps)| {
+        let settings = Settings {
+            start_timeout_s: 86_400,
+            ..Settings::default()
+        };
+        let mut setup = vec![
+            Command::RaiseFormat { to: 3 },
+            Command::PutSettings {
+                settings: Box::new(settings),
+                if_revision: None,
+            },
+            Command::PutEvent {
+                event: Box::new(event),
+                if_revision: None,
+            },
+        ];
+        for (number, (in_group, max_jobs)) in (0_u8..).zip(servers) {
+            let server = ServerDefinition {
+                id: id("s", number).into(),
+                groups: Vec::from_iter(in_group.then(|| "g0".into())),
+                max_jobs: Some(max_jobs),
+                enabled: true,
+            };
+            setup.extend(with_worker(Command::PutServer {
+                server,
+                if_revision: None,
+            }));
+        }
+        setup.extend((0..jobs).map(|number| {
+            Command::Launch(Box::new(Launch {
+                id: id("j", number),
+                event: Some("e".into()),
+                ..Launch::default()
+            }))
+        }));
+        Scenario {
+            zone: "UTC",
+            begins_us: 1_772_452_790_000_000,
+            setup,
+            steps,
+        }
+    })
+}
