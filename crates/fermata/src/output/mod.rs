@@ -1,6 +1,6 @@
 //! Everything written to stdout and stderr.
 
-mod errors;
+pub(crate) mod errors;
 pub(crate) mod limits;
 pub(crate) mod logging;
 mod otlp;
