@@ -12,6 +12,7 @@ use crate::commands::{
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
+use crate::output::errors::print_usage;
 use crate::output::logging;
 use crate::output::printer::{Format, Printer};
 
@@ -108,9 +109,8 @@ pub(crate) fn main() -> ExitCode {
     }
     let cli = match Cli::try_parse_from(subcommand_first(std::env::args_os().collect())) {
         Ok(cli) => cli,
-        Err(error) => {
-            // A closed pipe while printing help is not an error.
-            let _ = error.print();
+        Err(mut error) => {
+            print_usage(&mut error);
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
