@@ -7,6 +7,13 @@ use crate::model::time::{Instant, SECOND_US};
 use crate::state::Pool;
 
 impl Pool {
+    /// When the oldest finished job passes `retention_s`. The first entry from then on evicts it.
+    #[must_use]
+    pub fn next_expiry(&self) -> Option<Instant> {
+        let (ended, _) = self.index.finished.first()?;
+        (*ended > Instant::EPOCH).then(|| ended.plus_s(self.header.settings.retention_s.into()))
+    }
+
     /// Evicts finished jobs that exceed the age, count or size limit (S47, S57). The work is
     /// bounded, so a large reduction of a limit takes several entries.
     pub(crate) fn evict_finished(&mut self) {

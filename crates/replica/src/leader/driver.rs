@@ -2,8 +2,8 @@
 //!
 //! A new leader's first entry is a takeover under its term's claim (S39). After that, commands that
 //! arrive while an entry is in flight are batched into the next one, timestamped (S36) and proposed
-//! for this term only. A pool deadline also triggers an entry, empty if necessary. An idle cluster
-//! writes nothing.
+//! for this term only. A pool deadline or a [`sweep`] also triggers an entry, empty if necessary.
+//! Otherwise an idle cluster writes nothing.
 //!
 //! When leadership ends, all waiters fail at once: queued commands were not applied, and in-flight
 //! commands have an unknown outcome. Losing the quorum does the same, but the claim resumes if the
@@ -15,7 +15,7 @@
 //! `state == Leader` can be stale. The pool's claim check decides whether an entry takes effect.
 
 use super::lease_expiry::{self, Renewals};
-use super::quorum_loss;
+use super::{quorum_loss, sweep};
 use crate::cluster::{membership, peer_status, upgrade};
 use crate::core::proposal_queue::{Batcher, Pending, Proposed};
 use crate::core::{Core, TransferRequest};
@@ -253,9 +253,9 @@ impl Driver {
         }
     }
 
-    /// Time until the pool's next deadline, if it has one.
+    /// Time until the pool's next deadline or sweep, if there is one.
     fn due_in(&self) -> Option<Duration> {
-        let due = self.core.state.read(fermata_pool::Pool::next_deadline)?;
+        let due = self.core.state.read(sweep::next_entry)?;
         // Recomputed each time, because the clock may have stepped.
         Some(from_us(due.us() - self.core.clock_us()))
     }

@@ -4,3 +4,4 @@ pub(crate) mod driver;
 mod lease_expiry;
 mod quorum_loss;
 pub(crate) mod read_index;
+mod sweep;
