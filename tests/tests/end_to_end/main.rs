@@ -7,6 +7,7 @@ mod chaos;
 mod clocks;
 mod crashes;
 mod demo;
+mod disk_space;
 mod exec;
 mod inspect;
 mod invalid_input;

@@ -160,7 +160,7 @@ impl Timers {
             // Replaced by leader/quorum_loss.rs.
             quorum_loss_probe_interval: None,
             install_snapshot_timeout: 60_000,
-            // Log size triggers snapshots: see `take_snapshots` in node/open.rs.
+            // Replaced by node/snapshots.rs.
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: LOG_ENTRIES_TO_KEEP,
             max_append_entries: Some(APPEND_ENTRIES_MAX),

@@ -5,4 +5,5 @@ mod monitoring;
 mod open;
 pub(crate) mod renewals;
 pub(crate) mod replica;
+mod snapshots;
 mod threads;

@@ -1,5 +1,6 @@
 //! Node startup: binds the peer address, opens the store and spawns the tasks.
 
+use super::snapshots;
 use crate::cluster::formation::{self, Formation};
 use crate::cluster::{announce, divergence, failover, join, membership};
 use crate::core::proposal_queue::{Batcher, Queue};
@@ -26,17 +27,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 /// Maximum queued leadership transfers.
 const TRANSFER_REQUESTS_MAX: usize = 4;
-/// How often the log size is checked.
-const GROWTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A snapshot is taken when log growth exceeds both this and half the last snapshot's size.
-const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 
 /// A running node.
 pub(crate) struct Opened {
@@ -139,6 +135,9 @@ pub(crate) async fn open<D: Disk>(
         formation::initialize(&core).await;
     }
     tasks.spawn(&core, listener, peers);
+    let measured = kept.clone();
+    let log_bytes = move || D::log_bytes(&measured);
+    tokio::spawn(snapshots::run(Arc::clone(&core), log_bytes));
     if let Some(formation) = formation.filter(|_| found.is_some()) {
         let core = Arc::clone(&core);
         tokio::spawn(async move { formation.resume(&core).await });
@@ -273,7 +272,6 @@ impl Tasks {
         let leader = Arc::clone(core);
         let round = async move || read_index::round(&leader).await;
         tokio::spawn(self.rounds.run(round));
-        tokio::spawn(take_snapshots(Arc::clone(core)));
         tokio::spawn(update_members(Arc::clone(core)));
         tokio::spawn(failover::run(Arc::clone(core)));
         tokio::spawn(divergence::watch(Arc::clone(core)));
@@ -290,20 +288,6 @@ async fn update_members(core: Arc<Core>) {
     loop {
         core.network.update_members(core.members().membership());
         if metrics.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Takes a snapshot whenever the log has outgrown the last one.
-async fn take_snapshots(core: Arc<Core>) {
-    let mut ticks = tokio::time::interval(GROWTH_CHECK_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let growth = core.state.growth();
-        if growth.log_bytes > SNAPSHOT_AFTER_BYTES.max(growth.snapshot_bytes / 2)
-            && core.raft.trigger().snapshot().await.is_err()
-        {
             return;
         }
     }

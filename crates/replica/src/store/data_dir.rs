@@ -146,7 +146,11 @@ impl Store {
         let lock = Arc::new(DirectoryLock::take(folder)?);
         let ours = subdirectories.check(owner)?;
         let log = match ours {
-            Some(_) => Some(LogStore::open(&subdirectories.log, &lock)?),
+            Some(_) => {
+                // First, because opening needs free space.
+                database::discard_copy(&subdirectories.state);
+                Some(LogStore::open(&subdirectories.log, &lock)?)
+            }
             None => None,
         };
         let mut database = Database::open(&subdirectories.state)?;

@@ -1,10 +1,11 @@
 //! A node's log, snapshots and state machine.
 //!
 //! ```text
-//! DIR/LOCK          locked by the running process
-//! DIR/log/IDENTITY  cluster, node and store ids
-//! DIR/log/r-*.wal   vote, entries, committed, purged: one ordered write-ahead log
-//! DIR/state/        sled: a copy of the identity, complete and partial snapshots
+//! DIR/LOCK            locked by the running process
+//! DIR/log/IDENTITY    cluster, node and store ids
+//! DIR/log/r-*.wal     vote, entries, committed, purged: one ordered write-ahead log
+//! DIR/state/          sled: a copy of the identity, complete and partial snapshots
+//! DIR/state.partial/  exists only while `state` is being compacted
 //! ```
 //!
 //! **Durable before acknowledged** is enforced in two places: `log` syncs votes and appends, and
@@ -64,6 +65,11 @@ pub trait Disk: Send + 'static {
         None
     }
 
+    /// The size of the log's files, or 0 if it has none. Must not block.
+    fn log_bytes(_log: &Self::Log) -> u64 {
+        0
+    }
+
     /// Waits until all log writes are durable.
     fn flush(log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send;
 }
@@ -87,6 +93,10 @@ impl Disk for Folder {
 
     fn monitor(log: &LogStore) -> Option<DiskMonitor> {
         Some(log.monitor.clone())
+    }
+
+    fn log_bytes(log: &LogStore) -> u64 {
+        log.bytes_on_disk()
     }
 
     fn flush(log: &LogStore) -> impl Future<Output = io::Result<()>> + Send {

@@ -86,7 +86,7 @@ impl fmt::Debug for DiskMonitor {
     }
 }
 
-fn allocated_bytes(dir: &Path) -> io::Result<u64> {
+pub(super) fn allocated_bytes(dir: &Path) -> io::Result<u64> {
     let mut total = 0;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

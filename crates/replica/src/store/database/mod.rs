@@ -12,10 +12,15 @@
 //! sync ends the thread, since a retry could falsely succeed. Values stay within
 //! [`STORED_CHUNK_BYTES_MAX`], because sled puts larger ones in separate, unsynced files.
 //!
-//! Limitations: sled reuses freed space but never releases it, so the directory stays at about 2.5
-//! times the largest snapshot. Its errors are passed through unchanged.
+//! sled reuses freed space but never releases it, so [`compaction`] replaces a database that is
+//! mostly empty.
+//!
+//! Limitations: sled's errors are passed through unchanged.
 
+mod compaction;
 mod worker;
+
+pub(super) use compaction::discard_copy;
 
 use super::data_dir;
 use super::restore::restore_in_parallel;
@@ -364,17 +369,22 @@ impl Database {
         Ok(more)
     }
 
+    /// The generations that have chunks.
+    fn generations(&self) -> Result<Vec<u64>, ReplicaError> {
+        let mut found = Vec::new();
+        let mut from = 0_u64;
+        while let Some(key) = self.chunks.range(from.to_be_bytes()..).keys().next() {
+            let generation = key_number(&key.map_err(|cause| self.failed(cause))?);
+            found.push(generation);
+            from = generation + 1;
+        }
+        Ok(found)
+    }
+
     /// Orphaned generations: chunks with no manifest and no transfer to resume.
     fn leftovers(&self) -> Result<Vec<u64>, ReplicaError> {
         let mut found = Vec::new();
-        let mut from = 0_u64;
-        while let Some(key) = self
-            .chunks
-            .range(from.to_be_bytes().to_vec()..)
-            .keys()
-            .next()
-        {
-            let generation = key_number(&key.map_err(|cause| self.failed(cause))?);
+        for generation in self.generations()? {
             let whole = self
                 .manifests
                 .contains_key(generation.to_be_bytes())
@@ -382,7 +392,6 @@ impl Database {
             if !whole && self.arriving != Some(generation) {
                 found.push(generation);
             }
-            from = generation + 1;
         }
         Ok(found)
     }

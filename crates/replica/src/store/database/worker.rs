@@ -1,6 +1,7 @@
 //! The thread that owns the database and serves snapshot requests.
 
 use super::Database;
+use super::compaction::{Compaction, discard_copy};
 use crate::model::error::ReplicaError;
 use crate::store::snapshot::{Request, Responder};
 use std::sync::mpsc;
@@ -15,45 +16,56 @@ impl Database {
     ) -> Result<JoinHandle<()>, ReplicaError> {
         let folder = self.folder.clone();
         let removals = self.leftovers()?;
+        let run = move || {
+            let folder = self.folder.clone();
+            if let Err(error) = self.run(&requests, removals) {
+                tracing::error!(%error, "cannot reclaim space in the snapshot database");
+            }
+            discard_copy(&folder);
+        };
         std::thread::Builder::new()
             .name("snapshots".to_owned())
-            .spawn(move || self.run(&requests, removals))
+            .spawn(run)
             .map_err(ReplicaError::io(
                 "starting the database thread for",
                 &folder,
             ))
     }
 
-    fn run(mut self, requests: &mpsc::Receiver<Request>, mut removals: Vec<u64>) {
-        // Pause for as long as the last removal took, to leave the disk to the log.
+    /// Serves requests. Between them, it deletes old generations and then compacts.
+    fn run(
+        mut self,
+        requests: &mpsc::Receiver<Request>,
+        mut removals: Vec<u64>,
+    ) -> Result<(), ReplicaError> {
+        let mut compaction = Compaction::Due(Instant::now());
+        // Pause for as long as the last step took, to leave the disk to the log.
         let mut pause = Duration::ZERO;
         loop {
-            let request = if let Some(&generation) = removals.last() {
-                match requests.recv_timeout(pause) {
-                    Ok(request) => request,
-                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
-                    Err(mpsc::RecvTimeoutError::Timeout) => {
-                        let begun = Instant::now();
-                        match self.remove_step(generation) {
-                            Ok(true) => {}
-                            Ok(false) => drop(removals.pop()),
-                            Err(error) => {
-                                tracing::error!(%error, "cannot remove an old snapshot");
-                                return;
-                            }
-                        }
-                        pause = begun.elapsed();
-                        continue;
+            let wait = if removals.is_empty() {
+                compaction.wait(pause)
+            } else {
+                compaction.schedule();
+                pause
+            };
+            match requests.recv_timeout(wait) {
+                Ok(request) => {
+                    if !self.handle(request, &mut removals) {
+                        return Ok(());
                     }
                 }
-            } else {
-                match requests.recv() {
-                    Ok(request) => request,
-                    Err(mpsc::RecvError) => return,
+                Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
+                Err(mpsc::RecvTimeoutError::Timeout) => {
+                    let begun = Instant::now();
+                    if let Some(&generation) = removals.last() {
+                        if !self.remove_step(generation)? {
+                            removals.pop();
+                        }
+                    } else {
+                        self = compaction.step(self, &mut removals)?;
+                    }
+                    pause = begun.elapsed();
                 }
-            };
-            if !self.handle(request, &mut removals) {
-                return;
             }
         }
     }

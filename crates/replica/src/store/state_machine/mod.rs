@@ -70,6 +70,8 @@ struct Machine {
     /// Counts installed snapshots, so that a builder can detect a replaced pool.
     installed: u64,
     growth: Growth,
+    /// The largest size of the jobs since the last snapshot began.
+    peak_bytes: u64,
     history: DigestHistory,
     /// The newest state format that this node supports.
     format_max: u32,
@@ -82,6 +84,14 @@ pub struct Growth {
     pub log_bytes: u64,
     /// Size of the last snapshot, or 0 if there is none.
     pub snapshot_bytes: u64,
+}
+
+/// How far the jobs have shrunk, in the nominal sizes of the memory budget.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shrinkage {
+    pub(crate) used_bytes: u64,
+    /// The drop from the peak since the last snapshot began. These bytes are still on disk.
+    pub(crate) freed_bytes: u64,
 }
 
 impl Shared {
@@ -154,6 +164,15 @@ impl Shared {
         self.lock().growth
     }
 
+    pub(crate) fn shrinkage(&self) -> Shrinkage {
+        let machine = self.lock();
+        let used_bytes = machine.used_bytes();
+        Shrinkage {
+            used_bytes,
+            freed_bytes: machine.peak_bytes.saturating_sub(used_bytes),
+        }
+    }
+
     #[expect(
         clippy::expect_used,
         reason = "a panic during apply leaves inconsistent state that must not be read"
@@ -186,6 +205,7 @@ impl StateMachine {
             snapshot: None,
             installed: 0,
             growth: Growth::default(),
+            peak_bytes: 0,
             history: DigestHistory::default(),
             format_max: FORMAT_LATEST,
         };
@@ -277,6 +297,7 @@ impl StateMachine {
             }
         };
         machine.applied = Some(entry.log_id);
+        machine.peak_bytes = machine.peak_bytes.max(machine.used_bytes());
         let digest = machine.pool.digest();
         machine.history.record(entry.log_id.index, digest);
         let known = machine.check_format();
@@ -303,6 +324,10 @@ impl Machine {
         Ok(())
     }
 
+    fn used_bytes(&self) -> u64 {
+        self.pool.memory().used_bytes
+    }
+
     fn replace(&mut self, pool: Pool, meta: &SnapshotMeta, reader: SnapshotReader) {
         self.pool = pool;
         self.applied = meta.last_log_id;
@@ -312,6 +337,7 @@ impl Machine {
         }
         self.membership = meta.last_membership.clone();
         self.growth.log_bytes = 0;
+        self.peak_bytes = self.used_bytes();
         self.keep(meta.clone(), reader);
     }
 

@@ -38,6 +38,9 @@ impl StateMachine {
     pub(super) fn begin_snapshot(&self) -> SnapshotBuilder {
         let mut machine = self.shared.lock();
         let begun = machine.pool.begin_walk();
+        if begun.is_ok() {
+            machine.peak_bytes = machine.used_bytes();
+        }
         SnapshotBuilder {
             owns_walk: begun.is_ok(),
             rows: begun.unwrap_or_default(),

@@ -1,5 +1,6 @@
 //! Raft conformance and crash recovery of the store.
 
+mod compaction;
 mod conformance;
 mod corruption;
 mod crash_recovery;

@@ -1,0 +1,106 @@
+//! Decides when to take a snapshot and when to purge the log behind it.
+//!
+//! Every node decides for itself, from its own state and disk.
+
+use crate::core::Core;
+use crate::store::log::CHUNK_BYTES;
+use crate::store::state_machine::{Growth, Shrinkage};
+use openraft::async_runtime::WatchReceiver;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The least log growth that is worth a snapshot.
+const GROWTH_BYTES_MIN: u64 = 64 << 20;
+/// The least shrinkage of the state that is worth a snapshot.
+const FREED_BYTES_MIN: u64 = 4 << 20;
+/// How long followers have to reach a snapshot's index before the log behind it may go.
+const PURGE_DELAY: Duration = Duration::from_secs(3);
+
+/// Runs until Raft stops. `log_bytes` measures the log's files.
+pub(super) async fn run(core: Arc<Core>, log_bytes: impl Fn() -> u64) {
+    let metrics = core.raft.metrics();
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    let (mut newest, mut seen_at) = (None, Instant::now());
+    loop {
+        ticks.tick().await;
+        let (snapshot, purged) = {
+            let metrics = metrics.borrow_watched();
+            (metrics.snapshot, metrics.purged)
+        };
+        if snapshot != newest {
+            (newest, seen_at) = (snapshot, Instant::now());
+        }
+        let growth = core.state.growth();
+        if let Some(last) = snapshot
+            && purged < snapshot
+            && seen_at.elapsed() >= PURGE_DELAY
+            && retains_too_much(growth, log_bytes())
+            && core.raft.trigger().purge_log(last.index).await.is_err()
+        {
+            return;
+        }
+        if needs_snapshot(growth, core.state.shrinkage())
+            && core.raft.trigger().snapshot().await.is_err()
+        {
+            return;
+        }
+    }
+}
+
+/// Whether the log has outgrown the last snapshot, or most of the jobs on disk are gone. Both
+/// thresholds scale with the snapshot, which bounds the cost of writing it.
+fn needs_snapshot(growth: Growth, shrinkage: Shrinkage) -> bool {
+    let half = growth.snapshot_bytes / 2;
+    growth.log_bytes > GROWTH_BYTES_MIN.max(half)
+        || shrinkage.freed_bytes > FREED_BYTES_MIN.max(half).max(shrinkage.used_bytes)
+}
+
+/// openraft retains a number of entries behind the snapshot, whatever their size. They are not
+/// worth keeping if the snapshot is less to send. The current file cannot be deleted anyway.
+fn retains_too_much(growth: Growth, log_bytes: u64) -> bool {
+    log_bytes.saturating_sub(growth.log_bytes) > growth.snapshot_bytes + CHUNK_BYTES as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn growth(log_mib: u64, snapshot_mib: u64) -> Growth {
+        Growth {
+            log_bytes: log_mib << 20,
+            snapshot_bytes: snapshot_mib << 20,
+        }
+    }
+
+    #[test]
+    fn snapshot_follows_log_growth_or_state_shrinkage() {
+        for (log, snapshot, used, freed, expected) in [
+            (64, 0, 64, 0, false),
+            (65, 0, 65, 0, true),
+            (65, 200, 265, 0, false),
+            (0, 150, 0, 150, true),
+            // The jobs never reached a snapshot.
+            (40, 0, 0, 40, true),
+            (3, 0, 0, 3, false),
+            (0, 100, 90, 60, false),
+            // Mostly definitions, which a new snapshot would hold too.
+            (10, 100, 0, 10, false),
+        ] {
+            let shrinkage = Shrinkage {
+                used_bytes: used << 20,
+                freed_bytes: freed << 20,
+            };
+            let needed = needs_snapshot(growth(log, snapshot), shrinkage);
+            assert_eq!(needed, expected, "{log} {snapshot} {used} {freed}");
+        }
+    }
+
+    #[test]
+    fn retained_log_may_be_as_large_as_the_snapshot() {
+        assert!(retains_too_much(growth(0, 1), 128 << 20));
+        assert!(!retains_too_much(growth(0, 500), 128 << 20));
+        assert!(!retains_too_much(growth(60, 1), 70 << 20));
+    }
+}

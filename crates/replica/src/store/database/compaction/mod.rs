@@ -1,0 +1,279 @@
+//! Returns disk space by replacing the database with a copy of its live data.
+//!
+//! The copy is written to `state.partial` in small steps between requests, so snapshots can be
+//! read, built and received meanwhile. Generations keep their numbers, so their handles stay valid.
+//! Once the copy is durable and has been reopened, the two directories are exchanged atomically.
+//!
+//! Invariant: `state` is always a complete database, and nothing is ever read from a leftover
+//! `state.partial`. A crash therefore needs no repair, and released binaries can open the directory.
+//!
+//! A failure before the exchange only discards the copy.
+//!
+//! Limitations: requests wait while the databases are reopened. The file system must support
+//! `RENAME_EXCHANGE`.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Database, await_closed, chunk_key, key_number, sync_tree};
+use crate::model::error::ReplicaError;
+use crate::store::data_dir;
+use crate::store::monitor::allocated_bytes;
+use rustix::fs::{CWD, RenameFlags};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io, mem};
+
+/// The database may take this multiple of its live data. Two snapshots overlap at every build, and
+/// a lower limit would release space that the next build needs again.
+const OVERHEAD_FACTOR_MAX: u64 = 4;
+/// It may take this much more, which also covers an empty database.
+const SLACK_BYTES: u64 = 8 << 20;
+/// Free space that the copy leaves to the log, since a failed append stops the node.
+const RESERVE_BYTES: u64 = 8 << 20;
+/// Chunks copied between checks for new requests.
+const COPY_CHUNKS_MAX: usize = 64;
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The progress of a compaction.
+#[derive(Debug)]
+pub(super) enum Compaction {
+    Idle,
+    /// The database is measured at this time.
+    Due(Instant),
+    Copying(Box<Replacement>),
+}
+
+impl Compaction {
+    /// Asks for the database to be measured.
+    pub(super) fn schedule(&mut self) {
+        if matches!(self, Compaction::Idle) {
+            *self = Compaction::Due(Instant::now());
+        }
+    }
+
+    /// The time until the next step. `pause` applies between the steps of a copy.
+    pub(super) fn wait(&self, pause: Duration) -> Duration {
+        match self {
+            Compaction::Idle => Duration::MAX,
+            Compaction::Due(at) => at.saturating_duration_since(Instant::now()),
+            Compaction::Copying(_) => pause,
+        }
+    }
+
+    /// Takes one step, and returns the database to use from then on. `removals` must be empty, and
+    /// receives the generations that were deleted after they had been copied.
+    ///
+    /// # Errors
+    /// The disk failed under the database in use.
+    pub(super) fn step(
+        &mut self,
+        database: Database,
+        removals: &mut Vec<u64>,
+    ) -> Result<Database, ReplicaError> {
+        match self.prepare(&database) {
+            Ok(None) => Ok(database),
+            Ok(Some(deleted)) => {
+                removals.extend(deleted);
+                database.replace()
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot compact the snapshot database; will retry");
+                discard_copy(&database.folder);
+                *self = Compaction::Due(Instant::now() + RETRY_INTERVAL);
+                Ok(database)
+            }
+        }
+    }
+
+    /// Advances the copy. Once it is complete, returns its deleted generations.
+    fn prepare(&mut self, database: &Database) -> Result<Option<Vec<u64>>, ReplicaError> {
+        match mem::replace(self, Compaction::Idle) {
+            Compaction::Idle => {}
+            Compaction::Due(_) => {
+                let live = database.live_bytes()?;
+                if used_bytes(&database.folder)? > live * OVERHEAD_FACTOR_MAX + SLACK_BYTES {
+                    ensure_room(&database.folder, 2 * live)?;
+                    *self = Compaction::Copying(Box::new(Replacement::create(&database.folder)?));
+                }
+            }
+            Compaction::Copying(mut replacement) => {
+                ensure_room(&database.folder, 0)?;
+                if !replacement.copy_chunks(database)? {
+                    return replacement.finish(database).map(Some);
+                }
+                *self = Compaction::Copying(replacement);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// An unfinished copy of the database.
+#[derive(Debug)]
+pub(super) struct Replacement {
+    copy: Database,
+    /// The next chunk to copy, by generation. Chunks are only ever appended to a generation.
+    positions: BTreeMap<u64, u64>,
+}
+
+impl Replacement {
+    fn create(folder: &Path) -> Result<Replacement, ReplicaError> {
+        let original = fs::symlink_metadata(folder).map_err(ReplicaError::io("reading", folder))?;
+        if original.is_symlink() {
+            // The exchange would move the data to the link's file system.
+            let cause = io::Error::other("it is a symbolic link");
+            return Err(ReplicaError::io("replacing", folder)(cause));
+        }
+        remove_copy(folder)?;
+        let path = copy_path(folder);
+        fs::create_dir(&path)
+            .and_then(|()| fs::set_permissions(&path, original.permissions()))
+            .map_err(ReplicaError::io("creating", &path))?;
+        Ok(Replacement {
+            copy: Database::open(&path)?,
+            positions: BTreeMap::new(),
+        })
+    }
+
+    /// Copies and syncs one batch of chunks. Returns false if none were left.
+    fn copy_chunks(&mut self, original: &Database) -> Result<bool, ReplicaError> {
+        for generation in original.generations()? {
+            let position = self.positions.entry(generation).or_default();
+            let first = *position;
+            let rest = chunk_key(generation, first)..=chunk_key(generation, u64::MAX);
+            for entry in original.chunks.range(rest).take(COPY_CHUNKS_MAX) {
+                let (key, record) = entry.map_err(|cause| original.failed(cause))?;
+                *position = key_number(key.get(8..).unwrap_or_default()) + 1;
+                let inserted = self.copy.chunks.insert(key, record);
+                inserted.map_err(|cause| self.copy.failed(cause))?;
+            }
+            if *position > first {
+                self.copy.sync()?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Adds the manifests and other records, and leaves the copy durable and closed. Returns the
+    /// generations that only the copy still has.
+    fn finish(self, original: &Database) -> Result<Vec<u64>, ReplicaError> {
+        let Replacement {
+            copy,
+            mut positions,
+        } = self;
+        for (from, to) in [
+            (&original.manifests, &copy.manifests),
+            (&*original.db, &*copy.db),
+        ] {
+            for entry in from {
+                let (key, record) = entry.map_err(|cause| original.failed(cause))?;
+                to.insert(key, record).map_err(|cause| copy.failed(cause))?;
+            }
+        }
+        copy.sync()?;
+
+        // The original is about to be deleted, so check what a restart would find.
+        let copy = Database::open(&copy.close()?)?;
+        let mut is_same = copy.identity()? == original.identity()?
+            && copy.manifests.len() == original.manifests.len();
+        for generation in original.generations()? {
+            is_same &= copy.held(generation)? == original.held(generation)?;
+            positions.remove(&generation);
+        }
+        if !is_same {
+            let cause = io::Error::other("the copy differs from the original");
+            return Err(ReplicaError::io("verifying", &copy.folder)(cause));
+        }
+        let path = copy.close()?;
+        sync_tree(&path)?;
+        sync_parent(&path)?;
+        Ok(positions.into_keys().collect())
+    }
+}
+
+impl Database {
+    fn live_bytes(&self) -> Result<u64, ReplicaError> {
+        let generations = self.generations()?.into_iter();
+        generations.map(|generation| self.held(generation)).sum()
+    }
+
+    /// Returns the directory once no thread writes to it.
+    fn close(self) -> Result<PathBuf, ReplicaError> {
+        let folder = self.folder.clone();
+        drop(self);
+        await_closed(&folder)?;
+        Ok(folder)
+    }
+
+    /// Switches to the finished copy. Both are closed meanwhile, since sled finds files by path.
+    fn replace(self) -> Result<Database, ReplicaError> {
+        let (next, arriving) = (self.next, self.arriving);
+        // Closing would hide a failed write, and this database stays if the exchange fails.
+        self.sync()?;
+        let folder = self.close()?;
+        match exchange(&folder) {
+            Ok(()) => tracing::info!("snapshot database compacted"),
+            Err(error) => tracing::warn!(%error, "cannot compact the snapshot database"),
+        }
+        // The exchange must be durable before the next write is acknowledged.
+        sync_parent(&folder)?;
+        // Opening needs some free space, so delete first.
+        discard_copy(&folder);
+        let mut database = Database::open(&folder)?;
+        database.next = next;
+        database.arriving = arriving;
+        Ok(database)
+    }
+}
+
+fn copy_path(folder: &Path) -> PathBuf {
+    folder.with_extension("partial")
+}
+
+fn exchange(folder: &Path) -> Result<(), ReplicaError> {
+    rustix::fs::renameat_with(CWD, copy_path(folder), CWD, folder, RenameFlags::EXCHANGE)
+        .map_err(|cause| ReplicaError::io("atomically replacing", folder)(cause.into()))
+}
+
+/// Deletes the copy of the database in `folder`, if there is one. A failure only wastes space.
+pub(in crate::store) fn discard_copy(folder: &Path) {
+    if let Err(error) = remove_copy(folder) {
+        tracing::warn!(%error, "cannot remove a copy of the snapshot database");
+    }
+}
+
+fn remove_copy(folder: &Path) -> Result<(), ReplicaError> {
+    let path = copy_path(folder);
+    if !path.exists() {
+        return Ok(());
+    }
+    await_closed(&path)?;
+    // The previous process may have died between the exchange and its sync.
+    sync_parent(folder)?;
+    fs::remove_dir_all(&path).map_err(ReplicaError::io("removing", &path))
+}
+
+fn sync_parent(folder: &Path) -> Result<(), ReplicaError> {
+    data_dir::sync(&folder.with_file_name("."))
+}
+
+fn used_bytes(folder: &Path) -> Result<u64, ReplicaError> {
+    allocated_bytes(folder).map_err(ReplicaError::io("measuring", folder))
+}
+
+/// Fails unless `bytes` can be written without using the log's reserve.
+fn ensure_room(folder: &Path, bytes: u64) -> Result<(), ReplicaError> {
+    let found = rustix::fs::statvfs(folder)
+        .map_err(|cause| ReplicaError::io("measuring", folder)(cause.into()))?;
+    let available = found.f_bavail.saturating_mul(found.f_frsize);
+    let needed = bytes.saturating_add(RESERVE_BYTES);
+    if available < needed {
+        let why = format!("{needed} bytes of free space are needed, but {available} are available");
+        let cause = io::Error::new(io::ErrorKind::StorageFull, why);
+        return Err(ReplicaError::io("copying", folder)(cause));
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! The snapshot database shrinks with the state, while its snapshots stay in use.
+
+use super::snapshots::{apply, build, digest, launch_entry};
+use super::{open, run};
+use fermata_replica::format::snapshot::CHUNK_BYTES;
+use fermata_replica::store::Store;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+const GARBAGE_BYTES: usize = 14 << 20;
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The inode and length of the database file.
+fn database_file(directory: &Path) -> (u64, u64) {
+    let found = std::fs::metadata(directory.join("state/db")).unwrap();
+    (found.ino(), found.len())
+}
+
+/// Writes a stream that stays in the database until the result is dropped.
+fn write_garbage(store: &Store) -> impl Sized + use<> {
+    run(async {
+        let mut writer = store.machine.recovery().begin().await.unwrap();
+        for _ in 0..GARBAGE_BYTES >> 20 {
+            writer.write(&vec![1; 1 << 20]).await.unwrap();
+        }
+        writer
+    })
+}
+
+#[test]
+fn readers_and_writers_outlive_a_compaction() {
+    let directory = TempDir::new().unwrap();
+    let mut store = open(directory.path());
+    let garbage = write_garbage(&store);
+    let entries = (0..4).map(|index| launch_entry(index, 20, 5_000));
+    apply(&mut store.machine, entries.collect());
+    let (_, superseded) = build(&mut store.machine);
+    let sent = run(superseded.read(0, usize::MAX)).unwrap();
+    apply(&mut store.machine, vec![launch_entry(4, 1, 1)]);
+    build(&mut store.machine);
+    let mut writer = run(store.machine.recovery().begin()).unwrap();
+    run(writer.write(&sent[..3 * CHUNK_BYTES])).unwrap();
+
+    let (original, bytes) = database_file(directory.path());
+    assert!(bytes > GARBAGE_BYTES as u64);
+    drop(garbage);
+    let begun = Instant::now();
+    while database_file(directory.path()).0 == original {
+        assert!(begun.elapsed() < DEADLINE, "the database is never replaced");
+        assert!(run(superseded.read(0, usize::MAX)).unwrap() == sent);
+        run(async { tokio::time::sleep(Duration::from_millis(200)).await });
+    }
+
+    assert!(run(superseded.read(0, usize::MAX)).unwrap() == sent);
+    assert!(database_file(directory.path()).1 < bytes / 3);
+    assert!(!directory.path().join("state.partial").exists());
+    run(writer.write(&sent[3 * CHUNK_BYTES..])).unwrap();
+    let written = run(writer.finish()).unwrap();
+    assert!(run(written.read(0, usize::MAX)).unwrap() == sent);
+
+    let expected = digest(&store.machine);
+    drop((store, superseded, written));
+    assert_eq!(digest(&open(directory.path()).machine), expected);
+}

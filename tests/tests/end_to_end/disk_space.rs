@@ -1,0 +1,79 @@
+//! Disk space returns once jobs are gone, without a restart or any further request (S47).
+
+use fermata_api::params::Params;
+use fermata_client::ClientOptions;
+use fermata_e2e::{Cluster, DEADLINE, wait_for};
+use serde_json::json;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+const PARAMS_BYTES: usize = 60 << 10;
+const BATCH_JOBS: usize = 30;
+/// About 42 MiB in all, which is too little for log growth to trigger a snapshot.
+const BATCHES: usize = 24;
+/// One log file, with room for the entry that overfills it.
+const LOG_BYTES_MAX: u64 = 19 << 20;
+const STATE_BYTES_MAX: u64 = 9 << 20;
+
+/// The space that a directory's files take. Any of them may vanish meanwhile.
+fn size(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let size_of = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => size(&entry.path()),
+        found => found.map_or(0, |found| found.blocks() * 512),
+    };
+    entries.map(size_of).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
+    let mut cluster = Cluster::start().await;
+    let api = cluster.api(cluster.leader().await);
+    let settings = json!({"retention_s": 1, "params_bytes_max": 64 << 10});
+    api.must_put("/v1/settings", &settings).await;
+    cluster.define_event("big", json!({})).await;
+    cluster.define_event("small", json!({})).await;
+    let kept = json!({"id": "kept", "event": "small", "delay_s": 3_600});
+    assert!(api.post("/v1/jobs", &kept).await.status.is_success());
+
+    let client = cluster.client_with(ClientOptions {
+        deadline: DEADLINE,
+        answer_timeout: DEADLINE,
+        ..ClientOptions::default()
+    });
+    let params = Params::from_json(&format!("\"{}\"", "x".repeat(PARAMS_BYTES)));
+    let mut launch = client
+        .submit("big")
+        .params(params.expect("a string"))
+        .into_launch();
+    launch.delay_s = Some(3_600);
+    for _ in 0..BATCHES {
+        let batch = client.submit_batch(vec![launch.clone(); BATCH_JOBS]);
+        batch.send().await.expect("a batch");
+    }
+    // A backup takes a snapshot, so this node has the jobs in both stores.
+    let follower = cluster.follower().await;
+    assert_eq!(cluster.api(follower).get("/v1/backup").await.status, 200);
+    let state = cluster.node(follower).data.join("state");
+    assert!(size(&state) > 4 * STATE_BYTES_MAX);
+
+    let cancelled = api.post("/v1/cancel", &json!({"event": "big"})).await;
+    assert_eq!(cancelled.json["cancelled"], BATCHES * BATCH_JOBS);
+    for node in cluster.nodes() {
+        let what = format!("node {} has freed its disk", node.id);
+        wait_for(&what, 2 * DEADLINE, async || {
+            let log = size(&node.data.join("log"));
+            let rest = size(&node.data).saturating_sub(log);
+            (log < LOG_BYTES_MAX && rest < STATE_BYTES_MAX).then_some(())
+        })
+        .await;
+    }
+
+    cluster.assert_same_state().await;
+    for node in 1..=3 {
+        cluster.start_node(node).await;
+    }
+    let api = cluster.api(cluster.leader().await);
+    assert_eq!(api.job_status("kept").await, "delayed");
+}
