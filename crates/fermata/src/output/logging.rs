@@ -197,3 +197,23 @@ fn start(
         writer: Some(guard),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logged_text_stays_on_one_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = tracing_subscriber::fmt::layer()
+            .with_ansi(false)
+            .with_writer(file.reopen().unwrap())
+            .fmt_fields(PrintableFields);
+        let text = "a\nb\r\u{202e}";
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(log), || {
+            tracing::warn_span!("span", %text).in_scope(|| tracing::warn!(%text, "{text}"));
+        });
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(log.matches("a\\nb\u{fffd}\u{fffd}").count(), 3, "{log}");
+    }
+}
