@@ -25,6 +25,7 @@ mod pool_metrics;
 mod quotas;
 mod recovery;
 mod shutdown;
+mod terminal;
 mod timers;
 mod traces;
 mod why;
