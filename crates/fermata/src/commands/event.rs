@@ -1,18 +1,20 @@
 //! `fermata event`: manages event definitions.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Subcommand;
 use fermata_api::events::{EventDefinition, StartAction};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
+use futures_util::{StreamExt, stream};
 
-use super::apply::found;
+use super::apply::{WRITES_MAX, found, progress, warn_about};
 use super::batch::for_each;
 use super::import::{self, ImportArgs};
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
-use crate::config::definitions::{self, Definition, Entry};
+use crate::config::definitions::{self, Definition, ERRORS_MAX, Entry};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::limits::{limit, limits};
@@ -120,8 +122,9 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
 }
 
 async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(), CommandError> {
+    let entries = definitions::load(files, printer.format)?;
     let mut events = Vec::new();
-    for Entry { definition, origin } in definitions::load(files, printer.format)? {
+    for Entry { definition, origin } in &entries {
         let name = definition.name();
         let Definition::Event(event) = definition else {
             let detail = format!("{name} is not an event; use `fermata apply`");
@@ -129,16 +132,43 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         };
         events.push((name.id.unwrap_or_default(), event));
     }
-    for_each(events, printer.format, async |(id, event)| {
-        let event = put(client, &id, event).await;
-        let event = event.map_err(|error| CommandError::for_item("event", &id, error))?;
-        printer.show_next(&event, |printer| {
-            let revision = event.revision.unwrap_or_default();
-            let applied = printer.paint(Tone::Good, "applied");
-            format!("{id} {applied}, revision {revision}\n")
-        })
-    })
-    .await
+    warn_about(client, &entries, printer.format).await?;
+    // Of several events with one id, the last must win.
+    let ids: BTreeSet<_> = events.iter().map(|(id, _)| id).collect();
+    let writes_max = if ids.len() == events.len() {
+        WRITES_MAX
+    } else {
+        1
+    };
+    let mut writes = stream::iter(&events)
+        .map(|(id, event)| async move { (id, put(client, id, (*event).clone()).await) })
+        .buffered(writes_max)
+        .enumerate();
+    let mut exit_codes = Vec::new();
+    while let Some((index, (id, stored))) = writes.next().await {
+        let stored = stored.map_err(|error| CommandError::for_item("event", id, error));
+        let shown = stored.and_then(|event| {
+            printer.show_next(&event, |printer| {
+                let revision = event.revision.unwrap_or_default();
+                let applied = printer.paint(Tone::Good, "applied");
+                format!("{id} {applied}, revision {revision}\n")
+            })
+        });
+        match shown {
+            Err(error) if events.len() == 1 => return Err(error),
+            // A closed stdout has exit code 0 and is not a failure.
+            Err(error) if error.exit_code() != 0 => {
+                exit_codes.push(error.exit_code());
+                // The summary is the last error.
+                if exit_codes.len() < ERRORS_MAX {
+                    error.print(printer.format);
+                }
+            }
+            _ => {}
+        }
+        progress(index + 1, events.len(), printer);
+    }
+    CommandError::some_failed(&exit_codes, events.len())
 }
 
 /// Creates a missing event even if it has a revision, which then comes from another cluster.

@@ -13,7 +13,7 @@ use crate::config::definitions::Syntax;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::logging::warn;
-use crate::output::printer::{Printer, print};
+use crate::output::printer::{Printer, print_document};
 use crate::process::runtime::block_on;
 
 /// What the server shows instead of a query or header value, except to admins.
@@ -67,7 +67,14 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
             let message = "start action secrets are redacted; export with an admin key to get them";
             warn(printer.format, message);
         }
-        print(&args.format.render(&export)?)
+        let text = args.format.render(&export)?;
+        if let Err(reason) = args.format.check_size(&text) {
+            warn(
+                printer.format,
+                &format!("`apply` would refuse this export: {reason}"),
+            );
+        }
+        print_document(&text)
     })
 }
 
@@ -86,7 +93,17 @@ async fn custom_budget(client: &Client) -> Result<Option<MemoryBudget>, ClientEr
 async fn all_pages<T>(
     fetch: impl AsyncFn(PageQuery) -> Result<Page<T>, ClientError>,
 ) -> Result<Vec<T>, ClientError> {
-    let (mut items, mut after) = (Vec::new(), None);
+    let mut items = Vec::new();
+    for_each_item(fetch, |item| items.push(item)).await?;
+    Ok(items)
+}
+
+/// Visits a whole list, holding one page at a time.
+pub(super) async fn for_each_item<T>(
+    fetch: impl AsyncFn(PageQuery) -> Result<Page<T>, ClientError>,
+    mut visit: impl FnMut(T),
+) -> Result<(), ClientError> {
+    let mut after = None;
     loop {
         let query = PageQuery {
             limit: Some(PAGE_ITEMS_MAX),
@@ -94,10 +111,10 @@ async fn all_pages<T>(
             ..PageQuery::default()
         };
         let page = fetch(query).await?;
-        items.extend(page.items);
+        page.items.into_iter().for_each(&mut visit);
         after = page.after;
         if after.is_none() {
-            return Ok(items);
+            return Ok(());
         }
     }
 }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::config::arguments::number;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
+use crate::text::printable;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ListArgs {
@@ -84,6 +85,9 @@ fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-@".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {
         word.to_owned()
+    } else if printable(word) != word {
+        let bytes: Vec<_> = word.bytes().map(|byte| format!("\\x{byte:02x}")).collect();
+        format!("$'{}'", bytes.concat())
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
     }

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 
+use clap::error::{ContextKind, ContextValue};
 use fermata_api::problem::{ErrorCode, ProblemDetails, RetryWith};
 use fermata_client::worker::WorkerError;
 use fermata_client::{AcquireError, ClientError};
@@ -10,7 +11,7 @@ use serde_json::json;
 
 use super::printer::{Format, Printer, Tone, stderr_is_writable};
 use crate::error::CommandError;
-use crate::text::{error_chain, indented, job_status, printable};
+use crate::text::{error_chain, error_lines, indented, job_status, printable, printable_json};
 
 impl CommandError {
     /// Prints the error to stderr.
@@ -24,7 +25,7 @@ impl CommandError {
 
     fn render(&self, printer: Printer) -> String {
         match printer.format {
-            Format::Json => self.as_json(),
+            Format::Json => printable_json(&self.as_json()).into_owned(),
             Format::Text => match self.problem() {
                 Some(problem) if !matches!(self, Self::Definition { .. }) => {
                     self.with_problem(&problem, printer)
@@ -35,7 +36,12 @@ impl CommandError {
                         .access_failure()
                         .map(|(_, hint)| format!("  hint    {hint}\n"));
                     let more = hint.unwrap_or_else(|| self.job_description());
-                    format!("{error}: {}\n{more}", error_chain(self))
+                    let message = match self {
+                        // It quotes the log of its own process.
+                        Self::Demo(_) => error_lines(self),
+                        _ => error_chain(self),
+                    };
+                    format!("{error}: {message}\n{more}")
                 }
             },
         }
@@ -150,6 +156,26 @@ impl CommandError {
         }
         text
     }
+}
+
+/// Prints help or a usage error, without the control characters of an argument that it quotes.
+pub(crate) fn print_usage(error: &mut clap::Error) {
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidSubcommand,
+        ContextKind::InvalidValue,
+    ] {
+        if let Some(ContextValue::String(given)) = error.get(kind)
+            && printable(given) != given.as_str()
+        {
+            let shown = ContextValue::String(printable(given).into_owned());
+            error.insert(kind, shown);
+            // Tips repeat the argument.
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    // A closed pipe while printing help is not an error.
+    let _ = error.print();
 }
 
 fn retry_advice(problem: &ProblemDetails) -> Option<String> {

@@ -3,12 +3,14 @@
 //! Colour never carries information by itself. It is used only if the stream is a terminal and
 //! `NO_COLOR` is not set.
 
+use std::borrow::Cow;
 use std::io::{IsTerminal, Write, stderr, stdout};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
 use crate::error::CommandError;
+use crate::text::{printable_json, printable_lines, without_controls};
 
 const STDERR_TIMEOUT: Timespec = Timespec {
     tv_sec: 1,
@@ -58,8 +60,8 @@ impl Printer {
         text: impl FnOnce(Self) -> String,
     ) -> Result<(), CommandError> {
         match self.format {
-            Format::Text => print(&text(self)),
-            Format::Json => print(&format!("{}\n", pretty(response)?)),
+            Format::Text => print(&self.guard(&text(self))),
+            Format::Json => print(&format!("{}\n", printable_json(&pretty(response)?))),
         }
     }
 
@@ -70,10 +72,10 @@ impl Printer {
         text: impl FnOnce(Self) -> String,
     ) -> Result<(), CommandError> {
         match self.format {
-            Format::Text => print(&text(self)),
+            Format::Text => print(&self.guard(&text(self))),
             Format::Json => {
                 let line = serde_json::to_string(response).map_err(write_error)?;
-                print(&format!("{line}\n"))
+                print(&format!("{}\n", printable_json(&line)))
             }
         }
     }
@@ -81,7 +83,18 @@ impl Printer {
     /// Prints text for a human reader to stderr. JSON output has none.
     pub(crate) fn aside(self, text: &str) {
         if self.format == Format::Text && stderr_is_writable() {
+            let text = Self::errors(self.format).guard(text);
             let _ = stderr().write_all(text.as_bytes());
+        }
+    }
+
+    /// Catches the controls that ids and keys may contain. Free text needs `printable` as well,
+    /// because its newlines and escapes look like the command's own here.
+    fn guard(self, text: &str) -> Cow<'_, str> {
+        if self.has_colours {
+            without_controls(text, &['\n', '\t', '\u{1b}'])
+        } else {
+            printable_lines(text)
         }
     }
 
@@ -130,6 +143,15 @@ pub(crate) fn print(text: &str) -> Result<(), CommandError> {
         .write_all(text.as_bytes())
         .and_then(|()| output.flush())
         .map_err(CommandError::Output)
+}
+
+/// Prints a file's content: unchanged when redirected, and without controls on a terminal.
+pub(crate) fn print_document(text: &str) -> Result<(), CommandError> {
+    if stdout().is_terminal() {
+        print(&printable_lines(text))
+    } else {
+        print(text)
+    }
 }
 
 fn pretty<T: Serialize>(response: &T) -> Result<String, CommandError> {

@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 
 use super::printer::{Printer, Tone};
-use crate::text::printable;
+use crate::text::{printable, printable_lines};
 
 /// Fills empty cells, so that scripts can count columns.
 const EMPTY: &str = "-";
@@ -20,7 +20,7 @@ impl Cell {
     pub(crate) fn new(tone: Tone, text: impl Into<String>) -> Self {
         let text = text.into();
         // A cell is one line.
-        let line = printable(&text).replace(['\n', '\t'], " ");
+        let line = printable_lines(&text).replace(['\n', '\t'], " ");
         Self { text: line, tone }
     }
 }
@@ -78,7 +78,7 @@ pub(crate) fn fields<'a>(
     let mut text = String::new();
     for (name, cell) in fields {
         let gap = width - name.chars().count() + 2;
-        let name = printer.paint(Tone::Strong, name);
+        let name = printer.paint(Tone::Strong, &printable(name));
         let value = printer.paint(cell.tone, render(&cell));
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{name}{:gap$}{value}", "");

@@ -1,23 +1,26 @@
 //! `fermata apply`: creates and updates events, categories and settings from files.
 
 mod plan;
+mod stored;
+mod write;
 
 use std::path::PathBuf;
 
 use diffy::DiffOptions;
 use fermata_api::events::StartAction;
-use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
 pub(super) use self::plan::found;
 use self::plan::{Change, Outcome};
+pub(super) use self::stored::warn_about;
+pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
 use crate::config::definitions::{self, Definition, Name, Syntax};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
-use crate::text::{json_name, printable};
+use crate::text::{json_name, printable_lines};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -46,18 +49,35 @@ struct Report {
     #[serde(flatten)]
     name: Name,
     result: Outcome,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    changed_fields: Vec<String>,
     dry_run: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     diff: Option<String>,
 }
 
 impl Report {
-    fn text(&self) -> String {
-        let (name, result) = (&self.name, json_name(&self.result));
-        match &self.diff {
-            Some(diff) => format!("{name} would be {result}\n{}", printable(diff)),
-            None => format!("{name} {result}\n"),
+    fn new(change: &Change, dry_run: bool) -> Self {
+        Self {
+            name: change.new.name(),
+            result: change.outcome,
+            changed_fields: change.fields.clone(),
+            dry_run,
+            diff: None,
         }
+    }
+
+    fn print(&self, printer: Printer) -> Result<(), CommandError> {
+        printer.show_next(self, |_| {
+            let (name, mut result) = (&self.name, json_name(&self.result));
+            if !self.changed_fields.is_empty() {
+                result += &format!(": {}", self.changed_fields.join(", "));
+            }
+            match &self.diff {
+                Some(diff) => format!("{name} would be {result}\n{}", printable_lines(diff)),
+                None => format!("{name} {result}\n"),
+            }
+        })
     }
 }
 
@@ -65,41 +85,26 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
     let entries = definitions::load(&args.file, printer.format)?;
     let client = args.remote.client()?;
     block_on(async {
+        let changes = plan::plan(&client, entries, printer.format).await?;
+        if args.dry_run {
+            return changes.into_iter().try_for_each(|change| {
+                let mut report = Report::new(&change, true);
+                if change.outcome != Outcome::Unchanged {
+                    report.diff = Some(diff(change)?);
+                }
+                report.print(printer)
+            });
+        }
         // A closed stdout must not leave the files half applied.
         let mut printed = Ok(());
-        for change in plan::plan(&client, entries, printer.format).await? {
-            let mut report = Report {
-                name: change.new.name(),
-                result: change.outcome,
-                dry_run: args.dry_run,
-                diff: None,
-            };
-            match change.outcome {
-                Outcome::Unchanged => {}
-                _ if args.dry_run => report.diff = Some(diff(change)?),
-                // Later definitions may rely on this one, so a failure stops the rest.
-                _ => write(&client, change).await.map_err(|error| {
-                    CommandError::for_item("cannot apply", &report.name.to_string(), error)
-                })?,
+        write::write_all(&client, &changes, printer, |change| {
+            if printed.is_ok() {
+                printed = Report::new(change, false).print(printer);
             }
-            printed = printed.and_then(|()| printer.show_next(&report, |_| report.text()));
-        }
+        })
+        .await?;
         printed
     })
-}
-
-async fn write(client: &Client, mut change: Change) -> Result<(), ClientError> {
-    change.new.replace_revision(change.if_revision);
-    let id = change.new.name().id.unwrap_or_default();
-    match &change.new {
-        Definition::Settings(settings) => client.put_settings(settings).await.map(drop),
-        Definition::Memory(memory) => client
-            .set_memory_budget(memory.budget_bytes)
-            .await
-            .map(drop),
-        Definition::Category(category) => client.put_category(&id, category).await.map(drop),
-        Definition::Event(event) => client.save_event(&id, event).await.map(drop),
-    }
 }
 
 /// A unified diff in YAML. Secrets are hidden, because dry runs end up in CI logs.

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fermata_api::events::EventDefinition;
-use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{HTTPS_START_ACTIONS, QUOTAS, large_count};
 use serde::Serialize;
 
-use crate::config::definitions::{Definition, Entry, Kind, Name, all_valid};
+use super::stored::Stored;
+use super::write::stage;
+use crate::config::definitions::{Definition, Entry, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
 
@@ -28,6 +28,8 @@ pub(super) struct Change {
     pub(super) new: Definition,
     pub(super) if_revision: Option<u64>,
     pub(super) outcome: Outcome,
+    /// The fields that an update changes.
+    pub(super) fields: Vec<String>,
 }
 
 /// Returns the changes in the order in which they can be written.
@@ -37,28 +39,19 @@ pub(super) async fn plan(
     format: Format,
 ) -> Result<Vec<Change>, CommandError> {
     reject_duplicates(&entries)?;
-    entries.sort_by_cached_key(|entry| entry.definition.name().kind);
-    let mut params_bytes_max = client.settings().await?.params_bytes_max;
+    entries.sort_by_cached_key(|entry| stage(&entry.definition));
+    let mut stored = Stored::read(client, &entries).await?;
+    stored.warn(&entries, format);
+    let (mut categories, mut params_bytes_max) = (stored.categories, stored.params_bytes_max);
     // A released node has no such route.
     let state_format = found(client.cluster_format().await)?.map_or(1, |view| view.format);
-    let mut categories = BTreeSet::new();
-    let mut changes = Vec::new();
-    for Entry { definition, origin } in entries {
+    let changes = entries.into_iter().map(|Entry { definition, origin }| {
         match &definition {
             Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
             Definition::Category(category) => categories.extend(category.id.clone()),
-            Definition::Event(event) => {
-                if let Some(id) = event
-                    .category
-                    .as_ref()
-                    .filter(|id| !categories.contains(*id))
-                {
-                    categories.extend(found(client.category(id).await)?.and_then(|it| it.id));
-                }
-            }
-            Definition::Memory(_) => {}
+            Definition::Event(_) | Definition::Memory(_) => {}
         }
-        let old = fetch(client, &definition.name()).await?;
+        let old = stored.replaced.remove(&definition.name());
         let change =
             check_counts(&definition, state_format).and_then(|()| compare(old, definition));
         let change = change.and_then(|change| match &change.new {
@@ -71,8 +64,8 @@ pub(super) async fn plan(
             }
             _ => Ok(change),
         });
-        changes.push(change.map_err(|problem| origin.rejected(problem)));
-    }
+        change.map_err(|problem| origin.rejected(problem))
+    });
     all_valid(changes, format)
 }
 
@@ -85,19 +78,6 @@ fn reject_duplicates(entries: &[Entry]) -> Result<(), CommandError> {
         }
     }
     Ok(())
-}
-
-async fn fetch(client: &Client, name: &Name) -> Result<Option<Definition>, ClientError> {
-    let id = name.id.as_deref().unwrap_or_default();
-    Ok(match name.kind {
-        Kind::Settings => Some(Definition::Settings(client.settings().await?)),
-        Kind::Memory => {
-            let budget = client.memory().await?.budget_bytes;
-            budget.map(MemoryBudget::new).map(Definition::Memory)
-        }
-        Kind::Category => found(client.category(id).await)?.map(Definition::Category),
-        Kind::Event => found(client.get_event(id).await)?.map(Definition::Event),
-    })
 }
 
 pub(crate) fn found<T>(read: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
@@ -113,9 +93,12 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
         .as_mut()
         .and_then(|old| old.replace_revision(None))
         .unwrap_or(0);
+    let fields = old
+        .as_ref()
+        .map_or_else(Vec::new, |old| old.changed_fields(&new));
     let outcome = match &old {
         None => Outcome::Created,
-        Some(old) if old.is_equivalent(&new) => Outcome::Unchanged,
+        Some(_) if fields.is_empty() => Outcome::Unchanged,
         Some(_) => Outcome::Updated,
     };
     // A revision protects a stored edit. At revision 0 there is none to lose.
@@ -134,31 +117,13 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
         new,
         if_revision: expected.map(|_| stored),
         outcome,
+        fields,
     })
-}
-
-fn limits(definition: &Definition) -> Vec<&Limit> {
-    match definition {
-        Definition::Settings(settings) => {
-            let universal = &settings.universal_limits;
-            universal
-                .default
-                .iter()
-                .chain(&universal.workflow)
-                .collect()
-        }
-        Definition::Memory(_) => Vec::new(),
-        Definition::Category(category) => category.limits.iter().collect(),
-        Definition::Event(event) => {
-            let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);
-            event.limits.iter().chain(of_nodes).collect()
-        }
-    }
 }
 
 fn check_counts(definition: &Definition, state_format: u32) -> Result<(), ProblemDetails> {
     if state_format < QUOTAS
-        && let Some((field, most)) = limits(definition).into_iter().find_map(large_count)
+        && let Some((field, most)) = definition.limits().into_iter().find_map(large_count)
     {
         let detail = format!(
             "a {field} above {most} in this style of window needs format {QUOTAS}; \

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use serde_json::value::RawValue;
 use serde_json::{Deserializer, Map, Value};
 
 use crate::config::arguments;
-use crate::config::definitions::{invalid_json, read_text};
+use crate::config::definitions::{FILE_BYTES_MAX, invalid_json, json_values, read_text};
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
@@ -17,6 +18,9 @@ pub(super) type Object = Map<String, Value>;
 
 /// Plain JSON does not say what it is. Categories have a `sort_order` and none of these fields.
 const EVENT_FIELDS: [&str; 5] = ["category", "plugin", "targets", "triggers", "workflow"];
+
+/// Limits the documents with definitions, plus the one that is being parsed.
+const VALUES_MAX: usize = 1_000_000;
 
 pub(super) struct Item {
     /// The file, kind and id, for messages.
@@ -30,6 +34,7 @@ pub(super) struct Input {
     pub(super) events: BTreeMap<String, Item>,
     pub(super) categories: BTreeMap<String, Item>,
     skipped_kinds: BTreeSet<String>,
+    values: usize,
 }
 
 impl Input {
@@ -43,16 +48,14 @@ impl Input {
                 )));
             }
             // Backups have comment lines. Blanking them keeps the line numbers of errors.
-            let text = read_text(path)?;
+            let text = read_text(path, FILE_BYTES_MAX)?;
             let lines = text
-                .lines()
-                .map(|line| if line.starts_with('#') { "" } else { line });
-            let text = lines.collect::<Vec<_>>().join("\n");
-            for document in Deserializer::from_str(&text).into_iter::<Value>() {
+                .split_inclusive('\n')
+                .map(|line| if line.starts_with('#') { "\n" } else { line });
+            let text: String = lines.collect();
+            for document in Deserializer::from_str(&text).into_iter() {
                 let document = document.map_err(|error| invalid_json(&file, &error))?;
-                for (kind, value) in contents(&document) {
-                    input.add(&file, kind, value, format)?;
-                }
+                input.add_document(&file, document, format)?;
             }
         }
         if !input.skipped_kinds.is_empty() {
@@ -68,6 +71,30 @@ impl Input {
             ));
         }
         Ok(input)
+    }
+
+    fn add_document(
+        &mut self,
+        file: &str,
+        json: &RawValue,
+        format: Format,
+    ) -> Result<(), CommandError> {
+        let values = self.values + json_values(json);
+        if values > VALUES_MAX {
+            return Err(CommandError::Usage(format!(
+                "{file}: the input exceeds the limit of {VALUES_MAX} values; import it in parts"
+            )));
+        }
+        let document =
+            serde_json::from_str(json.get()).map_err(|error| invalid_json(file, &error))?;
+        let before = self.events.len() + self.categories.len();
+        for (kind, value) in contents(&document) {
+            self.add(file, kind, value, format)?;
+        }
+        if self.events.len() + self.categories.len() > before {
+            self.values = values;
+        }
+        Ok(())
     }
 
     fn add(

@@ -18,7 +18,7 @@ use self::input::{Input, Item, Object};
 use crate::config::definitions::{Syntax, all_valid, without_line};
 use crate::error::CommandError;
 use crate::output::logging::warn;
-use crate::output::printer::{Format, Printer, print};
+use crate::output::printer::{Format, Printer, print_document};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -75,10 +75,10 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
         finish(item, converter, event, normalize::event_definition, format)
     });
     let definitions = Definitions {
-        categories: all_valid(categories.collect(), format)?,
-        events: all_valid(events.collect(), format)?,
+        categories: all_valid(categories, format)?,
+        events: all_valid(events, format)?,
     };
-    print(&args.format.render(&definitions)?)
+    print_document(&args.format.render(&definitions)?)
 }
 
 /// Prints a conversion's warnings, and validates its result as the cluster would.

@@ -1,15 +1,18 @@
 //! One definition of any kind, and its validation.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use fermata_api::decode;
 use fermata_api::events::{Category, EventDefinition};
+use fermata_api::limits::Limit;
 use fermata_api::params::Params;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::settings::{MemoryBudget, Settings};
 use fermata_server::normalize;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use super::tree::{Content, PARAMS, PARAMS_JSON, Tree, canonical};
 use super::{lint, without_line};
@@ -108,12 +111,43 @@ impl Definition {
         }
     }
 
-    /// Compares values, ignoring how parameters are formatted.
-    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
-        match (serde_json::to_string(self), serde_json::to_string(other)) {
-            (Ok(one), Ok(two)) => one == two || canonical(&one) == canonical(&two),
-            _ => false,
+    pub(crate) fn limits(&self) -> Vec<&Limit> {
+        match self {
+            Self::Settings(settings) => {
+                let universal = &settings.universal_limits;
+                universal
+                    .default
+                    .iter()
+                    .chain(&universal.workflow)
+                    .collect()
+            }
+            Self::Memory(_) => Vec::new(),
+            Self::Category(category) => category.limits.iter().collect(),
+            Self::Event(event) => {
+                let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);
+                event.limits.iter().chain(of_nodes).collect()
+            }
         }
+    }
+
+    /// The names of the fields whose values differ, ignoring how parameters are formatted.
+    pub(crate) fn changed_fields(&self, other: &Self) -> Vec<String> {
+        let (one, two) = (self.fields(), other.fields());
+        let differs = |name: &&String| match (one.get(*name), two.get(*name)) {
+            (Some(one), Some(two)) => {
+                one.get() != two.get() && canonical(one.get()) != canonical(two.get())
+            }
+            _ => true,
+        };
+        let names: BTreeSet<_> = one.keys().chain(two.keys()).collect();
+        names.into_iter().filter(differs).cloned().collect()
+    }
+
+    fn fields(&self) -> BTreeMap<String, Box<RawValue>> {
+        // Every kind is a JSON object, so this cannot fail.
+        let json = serde_json::to_string(self);
+        json.and_then(|json| serde_json::from_str(&json))
+            .unwrap_or_default()
     }
 }
 

@@ -4,10 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use super::size::MIB;
 use super::syntax::Syntax;
 use crate::error::CommandError;
-
-const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The path itself, or the definition files below a directory in name order.
 pub(super) fn expand(path: &Path) -> Result<Vec<PathBuf>, CommandError> {
@@ -40,22 +39,25 @@ fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads a UTF-8 or UTF-16 file, or stdin for `-`.
-pub(crate) fn read_text(path: &Path) -> Result<String, CommandError> {
-    read(path)
+/// Reads a UTF-8 or UTF-16 file, or stdin for `-`. It stops at the limit, also on endless input.
+pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
+    read(path, bytes_max)
         .and_then(decode)
         .map_err(|error| unreadable(path, error))
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     let input: Box<dyn Read> = if path == Path::new("-") {
         Box::new(io::stdin())
     } else {
         Box::new(File::open(path)?)
     };
     let mut bytes = Vec::new();
-    if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        let what = format!("file is larger than {FILE_BYTES_MAX} bytes");
+    if input.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
+        let what = match bytes_max {
+            MIB.. => format!("the file exceeds the limit of {} MiB", bytes_max / MIB),
+            _ => format!("the file exceeds the limit of {} KiB", bytes_max / 1024),
+        };
         return Err(io::Error::other(what));
     }
     Ok(bytes)

@@ -1,5 +1,6 @@
 //! Finds what the API decoder does not report: unsupported fields after the first, and risky nulls.
 
+use fermata_api::bounds::NODES_MAX;
 use fermata_api::decode;
 use fermata_api::events::{Node, StartAction};
 use fermata_api::excerpt::excerpt;
@@ -8,6 +9,9 @@ use fermata_api::problem::ErrorCode;
 use serde::de::DeserializeOwned;
 
 use super::tree::{Tree, object};
+
+/// Only this many fields of an object are examined, so that a huge one is refused quickly.
+const FIELDS_MAX: usize = 100;
 
 /// The paths of all fields and limit types that a `T` does not support.
 pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String> {
@@ -58,6 +62,7 @@ fn unknown_fields<T: DeserializeOwned>(path: &str, tree: &Tree) -> Vec<String> {
     let unknown = tree
         .fields()
         .iter()
+        .take(FIELDS_MAX)
         .filter(|(key, value)| is_unknown(key, value));
     unknown
         .map(|(key, _)| format!("{path}{}", excerpt(key)))
@@ -68,7 +73,7 @@ fn limit_type(limit: &Tree) -> Option<String> {
     limit.get("type")?.string()
 }
 
-fn limits(definition: &Tree) -> Vec<(String, &Tree)> {
+pub(super) fn limits(definition: &Tree) -> Vec<(String, &Tree)> {
     let mut found = items("", definition, "limits");
     for (path, node) in items("", definition, "nodes") {
         found.extend(items(&path, node, "limits"));
@@ -85,5 +90,6 @@ fn limits(definition: &Tree) -> Vec<(String, &Tree)> {
 fn items<'a>(path: &str, tree: &'a Tree, field: &str) -> Vec<(String, &'a Tree)> {
     let items = tree.get(field).map(Tree::items).unwrap_or_default();
     let prefixes = (0..items.len()).map(|index| format!("{path}{field}[{index}]."));
-    prefixes.zip(items).collect()
+    // No valid list is longer.
+    prefixes.zip(items).take(NODES_MAX).collect()
 }

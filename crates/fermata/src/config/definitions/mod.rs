@@ -5,8 +5,10 @@
 
 mod definition;
 mod files;
+mod keys;
 mod lint;
 mod render;
+mod size;
 mod syntax;
 mod tree;
 
@@ -17,6 +19,8 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 
 pub(crate) use self::definition::{Definition, Kind, Name};
 pub(crate) use self::files::read_text;
+pub(crate) use self::keys::Keys;
+pub(crate) use self::size::{FILE_BYTES_MAX, MIB, json_values};
 pub(crate) use self::syntax::Syntax;
 use self::tree::{Content, Tree};
 use crate::error::CommandError;
@@ -25,6 +29,10 @@ use crate::output::printer::Format;
 use crate::text::json_name;
 
 const SECTIONS: [&str; 5] = ["events", "categories", "settings", "memory", "items"];
+/// The most errors that a command prints about its files.
+pub(crate) const ERRORS_MAX: usize = 20;
+/// A cluster holds no more definitions of any kind.
+const LIST_ITEMS_MAX: usize = 100_000;
 
 /// A valid definition and where it was read.
 pub(crate) struct Entry {
@@ -62,29 +70,45 @@ impl Origin {
     }
 }
 
-/// Reads files, directories or `-` for stdin, and reports every invalid definition in them.
+/// Reads files, directories or `-` for stdin, and reports the invalid definitions in them.
 pub(crate) fn load(paths: &[PathBuf], format: Format) -> Result<Vec<Entry>, CommandError> {
-    let mut results = Vec::new();
+    let mut files = Vec::new();
     for path in paths {
-        for file in files::expand(path)? {
-            match read(&file, format) {
-                Ok(parts) => results.extend(parts.into_iter().map(|part| validate(part, format))),
-                Err(error) => results.push(Err(error)),
-            }
-        }
+        files.extend(files::expand(path)?);
     }
-    all_valid(results, format)
+    let parts = files.iter().flat_map(|file| {
+        each(read(file))
+            .flat_map(move |document| each(document.and_then(|it| parts(file, it, format))))
+    });
+    all_valid(parts.map(|part| validate(part?, format)), format)
+}
+
+/// The items, or the error as the only item.
+fn each<T, E>(list: Result<Vec<T>, E>) -> impl Iterator<Item = Result<T, E>> {
+    let (items, error) = match list {
+        Ok(items) => (items, None),
+        Err(error) => (Vec::new(), Some(Err(error))),
+    };
+    items.into_iter().map(Ok).chain(error)
 }
 
 /// Returns the values if there is no error. Otherwise returns the last error and prints the others.
+/// Stops after [`ERRORS_MAX`] errors.
 pub(crate) fn all_valid<T>(
-    results: Vec<Result<T, CommandError>>,
+    results: impl IntoIterator<Item = Result<T, CommandError>>,
     format: Format,
 ) -> Result<Vec<T>, CommandError> {
     let (mut values, mut errors) = (Vec::new(), Vec::new());
     for result in results {
         match result {
             Ok(value) => values.push(value),
+            Err(_) if errors.len() == ERRORS_MAX => {
+                warn(
+                    format,
+                    &format!("only the first {ERRORS_MAX} errors are shown"),
+                );
+                break;
+            }
             Err(error) => errors.push(error),
         }
     }
@@ -97,16 +121,23 @@ pub(crate) fn all_valid<T>(
     last.map_or(Ok(values), Err)
 }
 
-fn read(path: &Path, format: Format) -> Result<Vec<(Kind, Origin)>, CommandError> {
-    // TOML would keep the carriage returns in multi-line strings.
-    let text = read_text(path)?.replace("\r\n", "\n");
-    let file = path.display().to_string();
-    let error = |code, detail| CommandError::Definition {
-        place: file.clone(),
+fn malformed(path: &Path, code: ErrorCode, detail: String) -> CommandError {
+    CommandError::Definition {
+        place: path.display().to_string(),
         problem: Box::new(ProblemDetails::new(code, detail)),
         is_rejection: false,
-    };
+    }
+}
+
+/// The documents in a file.
+fn read(path: &Path) -> Result<Vec<Tree>, CommandError> {
+    // TOML would keep the carriage returns in multi-line strings.
+    let text = read_text(path, FILE_BYTES_MAX)?.replace("\r\n", "\n");
+    let error = |code, detail| malformed(path, code, detail);
     let syntax = Syntax::of_path(path).unwrap_or_else(|| Syntax::of_text(&text));
+    syntax
+        .check_size(&text)
+        .map_err(|detail| error(ErrorCode::InvalidRequest, detail))?;
     let code = match syntax {
         Syntax::Json => ErrorCode::InvalidJson,
         Syntax::Toml | Syntax::Yaml => ErrorCode::InvalidRequest,
@@ -116,19 +147,30 @@ fn read(path: &Path, format: Format) -> Result<Vec<(Kind, Origin)>, CommandError
     if documents.is_empty() {
         return Err(error(code, "the file is empty".to_owned()));
     }
-    let mut parts = Vec::new();
-    for document in documents {
-        if document.get("after").is_some_and(|after| !after.is_null()) {
-            warn(format, &format!("{file} is only one page of a longer list"));
-        }
-        let found = split(&file, document);
-        parts.extend(found.map_err(|detail| error(ErrorCode::InvalidRequest, detail))?);
+    Ok(documents)
+}
+
+fn parts(path: &Path, document: Tree, format: Format) -> Result<Vec<(Kind, Origin)>, CommandError> {
+    let file = path.display().to_string();
+    if document.get("after").is_some_and(|after| !after.is_null()) {
+        warn(format, &format!("{file} is only one page of a longer list"));
     }
-    Ok(parts)
+    split(&file, document).map_err(|detail| malformed(path, ErrorCode::InvalidRequest, detail))
 }
 
 /// Finds the definitions in a document.
 fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
+    let sections = document.fields().iter().map(|(_, section)| section);
+    let items: usize = sections
+        .chain([&document])
+        .map(|list| list.items().len())
+        .max()
+        .unwrap_or(0);
+    if items > LIST_ITEMS_MAX {
+        return Err(format!(
+            "a list has {items} items, but the limit is {LIST_ITEMS_MAX}"
+        ));
+    }
     let one = |kind, tree| {
         let place = file.to_owned();
         vec![(kind, Origin { place, tree })]

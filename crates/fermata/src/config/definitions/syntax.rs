@@ -9,12 +9,13 @@ use serde_json::Number;
 use serde_json::value::RawValue;
 use toml::de::{DeTable, DeValue};
 
+use super::size::YAML_NODES_MAX;
 use super::tree::{Content, PARAMS, Tree};
 
 /// No field of a definition is deeper. Deeper JSON stays text, which bounds the recursion.
 const JSON_DEPTH_MAX: usize = 10;
-/// Enough for an export that reaches the file size limit.
-const YAML_NODES_MAX: usize = 10_000_000;
+/// The spacing of the line index. An entry for every line could be larger than the text.
+const BLOCK_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Syntax {
@@ -49,8 +50,7 @@ impl Syntax {
 
     /// Returns the documents in the text, or a message with the position of the error.
     pub(super) fn parse(self, text: &str) -> Result<Vec<Tree>, String> {
-        let newlines = text.match_indices('\n').map(|(at, _)| at).collect();
-        let source = Source { text, newlines };
+        let source = Source::new(text);
         match self {
             Self::Json => serde_json::Deserializer::from_str(text)
                 .into_iter()
@@ -71,12 +71,27 @@ impl Syntax {
 
 struct Source<'a> {
     text: &'a str,
-    newlines: Vec<usize>,
+    /// The line at the start of each block.
+    lines: Vec<usize>,
 }
 
-impl Source<'_> {
+fn newlines(bytes: &[u8]) -> usize {
+    bytes.iter().filter(|byte| **byte == b'\n').count()
+}
+
+impl<'a> Source<'a> {
+    fn new(text: &'a str) -> Self {
+        let mut lines = vec![1];
+        for (index, block) in text.as_bytes().chunks(BLOCK_BYTES).enumerate() {
+            lines.push(lines[index] + newlines(block));
+        }
+        Self { text, lines }
+    }
+
     fn line(&self, offset: usize) -> usize {
-        1 + self.newlines.partition_point(|newline| *newline < offset)
+        let offset = offset.min(self.text.len());
+        let block = offset / BLOCK_BYTES;
+        self.lines[block] + newlines(&self.text.as_bytes()[block * BLOCK_BYTES..offset])
     }
 
     /// `value` must borrow from the text.

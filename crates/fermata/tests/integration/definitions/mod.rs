@@ -1,5 +1,8 @@
 //! Definition files, through `apply`, `event apply` and `export`.
 
+mod large;
+mod warnings;
+
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, Node, Outcome};

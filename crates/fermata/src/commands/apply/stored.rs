@@ -1,0 +1,87 @@
+//! Reads the cluster's definitions, and warns about changes that are probably unintended.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fermata_api::query::PageQuery;
+use fermata_api::settings::MemoryBudget;
+use fermata_client::{Client, ClientError};
+
+use crate::commands::export::for_each_item;
+use crate::config::definitions::{Definition, Entry, Keys, Kind, Name};
+use crate::output::logging::warn;
+use crate::output::printer::Format;
+
+/// What the files need to know about the cluster.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// The definitions that the files replace.
+    pub(super) replaced: BTreeMap<Name, Definition>,
+    pub(super) categories: BTreeSet<String>,
+    pub(super) params_bytes_max: u64,
+    keys: Keys,
+}
+
+impl Stored {
+    pub(super) async fn read(client: &Client, entries: &[Entry]) -> Result<Self, ClientError> {
+        let names: BTreeSet<_> = entries.iter().map(|it| it.definition.name()).collect();
+        let settings = client.settings().await?;
+        let mut stored = Self {
+            params_bytes_max: settings.params_bytes_max,
+            ..Self::default()
+        };
+        let mut add = |definition: Definition| {
+            let name = definition.name();
+            stored.keys.add_stored(&definition, names.contains(&name));
+            if name.kind == Kind::Category {
+                stored.categories.extend(name.id.clone());
+            }
+            if names.contains(&name) {
+                stored.replaced.insert(name, definition);
+            }
+        };
+        add(Definition::Settings(settings));
+        if names.iter().any(|name| name.kind == Kind::Memory)
+            && let Some(bytes) = client.memory().await?.budget_bytes
+        {
+            add(Definition::Memory(MemoryBudget::new(bytes)));
+        }
+        let categories = async |page: PageQuery| client.categories(&page).await;
+        for_each_item(categories, |it| add(Definition::Category(it))).await?;
+        let events = async |page: PageQuery| client.list_events(&page).await;
+        for_each_item(events, |it| add(Definition::Event(it))).await?;
+        Ok(stored)
+    }
+
+    pub(super) fn warn(&mut self, entries: &[Entry], format: Format) {
+        std::mem::take(&mut self.keys).warn(entries, format);
+        for Entry { definition, origin } in entries {
+            let name = definition.name();
+            if let (Definition::Event(new), Some(Definition::Event(old))) =
+                (definition, self.replaced.get(&name))
+                && new.enabled
+                && !old.enabled
+            {
+                let message = format!(
+                    "{}: {name} is disabled, and this file enables it; set `enabled` to false to \
+                     keep it disabled",
+                    origin.place
+                );
+                warn(format, &message);
+            }
+        }
+    }
+}
+
+/// Prints the warnings of `apply`, for a command that makes no plan.
+pub(crate) async fn warn_about(
+    client: &Client,
+    entries: &[Entry],
+    format: Format,
+) -> Result<(), ClientError> {
+    let mut stored = match Stored::read(client, entries).await {
+        Err(error) if error.is_refused() => Stored::default(),
+        stored => stored?,
+    };
+    stored.warn(entries, format);
+    Ok(())
+}

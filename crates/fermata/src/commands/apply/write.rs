@@ -1,0 +1,90 @@
+//! Writes changes concurrently, in dependency order.
+
+use std::cell::Cell;
+use std::future::ready;
+
+use fermata_api::events::EventType;
+use fermata_client::{Client, ClientError};
+use futures_util::{StreamExt, stream};
+
+use super::plan::{Change, Outcome};
+use crate::config::definitions::{Definition, ERRORS_MAX, Kind};
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+
+/// Concurrent writes share a round of replication and an fsync.
+pub(crate) const WRITES_MAX: usize = 32;
+const PROGRESS_INTERVAL: usize = 500;
+
+/// Reports progress on stderr, unless there is little to do.
+pub(crate) fn progress(done: usize, all: usize, printer: Printer) {
+    if done.is_multiple_of(PROGRESS_INTERVAL) {
+        printer.aside(&format!("{done} of {all} definitions done\n"));
+    }
+}
+
+/// A definition relies only on those of earlier stages.
+pub(super) fn stage(definition: &Definition) -> (Kind, bool) {
+    let is_workflow =
+        matches!(definition, Definition::Event(event) if event.r#type == EventType::Workflow);
+    (definition.name().kind, is_workflow)
+}
+
+/// Calls `on_done` for each change that is stored, in order. After a failure it starts no more
+/// writes, but waits for those in flight, so that all of them are reported.
+pub(super) async fn write_all(
+    client: &Client,
+    changes: &[Change],
+    printer: Printer,
+    mut on_done: impl FnMut(&Change),
+) -> Result<(), CommandError> {
+    let has_failed = &Cell::new(false);
+    let (mut done, mut errors) = (0, Vec::new());
+    for group in changes.chunk_by(|one, two| stage(&one.new) == stage(&two.new)) {
+        let mut writes = stream::iter(group)
+            .take_while(|_| ready(!has_failed.get()))
+            .map(|change| async move {
+                let written = write(client, change).await;
+                (change, written.inspect_err(|_| has_failed.set(true)))
+            })
+            .buffered(WRITES_MAX);
+        while let Some((change, written)) = writes.next().await {
+            match written {
+                Ok(()) => {
+                    on_done(change);
+                    done += 1;
+                    progress(done, changes.len(), printer);
+                }
+                Err(error) => {
+                    let name = change.new.name().to_string();
+                    errors.push(CommandError::for_item("cannot apply", &name, error));
+                }
+            }
+        }
+    }
+    // An unknown outcome decides the exit code.
+    errors.sort_by_key(CommandError::exit_code);
+    let last = errors.pop();
+    for error in errors.iter().take(ERRORS_MAX - 1) {
+        error.print(printer.format);
+    }
+    last.map_or(Ok(()), Err)
+}
+
+async fn write(client: &Client, change: &Change) -> Result<(), ClientError> {
+    if change.outcome == Outcome::Unchanged {
+        return Ok(());
+    }
+    let mut new = change.new.clone();
+    new.replace_revision(change.if_revision);
+    let id = new.name().id.unwrap_or_default();
+    match &new {
+        Definition::Settings(settings) => client.put_settings(settings).await.map(drop),
+        Definition::Memory(memory) => client
+            .set_memory_budget(memory.budget_bytes)
+            .await
+            .map(drop),
+        Definition::Category(category) => client.put_category(&id, category).await.map(drop),
+        Definition::Event(event) => client.save_event(&id, event).await.map(drop),
+    }
+}
