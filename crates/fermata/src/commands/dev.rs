@@ -19,7 +19,7 @@ use crate::config::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT, PartialSettin
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
 use crate::output::printer::{Printer, Tone};
-use crate::process::node::{self, Addresses};
+use crate::process::node::{self, Addresses, Hangup};
 
 const SERVER: &str = "dev";
 /// Time between SIGTERM and SIGKILL.
@@ -82,26 +82,30 @@ pub(crate) fn run(args: DevArgs, printer: Printer) -> Result<(), CommandError> {
         groups: vec!["main".to_owned()],
         ..ServerBody::default()
     };
-    node::run(&settings, |addresses, mut ending| async move {
-        let client = RemoteArgs::at(addresses.client_url.clone()).client()?;
-        printer.show(&addresses, |printer| {
-            welcome(&addresses, &data, temporary.is_some(), printer)
-        })?;
-        let worker = client.worker(WorkerOptions::new(SERVER));
-        let handle = worker.handle();
-        let mut working = pin!(worker::work(&client, worker, server, execution));
-        // The first signal drains the worker. A second stops worker and node immediately.
-        let worked = tokio::select! {
-            worked = &mut working => worked,
-            // A dropped sender also means shutdown.
-            _ = ending.wait_for(|is_stopping| *is_stopping) => {
-                handle.drain();
-                working.await
-            }
-        };
-        drop(temporary);
-        worked
-    })
+    node::run(
+        &settings,
+        Hangup::Stop,
+        |addresses, mut ending| async move {
+            let client = RemoteArgs::at(addresses.client_url.clone()).client()?;
+            printer.show(&addresses, |printer| {
+                welcome(&addresses, &data, temporary.is_some(), printer)
+            })?;
+            let worker = client.worker(WorkerOptions::new(SERVER));
+            let handle = worker.handle();
+            let mut working = pin!(worker::work(&client, worker, server, execution));
+            // The first signal drains the worker. A second stops worker and node immediately.
+            let worked = tokio::select! {
+                worked = &mut working => worked,
+                // A dropped sender also means shutdown.
+                _ = ending.wait_for(|is_stopping| *is_stopping) => {
+                    handle.drain();
+                    working.await
+                }
+            };
+            drop(temporary);
+            worked
+        },
+    )
 }
 
 fn temporary_directory() -> Result<(PathBuf, Option<TempDir>), CommandError> {

@@ -6,7 +6,7 @@ use crate::config::secrets::key_variable;
 use crate::config::settings::{BOOTSTRAP_KEY_VARIABLE, BootstrapKey, PartialSettings, Settings};
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer, print};
-use crate::process::node;
+use crate::process::node::{self, Hangup};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -18,7 +18,8 @@ To listen beyond loopback, a node needs a bootstrap key and peer TLS, or else --
 `fermata certs` creates the certificates.
 
 On SIGTERM or SIGINT, the node transfers leadership, finishes open requests and exits. A second
-signal makes it exit immediately, without losing acknowledged writes.
+signal makes it exit immediately, without losing acknowledged writes. SIGHUP reloads the
+certificates; other settings need a restart.
 
 Each client connection uses a file descriptor. The node raises its open file limit to the hard limit
 (`ulimit -Hn`, or LimitNOFILE in systemd) and reserves 512 for its log and peers. It serves up to
@@ -54,7 +55,7 @@ pub(crate) fn run(args: ServeArgs, printer: Printer) -> Result<(), CommandError>
         settings.log_warnings();
         return show(&settings, printer);
     }
-    node::run(&settings, |_, mut ending| async move {
+    node::run(&settings, Hangup::Reload, |_, mut ending| async move {
         // A dropped sender also means shutdown.
         let _ = ending.wait_for(|is_stopping| *is_stopping).await;
         Ok(())

@@ -4,6 +4,7 @@
 
 mod administration;
 mod arguments;
+mod certificate_expiry;
 mod certificates;
 mod compatibility;
 mod credentials;

@@ -1,5 +1,6 @@
 //! What the Debian package relies on: manual pages and systemd notifications.
 
+use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +8,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, capture, fermata, run, wait_for};
+use crate::harness::{Cluster, Node, Process, capture, fermata, run, wait_for, words};
 
 /// The binary, and the socket on which a service manager would listen to it.
 fn supervised(directory: &Path) -> (Command, UnixDatagram) {
@@ -19,11 +20,15 @@ fn supervised(directory: &Path) -> (Command, UnixDatagram) {
     (command, socket)
 }
 
+/// Skips notifications that only change the status text.
 fn next_state(socket: &UnixDatagram) -> String {
     let mut buffer = [0; 1024];
-    let length = wait_for("a notification", || socket.recv(&mut buffer).ok());
-    let message = String::from_utf8_lossy(&buffer[..length]);
-    message.lines().next().expect("a state").to_owned()
+    wait_for("a notification", || {
+        let length = socket.recv(&mut buffer).ok()?;
+        let message = String::from_utf8_lossy(&buffer[..length]);
+        let state = message.lines().find(|line| !line.starts_with("STATUS="));
+        state.map(str::to_owned)
+    })
 }
 
 #[test]
@@ -51,6 +56,39 @@ fn worker_reports_readiness_and_hides_the_socket_from_jobs() {
     worker.signal(Signal::TERM);
     assert_eq!(next_state(&socket), "STOPPING=1");
     worker.assert_exit(0);
+}
+
+#[test]
+fn boot_does_not_wait_for_a_quorum() {
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let absent = silent.local_addr().expect("an address");
+    let serve = "serve --data d --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0";
+    let started = [
+        format!("{serve} --join {absent}"),
+        format!("worker --server w --url http://{absent} --deadline-s 60 -- true"),
+    ]
+    .map(|line| {
+        let directory = TempDir::new().expect("a directory");
+        let (mut command, socket) = supervised(directory.path());
+        command.current_dir(&directory).args(words(&line));
+        let process = Process::start(&mut command, directory.path().join("log"));
+        (process, socket, directory)
+    });
+    for (mut process, socket, _directory) in started {
+        assert_eq!(next_state(&socket), "READY=1");
+        process.signal(Signal::TERM);
+        process.assert_exit(0);
+    }
+}
+
+#[test]
+fn node_without_tls_survives_sighup() {
+    let mut cluster = Cluster::start();
+    cluster.node.process.signal(Signal::HUP);
+    cluster.node.process.wait_for_log("nothing to reload");
+    cluster.run_line("cluster health").assert_exit(0, "healthy");
+    cluster.node.process.signal(Signal::TERM);
+    cluster.node.process.assert_exit(0);
 }
 
 #[test]

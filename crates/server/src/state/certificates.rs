@@ -57,7 +57,7 @@ impl AppState {
         if let Some(round) = latest.as_ref().filter(|it| it.ended.elapsed() < REUSE_FOR) {
             return round.peers.clone();
         }
-        let limit = self.replica.timers().connect_timeout();
+        let limit = self.replica.timers().request_timeout();
         let others = self.replica.members().into_iter();
         let probes = others
             .filter(|it| it.node != here)

@@ -51,6 +51,11 @@ impl ShutdownSignals {
         ForwardedSignals::listen(TERMINATION, ignored).map(Self)
     }
 
+    /// Like [`Self::new`], for a process that handles SIGHUP itself.
+    pub fn except_hangup() -> Result<Self, Error> {
+        ForwardedSignals::listen([Signal::TERM, Signal::INT], IgnoredSignals(0)).map(Self)
+    }
+
     /// Waits for a signal and returns its name. Cancel safe.
     pub async fn next(&mut self) -> &'static str {
         match self.0.next().await {

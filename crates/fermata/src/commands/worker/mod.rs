@@ -164,6 +164,7 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     let handle = worker.handle();
     block_on(async {
         let mut signals = ShutdownSignals::new()?;
+        notify::limit_start("waiting for the cluster");
         let mut working = std::pin::pin!(work(&client, worker, body, execution));
         let mut signal_count = 0_u32;
         loop {
