@@ -1,16 +1,17 @@
 //! Configures a client's credentials and connections.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_api::bounds::CLIENT_IDLE_MS_MAX;
 use fermata_tls::Trust;
-use http::HeaderValue;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::sync::Semaphore;
 
+use super::api_key::{ApiKey, KeySource};
 use super::leader_watch::LeaderWatch;
 use super::nodes::Nodes;
 use super::options::{ClientOptions, TIME_MAX};
@@ -26,7 +27,6 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_RETRIES: u32 = 3;
 /// How long an unused connection is kept.
 const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
-const KEY_BYTES_MAX: usize = 1_024;
 
 /// Builds a [`Client`] with an API key or a private CA.
 ///
@@ -45,7 +45,7 @@ const KEY_BYTES_MAX: usize = 1_024;
 pub struct ClientBuilder {
     urls: Vec<String>,
     options: ClientOptions,
-    api_key: Option<String>,
+    api_key: Option<KeySource>,
     trust: Trust,
 }
 
@@ -75,7 +75,14 @@ impl ClientBuilder {
     /// Sends this key with every request, unencrypted if you configured `http://` URLs.
     /// Surrounding whitespace is ignored.
     pub fn api_key(mut self, key: impl AsRef<str>) -> Self {
-        self.api_key = Some(key.as_ref().trim().to_owned());
+        self.api_key = Some(KeySource::Text(key.as_ref().to_owned()));
+        self
+    }
+
+    /// Like [`ClientBuilder::api_key`], with the key in a file. After a 401 the client rereads the
+    /// file, and retries the request if the key has changed.
+    pub fn api_key_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.api_key = Some(KeySource::File(path.into()));
         self
     }
 
@@ -88,11 +95,12 @@ impl ClientBuilder {
     /// Creates the client. Connections are opened on the first request.
     ///
     /// # Errors
-    /// There is no URL, a URL is not `http[s]://HOST:PORT[/PREFIX]`, or the key is malformed.
+    /// There is no URL, a URL is not `http[s]://HOST:PORT[/PREFIX]`, or the key is unreadable
+    /// or malformed.
     pub fn build(self) -> Result<Client, ClientError> {
         let options = self.options;
         let nodes = Arc::new(Nodes::new(self.urls)?);
-        let authorization = self.api_key.as_deref().map(bearer).transpose()?;
+        let api_key = Arc::new(ApiKey::new(self.api_key)?);
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(options.connect_timeout));
         connector.set_nodelay(true);
@@ -105,11 +113,11 @@ impl ClientBuilder {
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(options.connections_max)
             .build(connector.clone());
-        let leader_watch = LeaderWatch::new(connector, Arc::clone(&nodes), authorization.clone());
+        let leader_watch = LeaderWatch::new(connector, Arc::clone(&nodes), Arc::clone(&api_key));
         Ok(Client {
             shared: Arc::new(Shared {
                 http,
-                authorization,
+                api_key,
                 leader_watch,
                 nodes,
                 options,
@@ -120,20 +128,6 @@ impl ClientBuilder {
             traceparent: None,
         })
     }
-}
-
-fn bearer(key: &str) -> Result<HeaderValue, ClientError> {
-    let is_valid =
-        (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|it| it.is_ascii_graphic());
-    let header = HeaderValue::try_from(format!("Bearer {key}")).ok();
-    let mut header = header.filter(|_| is_valid).ok_or_else(|| {
-        ClientError::InvalidRequest(format!(
-            "the API key must be 1 to {KEY_BYTES_MAX} printable ASCII characters without spaces"
-        ))
-    })?;
-    // Hides the value from `Debug`.
-    header.set_sensitive(true);
-    Ok(header)
 }
 
 impl Client {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use fermata_api::leader::{LEADER_WAIT_S, Leader, LeaderView};
 use fermata_api::{headers, routes};
 use fermata_tls::Connector;
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -23,6 +23,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::transport::api_key::ApiKey;
 use crate::transport::backoff::jitter;
 use crate::transport::nodes::{Nodes, Origin, is_same_node};
 use crate::transport::request::{ApiRequest, request};
@@ -51,7 +52,7 @@ pub(super) struct LeaderWatch {
 #[derive(Debug)]
 struct Watcher {
     http: Client<Connector, Full<Bytes>>,
-    authorization: Option<HeaderValue>,
+    api_key: Arc<ApiKey>,
     nodes: Arc<Nodes>,
     /// Each slow request holds a receiver.
     known: watch::Sender<Known>,
@@ -69,18 +70,14 @@ struct Known {
 }
 
 impl LeaderWatch {
-    pub(super) fn new(
-        connector: Connector,
-        nodes: Arc<Nodes>,
-        authorization: Option<HeaderValue>,
-    ) -> Self {
+    pub(super) fn new(connector: Connector, nodes: Arc<Nodes>, api_key: Arc<ApiKey>) -> Self {
         // A pool would keep a connection to every node that was queried.
         let http = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(0)
             .build(connector);
         let watcher = Watcher {
             http,
-            authorization,
+            api_key,
             nodes,
             known: watch::Sender::default(),
             subscribed: Notify::new(),
@@ -222,10 +219,10 @@ impl Watcher {
         };
         let call = ApiRequest::new(Method::GET, target);
         let exchange = async {
-            let key = self.authorization.as_ref();
-            let response = self
-                .http
-                .request(request(&call, url, key, Duration::ZERO, time));
+            let key = self.api_key.header();
+            let response =
+                self.http
+                    .request(request(&call, url, key.as_ref(), Duration::ZERO, time));
             let (head, body) = response.await.ok()?.into_parts();
             if head.status == StatusCode::NOT_FOUND {
                 self.lacks_route.store(true, Ordering::Relaxed);

@@ -1,5 +1,6 @@
 //! Sends requests: node selection, timeouts and retries.
 
+mod api_key;
 pub(crate) mod backoff;
 pub(crate) mod builder;
 mod connect;
@@ -29,6 +30,7 @@ use tracing::{debug, warn};
 
 use crate::error::{Cause, ClientError};
 use crate::response::{decode, decode_problem, exact_code};
+use crate::transport::api_key::ApiKey;
 use crate::transport::backoff::{BACKOFF_MIN, jitter, next_backoff};
 use crate::transport::connect::{Handshake, classify};
 use crate::transport::download::{STALL_MAX, StreamedResponse};
@@ -54,7 +56,7 @@ pub struct Client {
 #[derive(Debug)]
 struct Shared {
     http: hyper_util::client::legacy::Client<Connector, Full<Bytes>>,
-    authorization: Option<HeaderValue>,
+    api_key: Arc<ApiKey>,
     nodes: Arc<Nodes>,
     leader_watch: LeaderWatch,
     options: ClientOptions,
@@ -154,6 +156,15 @@ impl ApiResponse {
         }
     }
 
+    fn into_cause(self) -> Cause {
+        Cause::Answered {
+            detail: self.error().to_string(),
+            code: exact_code(&self.body).ok(),
+            status: self.status.as_u16(),
+            url: self.url,
+        }
+    }
+
     fn unexpected(&self, error: &serde_json::Error) -> ClientError {
         let start = &self.body[..self.body.len().min(QUOTE_BYTES_MAX)];
         ClientError::Unexpected {
@@ -195,12 +206,7 @@ impl Client {
                 },
                 // The earlier attempt may have been applied while the key was still valid.
                 Ok(answer) if is_unknown && answer.is_unauthenticated() && !call.is_read => {
-                    let cause = Cause::Answered {
-                        detail: answer.error().to_string(),
-                        code: exact_code(&answer.body).ok(),
-                        status: answer.status.as_u16(),
-                        url: answer.url,
-                    };
+                    let cause = answer.into_cause();
                     return Err(final_error(call, cause, is_unknown, began.elapsed()));
                 }
                 Ok(answer) => return Ok(answer),
@@ -300,7 +306,8 @@ impl Client {
             true => left + STALL_MAX,
             false => left.min(shared.options.answer_timeout + hold),
         };
-        let mut request = request(call, &url, shared.authorization.as_ref(), hold, time);
+        let key = shared.api_key.header();
+        let mut request = request(call, &url, key.as_ref(), hold, time);
         self.add_traceparent(&mut request);
         // Keep other clusters from applying the request.
         if let Some(cluster) = shared.nodes.cluster() {
@@ -321,6 +328,15 @@ impl Client {
             }
         };
         let result = match result {
+            Ok(Ok(answer))
+                if answer.is_unauthenticated() && shared.api_key.replace(key.as_ref()) =>
+            {
+                Err(AttemptError {
+                    cause: answer.into_cause(),
+                    // A revocation also ends a long poll whose write was applied.
+                    is_unknown: !call.hold.is_zero(),
+                })
+            }
             Ok(result) => result,
             Err(_) => Err(AttemptError {
                 cause: Cause::Timeout {

@@ -53,6 +53,32 @@ async fn auth_errors_are_classified_and_not_retried() {
 }
 
 #[tokio::test]
+async fn rejected_key_is_retried_only_if_its_file_has_another() {
+    let mut node = FakeNode::start().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "old\n").unwrap();
+    let builder = Client::builder([&node.url]).options(long_timeouts());
+    let client = builder.api_key_file(file.path()).build().unwrap();
+    for (contents, expected) in [
+        ("old", &["old"][..]),
+        ("", &["old"]),
+        ("\u{feff}new\r\n", &["old", "new"]),
+        ("new", &["new"]),
+    ] {
+        std::fs::write(&file, contents).unwrap();
+        let (result, ()) = tokio::join!(client.settings(), async {
+            for key in expected {
+                let request = node.next_request().await;
+                assert_eq!(request.headers["authorization"], format!("Bearer {key}"));
+                request.respond(401, &denial());
+            }
+        });
+        assert!(result.unwrap_err().is_unauthenticated());
+        assert!(node.is_idle());
+    }
+}
+
+#[tokio::test]
 async fn a_revocation_does_not_resolve_an_unknown_outcome() {
     let mut node = FakeNode::start().await;
     let client = client(&node.url);

@@ -39,7 +39,7 @@ pub(crate) struct RemoteArgs {
         value_parser = seconds(1..=3_600)
     )]
     deadline_s: u64,
-    /// File with the API key [default: the key in FERMATA_API_KEY]
+    /// File with the API key, reread if the key is rejected [default: the key in FERMATA_API_KEY]
     #[arg(
         long,
         global = true,
@@ -90,7 +90,10 @@ impl RemoteArgs {
             .iter()
             .map(|url| complete_url(url.trim(), key.is_some(), ca_file.is_some()));
         let mut builder = Client::builder(urls).options(options);
-        if let Some(key) = key {
+        // A pipe cannot be read again.
+        if let Some(file) = path(self.api_key_file.as_ref()).filter(|file| file.is_file()) {
+            builder = builder.api_key_file(file);
+        } else if let Some(key) = key {
             builder = builder.api_key(key);
         }
         if let Some(file) = ca_file {

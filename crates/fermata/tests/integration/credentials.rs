@@ -137,6 +137,57 @@ fn revocation_stops_held_and_waiting_permits() {
 }
 
 #[test]
+fn replaced_key_files_keep_jobs_permits_and_watches_alive() {
+    let cluster = start();
+    let issue = |suffix: &str| {
+        for (owner, role) in [("w", "worker --server w"), ("c", "submitter --limits")] {
+            let key = create(
+                &cluster,
+                &format!("{owner}{suffix} --owner {owner} --role {role}"),
+            );
+            cluster.file(&format!("{owner}.key"), &key);
+        }
+    };
+    let spawn = |name: &str, file: &str, line: &str| {
+        let mut command = command(&cluster, "", line);
+        command.env("FERMATA_API_KEY_FILE", file);
+        if line.ends_with("--") {
+            let script = format!("echo >> {name}; until [ -e end ]; do sleep 0.05; done");
+            command.args(["sh", "-c", &script]);
+        }
+        Process::start(&mut command, cluster.path(&format!("{name}.log")))
+    };
+    issue("1");
+    let worker = spawn("job", "w.key", "worker --server w --");
+    run(&cluster, ADMIN, &format!("{SUBMIT} --id j")).assert_exit(0, "");
+    wait_for_line(&cluster.path("job"));
+    let mut watch = spawn("watch", "c.key", "job watch j");
+    let mut holder = spawn("holder", "c.key", EXEC);
+    wait_for_line(&cluster.path("holder"));
+    let mut waiter = spawn("waiter", "c.key", EXEC);
+    wait_for("a queued job", || {
+        let jobs = run(&cluster, ADMIN, "job list");
+        jobs.stdout.contains("queued").then_some(())
+    });
+
+    issue("2");
+    for key in ["w1", "c1"] {
+        run(&cluster, ADMIN, &format!("key revoke {key}")).assert_exit(0, "");
+    }
+    worker.wait_for_log("reloaded the API key");
+    cluster.file("end", "");
+    for process in [&mut watch, &mut holder, &mut waiter] {
+        process.assert_exit(0);
+    }
+    let job = run(&cluster, ADMIN, "job show j --output json").json();
+    assert_eq!(job["state"], "complete");
+    assert_eq!(job["code"], 0);
+    for name in ["job", "holder", "waiter"] {
+        assert_eq!(wait_for_line(&cluster.path(name)), "\n", "{name} ran once");
+    }
+}
+
+#[test]
 fn commands_and_helpers_inherit_no_credentials() {
     let cluster = start();
     let file = cluster.file("s3cr3t.key", ADMIN);
