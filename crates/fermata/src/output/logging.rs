@@ -75,13 +75,18 @@ impl LogArgs {
 
     /// Like [`LogArgs::start`], and exports spans if the `OTEL_*` variables ask for it.
     pub(crate) fn start_for_node(&self) -> Result<Log, CommandError> {
-        match Exporter::from_environment() {
+        let mut warnings = Vec::new();
+        let log = match Exporter::from_environment(&mut warnings) {
             Ok(exporter) => start(self.filter(), self.log_format, exporter),
             // Platforms set these variables for all processes, so they must not stop a node.
             Err(error) => self.start().inspect(|_| {
                 tracing::error!(error = error_chain(&error), "span export is off");
             }),
+        }?;
+        for warning in warnings {
+            tracing::warn!("{warning}");
         }
+        Ok(log)
     }
 
     /// Like [`LogArgs::start`], but defaults to warnings and errors.

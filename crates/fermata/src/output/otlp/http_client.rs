@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fermata_tls::{Connector, HttpConnector};
+use http::HeaderMap;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -12,7 +13,7 @@ use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::settings::Settings;
+use super::settings::Collector;
 use crate::text::error_chain;
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -23,17 +24,20 @@ pub(super) struct CollectorClient {
     /// The SDK's thread has no runtime of its own.
     runtime: Handle,
     timeout: Duration,
+    /// The SDK also reads them, but drops them all if the variable for traces is empty.
+    headers: HeaderMap,
     is_failing: AtomicBool,
 }
 
 impl CollectorClient {
-    pub(super) fn new(settings: &Settings, runtime: Handle) -> Self {
+    pub(super) fn new(settings: &Collector, runtime: Handle) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         Self {
             client: Client::builder(TokioExecutor::new()).build(settings.trust.connector(tcp)),
             runtime,
             timeout: settings.timeout,
+            headers: settings.headers.clone(),
             is_failing: AtomicBool::new(false),
         }
     }
@@ -41,7 +45,8 @@ impl CollectorClient {
 
 #[async_trait]
 impl HttpClient for CollectorClient {
-    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+    async fn send_bytes(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        request.headers_mut().extend(self.headers.clone());
         let (sending, limit) = (send(self.client.clone(), request), self.timeout);
         let task = self
             .runtime
@@ -86,9 +91,10 @@ mod tests {
             let response = b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n";
             stream.write_all(response).await.unwrap();
         });
-        let settings = Settings {
+        let settings = Collector {
             timeout: Duration::from_secs(30),
             trust: Trust::system(),
+            headers: HeaderMap::new(),
         };
         let client = CollectorClient::new(&settings, Handle::current());
         let request = Request::post(url).body(Bytes::new()).unwrap();

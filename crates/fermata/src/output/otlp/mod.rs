@@ -5,6 +5,7 @@
 
 mod http_client;
 mod settings;
+mod variables;
 
 use std::io;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
-use opentelemetry_sdk::trace::SdkTracerProvider;
+use opentelemetry_sdk::resource::TelemetryResourceDetector;
+use opentelemetry_sdk::trace::{BatchSpanProcessor, SdkTracerProvider};
 use tokio::runtime::{self, Runtime};
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -25,7 +26,8 @@ use tracing_subscriber::filter::dynamic_filter_fn;
 use tracing_subscriber::registry::LookupSpan;
 
 use self::http_client::CollectorClient;
-use self::settings::{Settings, variable};
+use self::settings::Settings;
+use self::variables::Variables;
 use crate::error::CommandError;
 
 /// How long an unresponsive collector may delay the exit.
@@ -39,14 +41,18 @@ pub(super) struct Exporter {
 }
 
 impl Exporter {
-    /// Starts the exporter, if the `OTEL_*` variables ask for one.
-    pub(super) fn from_environment() -> Result<Option<Self>, CommandError> {
-        let settings = Settings::read(variable)?;
-        let started = settings.as_ref().map(Self::start).transpose();
+    /// Starts the exporter, if the `OTEL_*` variables ask for one. Adds a warning for each ignored
+    /// value.
+    pub(super) fn from_environment(
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Self>, CommandError> {
+        let lookup = |name: &str| std::env::var(name).ok();
+        let settings = Settings::read(&mut Variables::new(&lookup, warnings))?;
+        let started = settings.map(Self::start).transpose();
         started.map_err(CommandError::cannot("start the OTLP exporter"))
     }
 
-    fn start(settings: &Settings) -> io::Result<Self> {
+    fn start(settings: Settings) -> io::Result<Self> {
         let runtime = runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("otlp")
@@ -54,13 +60,20 @@ impl Exporter {
             .build()?;
         let exporter = SpanExporter::builder()
             .with_http()
-            .with_timeout(settings.timeout)
-            .with_http_client(CollectorClient::new(settings, runtime.handle().clone()))
+            .with_timeout(settings.collector.timeout)
+            .with_http_client(CollectorClient::new(
+                &settings.collector,
+                runtime.handle().clone(),
+            ))
             .build()
             .map_err(io::Error::other)?;
+        let processor = BatchSpanProcessor::builder(exporter)
+            .with_batch_config(settings.batch)
+            .build();
         let provider = SdkTracerProvider::builder()
-            .with_resource(resource())
-            .with_batch_exporter(exporter)
+            .with_resource(resource(settings.attributes))
+            .with_sampler(settings.sampler)
+            .with_span_processor(processor)
             .build();
         Ok(Self {
             provider,
@@ -108,12 +121,11 @@ fn is_exported(metadata: &Metadata<'_>) -> bool {
 }
 
 /// Later attributes replace earlier ones.
-fn resource() -> Resource {
+fn resource(given: Vec<KeyValue>) -> Resource {
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
         .into_owned();
-    let name = variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name));
     Resource::builder_empty()
         .with_service_name("fermata")
         .with_attributes([
@@ -122,7 +134,6 @@ fn resource() -> Resource {
             KeyValue::new("host.name", host),
         ])
         .with_detector(Box::new(TelemetryResourceDetector))
-        .with_detector(Box::new(EnvResourceDetector::new()))
-        .with_attributes(name)
+        .with_attributes(given)
         .build()
 }

@@ -188,3 +188,29 @@ fn an_invalid_variable_is_logged_and_the_node_starts() {
         .process
         .wait_for_log("invalid OTEL_EXPORTER_OTLP_ENDPOINT");
 }
+
+#[test]
+fn variables_follow_the_specification() {
+    let collector = Collector::start();
+    let mut command = exporting(&collector.url, 1, "1");
+    command.envs([
+        ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", ""),
+        ("OTEL_EXPORTER_OTLP_TIMEOUT", "5s"),
+        ("OTEL_RESOURCE_ATTRIBUTES", "a%3Db = caf%C3%A9%2C+1"),
+        ("OTEL_TRACES_SAMPLER", "PARENTBASED_ALWAYS_OFF"),
+    ]);
+    let mut cluster = bootstrap(command, "warn");
+    cluster.run_line("job list").assert_exit(0, "");
+    let mut sampled = cluster.client();
+    sampled.env("TRACEPARENT", traceparent(1));
+    capture(sampled.args(["exec", "--key", "k", "--max", "1", "--", "true"])).assert_exit(0, "");
+    let span = collector.wait_for("the launch", |span| span.name == "POST /v1/jobs");
+    assert_eq!(span.attributes["a=b"], "café,+1");
+    assert_eq!(collector.requests()[0].0["x-token"], SECRET);
+
+    let node = &mut cluster.node.process;
+    node.wait_for_log("ignoring OTEL_EXPORTER_OTLP_TIMEOUT");
+    node.signal_now(Signal::TERM);
+    node.assert_exit(0);
+    assert!(collector.spans().iter().all(|it| it.trace == span.trace));
+}
