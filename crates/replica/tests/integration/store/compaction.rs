@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const GARBAGE_BYTES: usize = 14 << 20;
+const GARBAGE_BYTES: usize = 10 << 20;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The inode and length of the database file.

@@ -25,9 +25,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io, mem};
 
-/// The database may take this multiple of its live data. Two snapshots overlap at every build, and
-/// a lower limit would release space that the next build needs again.
-const OVERHEAD_FACTOR_MAX: u64 = 4;
+/// sled stores a snapshot in about twice its size.
+const STORED_FACTOR: u64 = 2;
+/// The database may take this multiple of its live data. It has room for two snapshots, which
+/// overlap at every build; a limit near that would release space that the next build needs again.
+const OVERHEAD_FACTOR_MAX: u64 = 3 * STORED_FACTOR;
 /// It may take this much more, which also covers an empty database.
 const SLACK_BYTES: u64 = 8 << 20;
 /// Free space that the copy leaves to the log, since a failed append stops the node.
@@ -94,7 +96,7 @@ impl Compaction {
             Compaction::Due(_) => {
                 let live = database.live_bytes()?;
                 if used_bytes(&database.folder)? > live * OVERHEAD_FACTOR_MAX + SLACK_BYTES {
-                    ensure_room(&database.folder, 2 * live)?;
+                    ensure_room(&database.folder, live * STORED_FACTOR)?;
                     *self = Compaction::Copying(Box::new(Replacement::create(&database.folder)?));
                 }
             }
