@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_server::ServeError;
-use fermata_server::member::{Config, FORMAT_LATEST, Replica, Timing, automatic_id};
+use fermata_server::member::{Config, FORMAT_LATEST, Replica, Start, Timing, automatic_id};
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
@@ -129,11 +129,12 @@ impl Node {
         };
         let transport = Arc::new(settings.security.peer_transport());
         let opening = Replica::open_with_transport(member, settings.options()?, transport);
-        let opened = match settings.bootstrap_expect {
-            Some(_) => {
+        // An empty or restored node may wait for its peers.
+        let opened = match settings.start() {
+            Start::Join { .. } => {
                 Box::pin(fermata_server::serve_waiting(&listener, &options, opening)).await?
             }
-            None => opening.await,
+            Start::Bootstrap | Start::Restart => opening.await,
         };
         let replica = opened.map_err(CommandError::replica)?;
         let (close_http, closing) = oneshot::channel();
