@@ -316,3 +316,42 @@ tests:
             exp_annotations:
               summary: Unfinished jobs use over 80% of the memory budget.
               runbook: docs/runbook.md#the-cluster-is-full
+
+  - interval: 1m
+    input_series:
+      - series: fermata_node_ready{job="fermata",instance="a"}
+        values: 1x6 0x74
+      - series: fermata_raft_has_leader{job="fermata",instance="a"}
+        values: 1x80
+      - series: fermata_node_ready{job="fermata",instance="b"}
+        values: 0x80
+      - series: fermata_raft_has_leader{job="fermata",instance="b"}
+        values: 0x80
+    alert_rule_test:
+      - {alertname: FermataNodeNotReady, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataNodeNotReady
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
+            exp_annotations:
+              summary: Node a reaches the leader, but is not ready.
+              runbook: docs/runbook.md#replace-a-node
+
+  # The target that is down is not needed until the quorum is lost.
+  - interval: 1m
+    input_series:
+      - series: up{job="fermata",instance="a"}
+        values: 1x80
+      - series: up{job="fermata",instance="b"}
+        values: 0x80
+      - series: fermata_node_ready{job="fermata",instance="a"}
+        values: 1x20 0x60
+    alert_rule_test:
+      - {alertname: FermataMajorityDown, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataMajorityDown
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical"}
+            exp_annotations:
+              summary: Half or more of the nodes are down.
+              runbook: docs/runbook.md#a-majority-is-lost

@@ -12,7 +12,10 @@ groups:
           runbook: docs/runbook.md#no-leader
 
       - alert: FermataMajorityDown
-        expr: avg by (job) (up{job=~"fermata.*"}) <= 0.5 or absent(up{job=~"fermata.*"})
+        # While nodes are being replaced, the targets include some that do not vote.
+        expr: |
+          (avg by (job) (up{job=~"fermata.*"}) <= 0.5 unless on (job) fermata_node_ready == 1)
+          or absent(up{job=~"fermata.*"})
         for: 2m
         labels:
           severity: critical
@@ -30,6 +33,15 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is down or cut off."
           runbook: docs/runbook.md#a-node-is-down
+
+      - alert: FermataNodeNotReady
+        expr: fermata_node_ready == 0 and on (job, instance) fermata_raft_has_leader == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} reaches the leader, but is not ready."
+          runbook: docs/runbook.md#replace-a-node
 
       - alert: FermataFrequentElections
         # A restarted node replays this counter, which increase() would count again.

@@ -39,9 +39,10 @@ const SEEDS: &[&str] = &[
     "--",
     "--twice=1",
 ];
-const SEED_RANGES: [(&str, &str); 4] = [
+const SEED_RANGES: [(&str, &str); 5] = [
     ("faults", "8..208"),
     ("quotas", "1..51"),
+    ("formation", "1..51"),
     ("standard", "1..51"),
     ("wan", "1..51"),
 ];
