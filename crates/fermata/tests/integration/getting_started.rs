@@ -3,20 +3,14 @@
 //! The blocks run as written, except that `fermata dev` gets free ports. The environment selects
 //! JSON output, so the assertions do not depend on the wording of messages.
 
-use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
-
 use jiff::{SignedDuration, Timestamp};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Signal;
 use serde_json::{Deserializer, Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::process::{Child, ChildStdout, Command};
-use tokio::time::timeout;
+
+use crate::shell::{Shell, blocks};
 
 const PAGE: &str = include_str!("../../../../docs/getting-started.md");
-const DEADLINE: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn documented_commands_work() {
@@ -77,16 +71,8 @@ struct Tutorial {
 
 impl Tutorial {
     fn new() -> Self {
-        let mut blocks = Vec::new();
-        for section in PAGE.split("\n## ") {
-            let heading = section.lines().next().expect("a heading");
-            for block in section.split("```sh\n").skip(1) {
-                let (script, _) = block.split_once("\n```").expect("a closing fence");
-                blocks.push((heading, script));
-            }
-        }
         Self {
-            blocks: blocks.into_iter(),
+            blocks: blocks(PAGE).into_iter(),
             directory: TempDir::new().expect("a temporary directory"),
             url: None,
         }
@@ -121,74 +107,7 @@ impl Tutorial {
     }
 
     fn spawn(&self, script: &str) -> Shell {
-        println!("$ {script}");
-        let binary = Path::new(env!("CARGO_BIN_EXE_fermata"));
-        let mut path = binary.parent().expect("a directory").as_os_str().to_owned();
-        path.push(":");
-        path.push(std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into()));
-        let mut child = Command::new("sh")
-            .args(["-ec", script])
-            .current_dir(self.directory.path())
-            .env_clear()
-            .env("PATH", path)
-            .env("TMPDIR", self.directory.path())
-            .env("FERMATA_OUTPUT", "json")
-            .env("FERMATA_LOG", "warn")
-            .envs(self.url.iter().map(|url| ("FERMATA_URL", url)))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .process_group(0)
-            .spawn()
-            .expect("sh starts");
-        let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
-        Shell { child, stdout }
-    }
-}
-
-/// A running block. Dropping it kills its process group, so a failed test leaves no process behind.
-struct Shell {
-    child: Child,
-    stdout: BufReader<ChildStdout>,
-}
-
-impl Shell {
-    async fn read_json(&mut self) -> Value {
-        let mut output = String::new();
-        loop {
-            let read = timeout(DEADLINE, self.stdout.read_line(&mut output)).await;
-            let bytes = read.expect("output in time").expect("UTF-8 output");
-            assert_ne!(bytes, 0, "the command exited after printing {output:?}");
-            if let Ok(value) = serde_json::from_str(&output) {
-                return value;
-            }
-        }
-    }
-
-    /// Waits for a successful exit and returns the remaining output.
-    async fn finish(mut self) -> String {
-        let mut output = String::new();
-        let exited = timeout(DEADLINE, async {
-            self.stdout.read_to_string(&mut output).await?;
-            self.child.wait().await
-        });
-        let status = exited.await.expect("an exit in time").expect("a status");
-        print!("{output}");
-        assert!(status.success(), "the block failed: {status}");
-        output
-    }
-
-    fn signal(&self, signal: Signal) {
-        // A reaped child has no ID, so a reused process ID is never signalled.
-        let id = self.child.id();
-        if let Some(group) = id.and_then(|id| Pid::from_raw(id.cast_signed())) {
-            let _ = kill_process_group(group, signal);
-        }
-    }
-}
-
-impl Drop for Shell {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
+        Shell::spawn(script, self.directory.path(), self.url.as_deref())
     }
 }
 

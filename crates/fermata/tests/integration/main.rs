@@ -25,6 +25,8 @@ mod packaging;
 mod pool_metrics;
 mod quotas;
 mod recovery;
+mod secure_setup;
+mod shell;
 mod shutdown;
 mod terminal;
 mod timers;
