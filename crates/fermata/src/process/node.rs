@@ -20,6 +20,7 @@ use fermata_server::member::{Config, FORMAT_LATEST, Replica, Start, Timing, auto
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -45,10 +46,19 @@ pub(crate) struct Addresses {
     peer_address: SocketAddr,
 }
 
+/// What a node does on SIGHUP.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Hangup {
+    Reload,
+    /// For a node that belongs to a terminal.
+    Stop,
+}
+
 /// Runs a node until it is signalled. Once it is serving, `companion` runs on this thread. Its
 /// receiver becomes true on a signal, and the node shuts down when it returns.
 pub(crate) fn run<B>(
     settings: &Settings,
+    hangup: Hangup,
     companion: impl FnOnce(Addresses, watch::Receiver<bool>) -> B,
 ) -> Result<(), CommandError>
 where
@@ -57,7 +67,14 @@ where
     settings.log_warnings();
     let http = http_runtime()?;
     let ended = block_on(async {
-        let mut signals = ShutdownSignals::new()?;
+        let mut signals = match hangup {
+            Hangup::Reload => {
+                reload_on_hangup(settings)?;
+                ShutdownSignals::except_hangup()?
+            }
+            Hangup::Stop => ShutdownSignals::new()?,
+        };
+        notify::limit_start("loading its state or waiting for its cluster");
         // Nothing has been acknowledged yet, so a signal can cancel startup.
         let node = tokio::select! {
             node = Node::start(settings, &http) => node?,
@@ -73,6 +90,24 @@ where
     // Do not wait for HTTP tasks that outlived the shutdown timeout.
     http.shutdown_background();
     ended
+}
+
+fn reload_on_hangup(settings: &Settings) -> Result<(), CommandError> {
+    let identity = settings.server_options().tls;
+    let mut hangups =
+        signal(SignalKind::hangup()).map_err(CommandError::cannot("listen for SIGHUP"))?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            match &identity {
+                Some(identity) => {
+                    info!(signal = "SIGHUP", "checking the TLS files for changes");
+                    identity.reload_now().await;
+                }
+                None => info!(signal = "SIGHUP", "nothing to reload: TLS is off"),
+            }
+        }
+    });
+    Ok(())
 }
 
 fn http_runtime() -> Result<Runtime, CommandError> {
