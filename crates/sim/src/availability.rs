@@ -23,7 +23,7 @@ const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
 const READ_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Leader {
+pub(crate) struct Leader {
     node: u64,
     term: u64,
 }
@@ -108,7 +108,7 @@ fn restart(run: &mut Run<'_>, node: u64) {
 }
 
 /// Waits until all nodes agree on a leader and list every node as a voter at its current address.
-fn wait_for_cluster(run: &mut Run<'_>) -> turmoil::Result<Leader> {
+pub(crate) fn wait_for_cluster(run: &mut Run<'_>) -> turmoil::Result<Leader> {
     let deadline = run.sim.elapsed() + FORMATION_TIMEOUT;
     while run.sim.elapsed() < deadline {
         run.advance(READ_INTERVAL)?;

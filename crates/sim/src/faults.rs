@@ -27,6 +27,8 @@ const DURATION_MS: std::ops::Range<u64> = 200..5_000;
 const PAUSE_MS: std::ops::Range<u64> = 300..2_500;
 /// Both of the above in the `quotas` scenario, in milliseconds.
 const BRIEF_MS: std::ops::Range<u64> = 400..1_600;
+/// Both in the `formation` scenario. An undisturbed cluster forms within a second.
+const FORMATION_MS: std::ops::Range<u64> = 10..600;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -128,6 +130,7 @@ impl Faults {
             self.next = now + self.draw_duration(PAUSE_MS);
             let fault = match self.scenario {
                 Scenario::Quotas => self.draw_failover(cluster),
+                Scenario::Formation => self.draw_interruption(),
                 _ => self.draw(cluster.observer.leader()),
             };
             if !self
@@ -139,11 +142,14 @@ impl Faults {
                 self.inject(sim, cluster, fault);
             }
         }
+        let isolated = self.active.values().flatten().filter_map(isolated_node);
+        cluster.observer.set_isolated(&isolated.collect(), now);
     }
 
     fn draw_duration(&mut self, usual_ms: std::ops::Range<u64>) -> Duration {
         let range_ms = match self.scenario {
             Scenario::Quotas => BRIEF_MS,
+            Scenario::Formation => FORMATION_MS,
             _ => usual_ms,
         };
         Duration::from_millis(self.random.random_range(range_ms))
@@ -162,6 +168,18 @@ impl Faults {
             2 => Fault::Cut(leader),
             3..=5 => Fault::Snapshot(leader),
             _ => Fault::Transfer,
+        }
+    }
+
+    /// Interrupts formation, most often at the founder.
+    fn draw_interruption(&mut self) -> Fault {
+        let node = self.random.random_range(0..=crate::NODES).max(1);
+        match self.random.random_range(0..8) {
+            0..=3 => Fault::Crash(node),
+            4 => Fault::CrashAll,
+            5 => Fault::Cut(node),
+            6 => Fault::Mute(node),
+            _ => Fault::Deaf(node),
         }
     }
 
@@ -295,6 +313,17 @@ impl Faults {
             }
             Fault::Transfer | Fault::Snapshot(_) | Fault::Remove(_) => {}
         }
+    }
+}
+
+/// The node that a fault keeps from completing any request to or from a peer.
+fn isolated_node(fault: &Fault) -> Option<u64> {
+    use Fault::{Crash, Cut, Deaf, LostTransfer, Mute, Upgrade};
+    match fault {
+        Crash(node) | Upgrade(node) | Cut(node) | Mute(node) | Deaf(node) | LostTransfer(node) => {
+            Some(*node)
+        }
+        _ => None,
     }
 }
 

@@ -6,14 +6,16 @@ use crate::invariants::Observer;
 use crate::network::Network;
 use crate::peers::Peers;
 use crate::protocol;
+use crate::scenario::Scenario;
 use crate::trace::EventKind;
 use fermata_replica::environment::Environment;
-use fermata_replica::{
-    Config, CopyEvent, FORMAT_LATEST, Options, Replica, Start, Timers, Timing, Zone,
-};
+use fermata_replica::{Config, CopyEvent, FORMAT_LATEST, Options, Replica, Start, Timing, Zone};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Each node has another time zone. Leaders use their own, and the states must still agree (F17).
 const ZONES: [&str; 4] = [
@@ -31,7 +33,7 @@ pub(crate) struct Node {
     pub(crate) clock: SimClock,
     pub(crate) network: Network,
     pub(crate) peers: Peers,
-    pub(crate) timers: Timers,
+    pub(crate) scenario: Scenario,
     pub(crate) observer: Observer,
     pub(crate) binary: Binary,
 }
@@ -75,7 +77,7 @@ impl Node {
         let join = |last| Start::Join {
             peers: (1..=last).map(|node| self.peers.address(node)).collect(),
         };
-        let start = if self.peers.addresses_changed() {
+        let start = if self.peers.addresses_changed() || self.scenario == Scenario::Formation {
             join(crate::NODES)
         } else if self.number == 1 {
             Start::Bootstrap
@@ -103,7 +105,10 @@ impl Node {
             transport: self.peers.transport(self.network.clone()),
             wall: Arc::new(self.clock.clone()),
         };
-        let options = Options::default().with_timers(self.timers);
+        let mut options = Options::default().with_timers(self.scenario.timers());
+        if self.scenario == Scenario::Formation {
+            options = options.with_bootstrap_expect(crate::NODES as usize);
+        }
         let opening = Replica::open_in_with(config, options, environment, self.disk.clone());
         let replica = match opening.await {
             Ok(replica) => replica,
@@ -115,10 +120,22 @@ impl Node {
         };
         tokio::spawn(watch(replica.clone(), self.clone()));
         tokio::spawn(protocol::serve(replica.clone(), self.network.clone()));
+        if self.scenario.checks_health() {
+            tokio::spawn(check_health(replica.clone(), self.observer.clone()));
+        }
         let error = replica.failed().await;
         self.observer.stopped(self.number, &error.to_string());
         // The host's tasks are dropped at the restart.
         std::future::pending().await
+    }
+}
+
+async fn check_health(replica: Replica, observer: Observer) {
+    loop {
+        let isolated = observer.isolated();
+        let health = replica.health().await;
+        observer.health(&replica.status(), health, &isolated);
+        tokio::time::sleep(HEALTH_INTERVAL).await;
     }
 }
 

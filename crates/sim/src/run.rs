@@ -40,6 +40,10 @@ const FAULTS_BEGIN: Duration = Duration::from_secs(4);
 const FAULTS_END: Duration = Duration::from_secs(40);
 /// The same in the `quotas` scenario, whose faults are more frequent.
 const QUOTAS_FAULTS_END: Duration = Duration::from_secs(30);
+/// The same in the `formation` scenario, whose faults begin at once.
+const FORMATION_FAULTS_END: Duration = Duration::from_secs(5);
+/// How long its workload continues, so that the last faults are repaired.
+const FORMATION_WORKLOAD: Duration = Duration::from_secs(12);
 /// The time limit of a run.
 const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -54,6 +58,9 @@ pub(crate) fn run(scenario: Scenario, seed: u64, prints: bool, steps: &AtomicU64
     run.start_nodes();
     let result = match scenario.round_trip() {
         Some(round_trip) => availability::check(&mut run, round_trip),
+        None if scenario == Scenario::Formation => run
+            .inject_random_faults()
+            .and_then(|()| availability::wait_for_cluster(&mut run).map(drop)),
         None => run.inject_random_faults(),
     };
     if let Err(error) = result {
@@ -144,7 +151,7 @@ impl<'a> Run<'a> {
                 clock: SimClock::default(),
                 network: self.network(host.clone()),
                 peers: self.cluster.peers.clone(),
-                timers: self.scenario.timers(),
+                scenario: self.scenario,
                 observer: self.cluster.observer.clone(),
                 binary: Binary::for_seed(self.seed),
             };
@@ -210,17 +217,21 @@ impl<'a> Run<'a> {
             seed: self.random.random(),
             faults_end,
             deadline: DEADLINE,
-            // On a slow network, launching every job would take far longer than the faults.
-            last_launch: self.scenario.round_trip().map_or(DEADLINE, |_| faults_end),
+            // Elsewhere, launching every job would take far longer than the faults.
+            last_launch: match self.scenario {
+                Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => DEADLINE,
+                Scenario::Formation | Scenario::Standard | Scenario::Wan => faults_end,
+            },
         }
     }
 
     fn inject_random_faults(&mut self) -> turmoil::Result {
-        let (hosts_max, faults_end) = match self.scenario {
-            Scenario::Quotas => (2, QUOTAS_FAULTS_END),
-            _ => (u64::MAX, FAULTS_END),
+        let (hosts_max, workload, period) = match self.scenario {
+            Scenario::Quotas => (2, QUOTAS_FAULTS_END, FAULTS_BEGIN..QUOTAS_FAULTS_END),
+            Scenario::Formation => (1, FORMATION_WORKLOAD, Duration::ZERO..FORMATION_FAULTS_END),
+            _ => (u64::MAX, FAULTS_END, FAULTS_BEGIN..FAULTS_END),
         };
-        self.start_workload(hosts_max, faults_end);
+        self.start_workload(hosts_max, workload);
         let (sender, requests) = mpsc::channel(ADMIN_REQUESTS_MAX);
         let requests = std::rc::Rc::new(tokio::sync::Mutex::new(requests));
         let (network, observer) = (
@@ -233,8 +244,8 @@ impl<'a> Run<'a> {
         let mut faults = Faults::new(
             self.scenario,
             self.seed ^ 1,
-            FAULTS_BEGIN,
-            faults_end,
+            period.start,
+            period.end,
             sender,
         );
         loop {

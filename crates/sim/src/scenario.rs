@@ -12,6 +12,8 @@ pub(crate) enum Scenario {
     StaleLeader,
     /// Safety of costs, settlement, backoff and tenants under frequent failovers.
     Quotas,
+    /// Safety and progress when empty nodes form a cluster under crashes and partitions.
+    Formation,
     /// Availability of the standard profile at a 50 ms round trip.
     Standard,
     /// Availability of the wan profile at a 200 ms round trip.
@@ -24,6 +26,7 @@ impl Scenario {
             Scenario::Faults => "faults",
             Scenario::StaleLeader => "stale-leader",
             Scenario::Quotas => "quotas",
+            Scenario::Formation => "formation",
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
         }
@@ -31,7 +34,9 @@ impl Scenario {
 
     pub(crate) fn timers(self) -> Timers {
         match self {
-            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => Timers::FAST,
+            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas | Scenario::Formation => {
+                Timers::FAST
+            }
             Scenario::Standard => Timers::STANDARD,
             Scenario::Wan => Timers::WAN,
         }
@@ -40,7 +45,9 @@ impl Scenario {
     /// The shortest round trip between nodes, in the scenarios that slow the network down.
     pub(crate) fn round_trip(self) -> Option<Duration> {
         match self {
-            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => None,
+            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas | Scenario::Formation => {
+                None
+            }
             Scenario::Standard => Some(Duration::from_millis(50)),
             Scenario::Wan => Some(Duration::from_millis(200)),
         }
@@ -49,6 +56,11 @@ impl Scenario {
     /// Whether it runs the workload of costs, backoffs and tenants.
     pub(crate) fn has_quotas(self) -> bool {
         matches!(self, Scenario::Faults | Scenario::Quotas)
+    }
+
+    /// Whether every node checks its health continuously.
+    pub(crate) fn checks_health(self) -> bool {
+        matches!(self, Scenario::Faults | Scenario::Formation)
     }
 
     /// The command that replays a seed.

@@ -6,7 +6,9 @@
 mod formats;
 mod fresh_reads;
 mod history;
+mod honest_health;
 mod liveness;
+mod one_cluster;
 mod one_leader;
 mod quotas;
 mod rate_limits;
@@ -47,6 +49,10 @@ pub(crate) struct Observations {
     /// The newest format that any node has applied.
     format: u32,
     statuses: BTreeMap<u64, Status>,
+    isolated: honest_health::Isolated,
+    /// Health checks, and those that found the node ready.
+    health_checks: u64,
+    ready_checks: u64,
     history: History,
     quotas: quota::History,
     coverage: Coverage,
@@ -109,7 +115,9 @@ impl Observer {
     }
 
     pub(crate) fn status(&self, status: Status) {
-        self.lock().statuses.insert(status.node, status);
+        let mut observed = self.lock();
+        one_cluster::observe(&mut observed, &status);
+        observed.statuses.insert(status.node, status);
     }
 
     /// Each node's status when it last applied an entry. A new leader always commits one.
@@ -179,6 +187,7 @@ impl Observer {
         formats::check(&mut observed, format_supported_by_all);
         rate_limits::check(&mut observed);
         liveness::check(&mut observed);
+        honest_health::check(&mut observed);
         history::check(&mut observed);
         quotas::check(&mut observed);
         observed.violations.clone()

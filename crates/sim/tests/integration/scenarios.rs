@@ -31,6 +31,11 @@ fn costs_settlements_backoffs_and_turns_survive_failovers() {
 }
 
 #[test]
+fn empty_nodes_form_one_cluster_despite_faults() {
+    assert_passes("formation", 1);
+}
+
+#[test]
 fn the_standard_profile_stays_available_at_a_50_ms_round_trip() {
     assert_passes("standard", 1);
 }
