@@ -1,5 +1,6 @@
 //! A cluster of real processes.
 
+mod replacement;
 mod security;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

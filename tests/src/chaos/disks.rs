@@ -1,4 +1,4 @@
-//! Slow and full disks.
+//! Slow, full and replaced disks.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use rand::RngExt;
 
 use super::testbed::Testbed;
 use crate::disk::{DiskFault, FaultyDisk};
+use crate::wait::{DEADLINE, wait_for};
 
 /// Less than the election timeout, so that the leader can keep its term.
 const DELAY: Duration = Duration::from_millis(150);
@@ -49,4 +50,19 @@ pub(super) async fn full(testbed: &mut Testbed) {
     testbed.wait_for_progress().await;
     testbed.disks[disk].restore_size();
     testbed.cluster.start_node(node).await;
+}
+
+/// Waits for nothing but `/readyz` between nodes, as an orchestrator does.
+pub(super) async fn replace_all(testbed: &mut Testbed) {
+    for old in testbed.node_ids() {
+        let new = testbed.cluster.replace_disk(old).await;
+        testbed.count_fault("a disk was replaced");
+        let api = testbed.cluster.api(new);
+        wait_for(
+            &format!("node {new} passes /readyz"),
+            DEADLINE,
+            async || api.get("/readyz").await.status.is_success().then_some(()),
+        )
+        .await;
+    }
 }

@@ -52,6 +52,8 @@ pub enum FaultScenario {
     SlowDisk,
     /// Fill a node's disk until it exits, then free space and restart it.
     FullDisk,
+    /// Replace each disk in turn, waiting only for `/readyz`.
+    ReplaceDisks,
     /// Stop (SIGTERM) and restart each node in turn.
     RollingRestart,
     /// Transfer leadership once a second.
@@ -64,7 +66,7 @@ pub enum FaultScenario {
 
 impl FaultScenario {
     /// Every scenario, in run order.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillAll,
@@ -75,6 +77,7 @@ impl FaultScenario {
         Self::ClockSteps,
         Self::SlowDisk,
         Self::FullDisk,
+        Self::ReplaceDisks,
         Self::RollingRestart,
         Self::MoveLeadership,
         Self::CutWorker,
@@ -95,6 +98,7 @@ impl FaultScenario {
             Self::ClockSteps => "clock-steps",
             Self::SlowDisk => "slow-disk",
             Self::FullDisk => "full-disk",
+            Self::ReplaceDisks => "replace-disks",
             Self::RollingRestart => "rolling-restart",
             Self::MoveLeadership => "move-leadership",
             Self::CutWorker => "cut-worker",
@@ -124,6 +128,7 @@ impl FaultScenario {
             Self::ClockSteps => "step a node's wall clock by an hour or a day, then restore it",
             Self::SlowDisk => "delay every fsync on one node by 150 ms",
             Self::FullDisk => "fill a node's disk until it exits, then free space and restart it",
+            Self::ReplaceDisks => "replace each disk in turn, waiting only for /readyz",
             Self::RollingRestart => "stop (SIGTERM) and restart each node in turn",
             Self::MoveLeadership => "transfer leadership once a second",
             Self::CutWorker => "partition the leader together with one worker",
@@ -145,6 +150,7 @@ impl FaultScenario {
             | Self::KillFollower
             | Self::KillAll
             | Self::PauseLeader
+            | Self::ReplaceDisks
             | Self::RollingRestart
             | Self::MoveLeadership
             | Self::PauseWorker => "",
@@ -165,6 +171,7 @@ impl FaultScenario {
             Self::ClockSteps => clocks::step(testbed).await,
             Self::SlowDisk => disks::slow(testbed).await,
             Self::FullDisk => disks::full(testbed).await,
+            Self::ReplaceDisks => disks::replace_all(testbed).await,
             Self::CutWorker => workers::cut(testbed).await,
             Self::PauseWorker => workers::pause(testbed).await,
         }
@@ -259,7 +266,7 @@ pub async fn secure_chaos(scenario: FaultScenario, options: ChaosOptions) -> Cha
         "{scenario} needs its own cluster layout"
     );
     let started_at = Instant::now();
-    let testbed = Testbed::secured(options.seed).await;
+    let testbed = Testbed::secured(scenario, options.seed).await;
     Box::pin(run(scenario, testbed, options, started_at)).await
 }
 

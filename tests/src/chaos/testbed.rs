@@ -88,7 +88,10 @@ impl Testbed {
         for (host, clock) in options.hosts.iter_mut().zip(&clocks) {
             host.environment = clock.environment();
         }
-        let cluster = Cluster::start_in(directory, options).await;
+        let mut cluster = Cluster::start_in(directory, options).await;
+        if scenario == FaultScenario::ReplaceDisks {
+            cluster.share_join_list().await;
+        }
         let testbed = Self::start(
             cluster,
             TIMEOUT_S,
@@ -104,8 +107,12 @@ impl Testbed {
         }
     }
 
-    pub(super) async fn secured(seed: u64) -> Self {
-        Self::start(Cluster::secured(NODES.into()).await, TIMEOUT_S, false, seed).await
+    pub(super) async fn secured(scenario: FaultScenario, seed: u64) -> Self {
+        let mut cluster = Cluster::secured(NODES.into()).await;
+        if scenario == FaultScenario::ReplaceDisks {
+            cluster.share_join_list().await;
+        }
+        Self::start(cluster, TIMEOUT_S, false, seed).await
     }
 
     /// Starts workers and load on a running cluster. `colocate` puts a worker in each node's namespace.
@@ -185,10 +192,13 @@ impl Testbed {
         worker(node, self.number)
     }
 
+    pub(super) fn node_ids(&self) -> Vec<u64> {
+        self.cluster.nodes().iter().map(|node| node.id).collect()
+    }
+
     /// A random node.
     pub(super) fn any_node(&mut self) -> u64 {
-        let nodes: Vec<u64> = self.cluster.nodes().iter().map(|node| node.id).collect();
-        *nodes.choose(&mut self.random).expect("nodes")
+        *self.node_ids().choose(&mut self.random).expect("nodes")
     }
 
     /// All nodes except one.
@@ -203,8 +213,8 @@ impl Testbed {
         let reset_indexes = self.reset_indexes().await;
         let workers = self.fleet.stop(DEADLINE).await;
         let mut failures = Vec::new();
-        for node in 1..=NODES {
-            let exit = self.cluster.stop(node.into()).await;
+        for node in self.node_ids() {
+            let exit = self.cluster.stop(node).await;
             if !exit.status.success() {
                 failures.push(format!("node {node} exited with {}", exit.status));
             }

@@ -58,6 +58,7 @@ scenarios! {
     slow_disk: SlowDisk,
     #[ignore = "needs root and mount"]
     full_disk: FullDisk,
+    replace_disks: ReplaceDisks,
     rolling_restart: RollingRestart,
     move_leadership: MoveLeadership,
     #[ignore = "needs root and ip"]
