@@ -54,7 +54,7 @@ pub use crate::format::wire::FORWARDED_BYTES_MAX;
 pub use crate::model::config::{Config, Member, Options, Start, Timing, UpgradePolicy};
 pub use crate::model::error::ReplicaError;
 pub use crate::model::request_error::{ForwardError, HeardError, MembershipError, ProposeError};
-pub use crate::model::status::{Leadership, MemberStatus, Report, Role, RoundTrip, Status};
+pub use crate::model::status::{Health, Leadership, MemberStatus, Report, Role, RoundTrip, Status};
 pub use crate::model::timers::{Timer, Timers, TimersError};
 pub use crate::node::renewals::Arrival;
 pub use crate::node::replica::{Replica, SnapshotTaken};

@@ -7,27 +7,17 @@
 
 use super::join::{RETRY_DELAY, seek_at};
 use super::membership::MEMBERS_MAX;
+use super::probe::{Found, LoggedReason, probe, probe_all, respond};
 use crate::core::Core;
-use crate::format::raft::NodeId;
-use crate::format::wire::{Answer, Greeting, Hello, Purpose, Request};
+use crate::format::wire::Answer;
 use crate::model::error::ReplicaError;
-use crate::peer::connection::{Connection, Dialer, PeerError};
-use crate::platform::environment::{Accept, Stream};
+use crate::peer::connection::Dialer;
+use crate::platform::environment::Accept;
 use crate::platform::runtime::random;
-use fermata_pool::state::FORMAT_LATEST;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
-
-/// The first format whose binaries understand [`Answer::Waiting`].
-const WAITING_SINCE: u32 = 2;
-const CONNECTIONS_MAX: usize = 64;
-/// How often an unchanged reason for waiting is logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
+use tokio::time::sleep;
 
 /// The nodes that are expected to form a cluster.
 pub(crate) struct Formation {
@@ -36,22 +26,6 @@ pub(crate) struct Formation {
     dialer: Dialer,
     /// Lets this process recognize itself under any address, even if node ids collide.
     process: u128,
-}
-
-/// What a probe found at an address.
-#[derive(Clone, Debug)]
-enum Found {
-    Empty {
-        node: NodeId,
-        process: u128,
-        addresses: Vec<String>,
-    },
-    Member {
-        node: NodeId,
-        cluster: u128,
-        has_leader: bool,
-    },
-    Failed(String),
 }
 
 impl Formation {
@@ -77,16 +51,20 @@ impl Formation {
         listener: &dyn Accept,
         format_max: u32,
     ) -> Result<Option<u128>, ReplicaError> {
+        let answer = Answer::Waiting {
+            process: self.process,
+            addresses: self.addresses.clone(),
+        };
         tokio::select! {
             found = self.search(format_max) => found,
-            never = self.answer_probes(listener) => match never {},
+            never = respond(&self.dialer, listener, &answer) => match never {},
         }
     }
 
     async fn search(&self, format_max: u32) -> Result<Option<u128>, ReplicaError> {
-        let mut logged = (String::new(), Instant::now());
+        let mut logged = LoggedReason::default();
         loop {
-            let mut found = self.probe_all().await;
+            let mut found = probe_all(&self.dialer, &self.addresses).await;
             for (address, found) in self.addresses.iter().zip(&mut found) {
                 if matches!(found, Found::Member { has_leader, .. } if *has_leader) {
                     match seek_at(&self.dialer, address, format_max).await {
@@ -102,9 +80,8 @@ impl Formation {
                 tracing::info!("all expected nodes are empty; founding a new cluster");
                 return Ok(None);
             };
-            if reason != logged.0 || logged.1.elapsed() >= LOG_INTERVAL {
+            if logged.is_due(&reason) {
                 tracing::info!(reason, "waiting to form or join a cluster");
-                logged = (reason, Instant::now());
             }
             sleep(RETRY_DELAY).await;
         }
@@ -114,7 +91,7 @@ impl Formation {
     /// node has a log, whether it founded the cluster or joined it.
     pub(crate) async fn resume(&self, core: &Core) {
         while matches!(core.raft.is_initialized().await, Ok(false)) {
-            let mut found = self.probe_all().await;
+            let mut found = probe_all(&self.dialer, &self.addresses).await;
             if let Some(first) = found.first_mut()
                 && matches!(*first, Found::Member { node, cluster, .. }
                     if (node, cluster) == (core.node, core.cluster))
@@ -137,7 +114,7 @@ impl Formation {
     pub(crate) async fn successor_of(&self, own: u128, peers: &[String]) -> Option<u128> {
         let mut probes = FuturesUnordered::new();
         for peer in peers {
-            probes.push(self.probe(peer));
+            probes.push(probe(&self.dialer, peer));
         }
         let mut successor = None;
         while let Some(found) = probes.next().await {
@@ -161,6 +138,9 @@ impl Formation {
         for (address, found) in self.addresses.iter().zip(found) {
             reasons.extend(match found {
                 Found::Failed(why) => Some(why.clone()),
+                Found::Restored { .. } => Some(format!(
+                    "{address} was restored, and starts once all other nodes are empty"
+                )),
                 Found::Member { cluster, .. } => Some(format!(
                     "{address} belongs to cluster {cluster:032x}, which has no leader (if a \
                      majority of its disks is lost, see `fermata recover --help`)"
@@ -182,87 +162,6 @@ impl Formation {
                 self.addresses[0]
             )),
         }
-    }
-
-    async fn probe_all(&self) -> Vec<Found> {
-        let mut probes = Vec::new();
-        for address in &self.addresses {
-            probes.push(self.probe(address));
-        }
-        join_all(probes).await
-    }
-
-    async fn probe(&self, address: &str) -> Found {
-        // Id 0 is never in use, so no node rejects it as its own.
-        let dialer = self.dialer.without_cluster(0);
-        let (node, mut connection) = match dialer.greet(address, None, Purpose::Membership).await {
-            Ok(greeted) => greeted,
-            Err(error) => return Found::Failed(error.to_string()),
-        };
-        let seek = Request::Seek {
-            format_max: FORMAT_LATEST,
-        };
-        match timeout(self.exchange_timeout(), connection.ask(&seek, &[])).await {
-            Ok(Ok(Answer::Waiting { process, addresses })) => Found::Empty {
-                node,
-                process,
-                addresses,
-            },
-            Ok(Ok(Answer::Cluster {
-                cluster, leader, ..
-            })) => Found::Member {
-                node,
-                cluster,
-                has_leader: leader.is_some(),
-            },
-            Ok(Ok(other)) => Found::Failed(format!("{address}: {}", PeerError::unexpected(&other))),
-            Ok(Err(error)) => Found::Failed(format!("{address}: {error}")),
-            Err(_) => Found::Failed(format!("{address} does not respond")),
-        }
-    }
-
-    fn exchange_timeout(&self) -> Duration {
-        self.dialer.timers.connect_timeout() + self.dialer.timers.request_timeout()
-    }
-
-    /// Spawns no tasks, so that nothing reports this node as empty once it has a cluster.
-    async fn answer_probes(&self, listener: &dyn Accept) -> Infallible {
-        let mut open = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                accepted = listener.accept(), if open.len() < CONNECTIONS_MAX => match accepted {
-                    Ok(stream) => open.push(timeout(self.exchange_timeout(), self.answer(stream))),
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot accept peer connection");
-                        sleep(RETRY_DELAY).await;
-                    }
-                },
-                // The peer reports a failure and tries again.
-                Some(_) = open.next() => {}
-            }
-        }
-    }
-
-    async fn answer(&self, stream: Stream) -> Result<(), PeerError> {
-        let Connection {
-            mut reader,
-            mut writer,
-        } = Connection::over(stream, Purpose::Membership);
-        let why = "this node is empty and waits to form or join a cluster".to_owned();
-        let (hello, _) = reader.next::<Hello>().await?;
-        if hello.cluster.is_some() || hello.purpose != Purpose::Membership {
-            return writer.send(&Greeting::Refused { why }, &[]).await;
-        }
-        let node = self.dialer.own.node;
-        writer.send(&Greeting::Welcome { node }, &[]).await?;
-        let answer = match reader.next::<Request>().await?.0 {
-            Request::Seek { format_max } if format_max >= WAITING_SINCE => Answer::Waiting {
-                process: self.process,
-                addresses: self.addresses.clone(),
-            },
-            _ => Answer::Refused { why },
-        };
-        writer.send(&answer, &[]).await
     }
 }
 

@@ -10,6 +10,7 @@
 use super::membership::{
     CHANGE_TIMEOUT, admit, change, check, has_caught_up, id_reuse_error, is_leader, promote,
 };
+use super::probe::respond;
 use super::replacement::remove_predecessors;
 use crate::core::Core;
 use crate::format::log::MemberRecord;
@@ -19,6 +20,7 @@ use crate::model::config::Member;
 use crate::model::error::ReplicaError;
 use crate::model::request_error::MembershipError;
 use crate::peer::connection::{Connection, Dialer, PeerError};
+use crate::platform::environment::Accept;
 use fermata_pool::command::{Command, MemberChange};
 use fermata_pool::state::FORMAT_LATEST;
 use futures_util::StreamExt;
@@ -39,6 +41,24 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// # Errors
 /// No peer responds, or the leader rejects an empty data directory under this node id.
 pub(crate) async fn seek(
+    without_cluster: &Dialer,
+    listener: &dyn Accept,
+    peers: &[String],
+    format_max: u32,
+) -> Result<u128, ReplicaError> {
+    // A restored peer waits for empty nodes. Without a list, no founder counts on this one.
+    let answer = Answer::Waiting {
+        process: 0,
+        addresses: Vec::new(),
+    };
+    tokio::select! {
+        biased;
+        found = search(without_cluster, peers, format_max) => found,
+        never = respond(without_cluster, listener, &answer) => match never {},
+    }
+}
+
+async fn search(
     without_cluster: &Dialer,
     peers: &[String],
     format_max: u32,
@@ -97,7 +117,9 @@ pub(super) async fn seek_at(
             refusal,
         } = question.await?
         else {
-            return Err(PeerError::Unexpected("no cluster id".to_owned()));
+            return Err(PeerError::Unexpected(format!(
+                "{at} is waiting for its cluster too"
+            )));
         };
         match leader {
             None => {

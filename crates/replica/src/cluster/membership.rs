@@ -155,7 +155,7 @@ pub(super) fn committed_voters(effective: &Membership, committed: &Membership) -
     effective.voter_ids().filter(is_committed).collect()
 }
 
-fn is_committed_voter(core: &Core, node: NodeId) -> bool {
+pub(super) fn is_committed_voter(core: &Core, node: NodeId) -> bool {
     let metrics = core.raft.server_metrics();
     let metrics = metrics.borrow_watched();
     let committed = metrics.committed_membership_config.membership();
@@ -250,7 +250,7 @@ async fn ensure_quorum_without(core: &Core, node: NodeId) -> Result<(), Membersh
 }
 
 /// Leader only: this node and the peers that responded within `time`.
-fn responsive_within(core: &Core, time: Duration) -> BTreeSet<NodeId> {
+pub(super) fn responsive_within(core: &Core, time: Duration) -> BTreeSet<NodeId> {
     let metrics = core.raft.data_metrics();
     let metrics = metrics.borrow_watched();
     let heard = metrics.heartbeat.iter().flatten();

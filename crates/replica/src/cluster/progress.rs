@@ -91,7 +91,7 @@ pub(crate) async fn catch_up(core: &Core) {
 
 /// The highest log index in a quorum that includes the leader, which bounds every committed entry.
 /// Unlike asking for a read index, this works with a leader of any release.
-async fn quorum_last_index(core: &Core) -> Option<u64> {
+pub(super) async fn quorum_last_index(core: &Core) -> Option<u64> {
     let leader = core.other_leader()?.node;
     let members = core.members();
     let mut last = core.raft.metrics().borrow_watched().last_log_index;

@@ -16,7 +16,7 @@ use self::read_index::ReadIndexQueue;
 use self::staleness::Staleness;
 use crate::format::raft::{NodeId, StoredMembership, TypeConfig, Vote};
 use crate::model::config::{Member, UpgradePolicy};
-use crate::model::status::{Leadership, Report};
+use crate::model::status::{Health, Leadership, Report};
 use crate::model::timers::Timers;
 use crate::peer::connection::Dialer;
 use crate::peer::forward::{ForwardedHandler, Forwards};
@@ -91,6 +91,8 @@ pub(crate) struct Core {
     /// The last vote whose leader this node considered dead.
     pub(crate) waived_lease: Mutex<Option<Vote>>,
     staleness: Staleness,
+    /// The last health check and when it began. Locked while one runs.
+    pub(crate) health: Arc<tokio::sync::Mutex<Option<(tokio::time::Instant, Health)>>>,
 }
 
 /// Leader leases without contact after which the leader counts as unknown.
@@ -159,6 +161,7 @@ impl Core {
             leader_is_back: Notify::new(),
             waived_lease: Mutex::new(None),
             staleness: Staleness::default(),
+            health: Arc::default(),
         }
     }
 

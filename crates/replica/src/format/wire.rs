@@ -179,6 +179,8 @@ pub enum Request {
     Format,
     /// Asks the leader for each member's replication lag. Since format 2.
     Lag,
+    /// Asks the leader whether a write could commit. Since format 3.
+    Quorum,
 }
 
 /// The formats that a node supports, and whether it allows an automatic upgrade.
@@ -345,6 +347,13 @@ pub enum Answer {
     },
     /// The response to [`Request::Lag`]: node ids and their lag in entries.
     Lag(Vec<(u64, u64)>),
+    /// The response to [`Request::Quorum`]: the leader's last log index, if a live quorum has it.
+    Quorum(Option<u64>),
+    /// The response to [`Request::Seek`] from a restored node that has not started. Since format 3.
+    Restored {
+        /// A random id of the responding process.
+        process: u128,
+    },
 }
 
 impl Request {

@@ -19,8 +19,7 @@ pub enum ReplicaError {
         folder: PathBuf,
     },
     /// The data directory belongs to another node or cluster.
-    #[error("{} belongs to {what} {found}, not {wanted}: give this node its own data directory, or \
-         start it with the stored identity", file.display())]
+    #[error("{} belongs to {what} {found}, not {wanted}: {}", file.display(), foreign_remedy(what))]
     Foreign {
         /// Where the identity was found.
         file: PathBuf,
@@ -162,7 +161,27 @@ pub enum ReplicaError {
     Format(#[from] FormatError),
 }
 
+fn foreign_remedy(what: &str) -> &'static str {
+    match what {
+        "cluster" => {
+            "correct --join, or empty this data directory to join that cluster. Restore a backup on \
+             one node only, and start the others with empty data directories"
+        }
+        _ => "give this node its own data directory, or start it with the stored identity",
+    }
+}
+
 impl ReplicaError {
+    /// The directory `data` belongs to cluster `own`, but a join address to cluster `theirs`.
+    pub(crate) fn other_cluster(data: &Path, own: u128, theirs: u128) -> ReplicaError {
+        ReplicaError::Foreign {
+            file: data.to_path_buf(),
+            what: "cluster",
+            found: format!("{own:032x}"),
+            wanted: format!("{theirs:032x}"),
+        }
+    }
+
     /// For `map_err`: adds the operation and path to an IO error.
     pub(crate) fn io(doing: &'static str, file: &Path) -> impl FnOnce(io::Error) -> ReplicaError {
         move |cause| ReplicaError::Io {

@@ -24,6 +24,33 @@ pub enum Leadership {
     },
 }
 
+/// Whether a write could commit, and whether this node helps to keep it so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Health {
+    /// This node reaches no leader that has a quorum.
+    NoQuorum,
+    /// This node has not applied every acknowledged write.
+    Behind,
+    /// This node's promotion is not committed.
+    Learner,
+    /// A dead voter with this node's address has not been removed.
+    Replaces {
+        /// The dead voter.
+        node: NodeId,
+    },
+    /// This node is a committed voter that has caught up.
+    Ready,
+}
+
+impl Health {
+    /// Whether a write could commit.
+    #[must_use]
+    pub const fn has_quorum(self) -> bool {
+        !matches!(self, Health::NoQuorum)
+    }
+}
+
 /// The node's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {

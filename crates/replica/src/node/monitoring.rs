@@ -1,9 +1,31 @@
-//! Storage measurements, for metrics.
+//! Health checks and storage measurements, for probes and metrics.
 
 use super::replica::Replica;
+use crate::cluster::health;
+use crate::model::status::Health;
 use crate::store::DiskMonitor;
+use std::sync::Arc;
+use tokio::time::Instant;
 
 impl Replica {
+    /// Checks the quorum and this node's part in it, with a round that begins after the call.
+    /// Concurrent callers share rounds, so probes cannot flood the leader.
+    pub async fn health(&self) -> Health {
+        let called = Instant::now();
+        let core = Arc::clone(&self.inner.core);
+        let mut last = Arc::clone(&core.health).lock_owned().await;
+        if let Some((_, health)) = last.filter(|(began, _)| *began > called) {
+            return health;
+        }
+        let checking = self.inner.runtime.spawn(async move {
+            let began = Instant::now();
+            let health = health::check(&core).await;
+            *last = Some((began, health));
+            health
+        });
+        checking.await.unwrap_or(Health::NoQuorum)
+    }
+
     /// Measures the data directory. `None` on a simulated disk.
     #[must_use]
     pub fn disk_monitor(&self) -> Option<&DiskMonitor> {

@@ -2,7 +2,7 @@
 
 use super::snapshots;
 use crate::cluster::formation::{self, Formation};
-use crate::cluster::{announce, divergence, failover, join, membership};
+use crate::cluster::{announce, divergence, failover, join, membership, restored};
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
 use crate::core::{Core, Parts, Raft, TransferRequest};
@@ -25,6 +25,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::runtime;
@@ -108,7 +109,7 @@ pub(crate) async fn open<D: Disk>(
         }
         (None, None, Start::Bootstrap) => None,
         (None, None, Start::Join { .. }) => {
-            Some(join::seek(&dialer, &peers, config.format_max).await?)
+            Some(Box::pin(join::seek(&dialer, &*listener, &peers, config.format_max)).await?)
         }
         (None, None, Start::Restart) => {
             return Err(ReplicaError::NothingThere {
@@ -121,7 +122,15 @@ pub(crate) async fn open<D: Disk>(
         cluster,
         node: config.node,
     };
-    let (log, machine) = disk.open(owner)?;
+    let (mut log, mut machine) = disk.open(owner)?;
+    let is_restored = restored::is_unstarted(config.node, &mut log, &mut machine).await;
+    if is_restored.map_err(ReplicaError::io("reading", &config.data))? {
+        let data = &config.data;
+        Box::pin(restored::wait_for_empty_peers(
+            &dialer, &*listener, &peers, data, cluster,
+        ))
+        .await?;
+    }
     let bootstraps = existing.is_none() || config.start == Start::Bootstrap;
     let kept = log.clone();
     let context = Context {
@@ -134,7 +143,7 @@ pub(crate) async fn open<D: Disk>(
     if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
         formation::initialize(&core).await;
     }
-    tasks.spawn(&core, listener, peers);
+    tasks.spawn(&core, listener, peers, config.data);
     let measured = kept.clone();
     let log_bytes = move || D::log_bytes(&measured);
     tokio::spawn(snapshots::run(Arc::clone(&core), log_bytes));
@@ -172,12 +181,9 @@ async fn ensure_same_cluster(
         None => join::cluster_of(dialer, peers).await,
     };
     match theirs {
-        Some(theirs) if theirs != own => Err(ReplicaError::Foreign {
-            file: config.data.clone(),
-            what: "cluster",
-            found: format!("{own:032x}"),
-            wanted: format!("{theirs:032x}"),
-        }),
+        Some(theirs) if theirs != own => {
+            Err(ReplicaError::other_cluster(&config.data, own, theirs))
+        }
         Some(_) | None => Ok(()),
     }
 }
@@ -266,7 +272,7 @@ async fn assemble(
 
 impl Tasks {
     /// Spawns the tasks on the current runtime; they end with it.
-    fn spawn(self, core: &Arc<Core>, listener: Box<dyn Accept>, peers: Vec<String>) {
+    fn spawn(self, core: &Arc<Core>, listener: Box<dyn Accept>, peers: Vec<String>, data: PathBuf) {
         tokio::spawn(listener::listen(Arc::clone(core), listener));
         tokio::spawn(Driver::new(Arc::clone(core), self.batcher, self.transfer_requests).run());
         let leader = Arc::clone(core);
@@ -275,6 +281,10 @@ impl Tasks {
         tokio::spawn(update_members(Arc::clone(core)));
         tokio::spawn(failover::run(Arc::clone(core)));
         tokio::spawn(divergence::watch(Arc::clone(core)));
+        if !peers.is_empty() {
+            let (core, peers) = (Arc::clone(core), peers.clone());
+            tokio::spawn(async move { restored::stop_if_split(&core, &peers, &data).await });
+        }
         let core = Arc::clone(core);
         tokio::spawn(async move {
             announce::run(&core, &peers).await;

@@ -18,6 +18,14 @@ impl Network {
         }
     }
 
+    /// The last log index of the leader `to`, if a live quorum has it.
+    pub(crate) async fn quorum(&self, to: NodeId, node: &Node) -> Result<Option<u64>, PeerError> {
+        match self.query(to, node, Request::Quorum).await?.answer {
+            Answer::Quorum(index) => Ok(index),
+            other => Err(PeerError::unexpected(&other)),
+        }
+    }
+
     /// Each member's lag, according to the leader `to`.
     pub(crate) async fn lag(
         &self,

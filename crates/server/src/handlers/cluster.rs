@@ -16,7 +16,7 @@ use fermata_replica::{
     self as replica, Member, MemberStatus, MembershipError, NodeId, Status, WarningKind,
 };
 use http::StatusCode;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::upgrade::hold_warnings;
 use crate::protocol::actor::Actor;
@@ -154,20 +154,8 @@ impl AppState {
             hold_warnings(self),
             self.certificates()
         );
-        let has_quorum = match status.role {
-            // The leader checks its quorum. Other nodes trust it until their election timeout.
-            replica::Role::Leader => {
-                let asked = timeout(
-                    self.replica.timers().request_timeout() * 2,
-                    self.replica.confirm(),
-                );
-                matches!(asked.await, Ok(Ok(())))
-            }
-            replica::Role::Learner
-            | replica::Role::Follower
-            | replica::Role::Candidate
-            | replica::Role::Stopped => status.leader.is_some(),
-        };
+        // After the survey, which shares its connection to the leader.
+        let has_quorum = self.replica.health().await.has_quorum();
         let cluster = ClusterView {
             cluster_id: status.cluster.clone(),
             node: status.node,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_replica::{Leadership, ProposeError, Role};
+use fermata_replica::{Health, ProposeError, Role};
 use tokio::time::timeout;
 
 use crate::protocol::response::ApiError;
@@ -34,11 +34,17 @@ pub(crate) async fn livez(State(app): State<AppState>) -> Response {
     }
 }
 
-/// Succeeds if this node is the leader or knows the leader.
+/// Succeeds if a write could commit, and this node is a committed voter that has caught up.
 pub(crate) async fn readyz(State(app): State<AppState>) -> Response {
-    let leadership = app.replica.leadership().borrow().clone();
-    match leadership {
-        Leadership::Leader { .. } | Leadership::Follower { .. } => "ready\n".into_response(),
-        Leadership::Unknown => app.no_leader().into_response(),
-    }
+    let detail = match app.replica.health().await {
+        Health::Ready => return "ready\n".into_response(),
+        Health::Behind => "this node is catching up with the leader".to_owned(),
+        Health::Learner => "this node is not a voter yet".to_owned(),
+        Health::Replaces { node } => format!(
+            "node {node} had this node's address and still counts as a voter: run \
+             `fermata cluster remove {node}`"
+        ),
+        _ => return app.no_leader().into_response(),
+    };
+    ApiError::no_leader(&detail).into_response()
 }

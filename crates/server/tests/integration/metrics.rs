@@ -123,3 +123,21 @@ async fn a_forwarded_request_counts_once() {
         assert_eq!(value(&scrape(node).await, series), Some(1.0));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn probes_metrics_and_status_agree_on_a_lost_quorum() {
+    let nodes = harness::three_nodes().await;
+    for node in nodes.iter() {
+        let text = until_at_least(node, "node_ready", 1.0).await;
+        assert_eq!(value(&text, "raft_has_leader"), Some(1.0));
+    }
+    for node in &nodes[1..] {
+        node.replica.shutdown().await.unwrap();
+    }
+    let text = scrape(&nodes[0]).await;
+    assert_eq!(value(&text, "raft_has_leader"), Some(0.0));
+    assert_eq!(value(&text, "node_ready"), Some(0.0));
+    assert_eq!(nodes[0].get("/readyz").await.status, 503);
+    let status = nodes[0].get("/v1/cluster").await.json();
+    assert_eq!(status["has_quorum"], false);
+}

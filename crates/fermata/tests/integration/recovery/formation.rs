@@ -44,8 +44,14 @@ fn each_wiped_node_replaces_its_old_member() {
     nodes.fencing_token(0, "kept");
     for node in 0..3 {
         nodes.wipe(node);
-        let status = nodes.start_all();
-        assert_eq!(status["cluster_id"], formed["cluster_id"]);
+        nodes.start(node).wait_for_log("serving");
+        wait_for("readiness", || {
+            (nodes.get(node, "/readyz") == "200").then_some(())
+        });
+    }
+    let status = nodes.start_all();
+    assert_eq!(status["cluster_id"], formed["cluster_id"]);
+    for node in 0..3 {
         assert_ne!(
             nodes.member(&status, node)["id"],
             nodes.member(&formed, node)["id"]

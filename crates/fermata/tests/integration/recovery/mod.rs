@@ -2,6 +2,7 @@
 
 mod formation;
 mod restore;
+mod separate_clusters;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -21,6 +22,8 @@ struct Nodes {
     processes: [Option<Process>; 3],
     directory: TempDir,
     first_port: u16,
+    /// Whether the nodes get `--bootstrap-expect`.
+    expects: bool,
 }
 
 impl Nodes {
@@ -30,6 +33,7 @@ impl Nodes {
             processes: [None, None, None],
             directory: TempDir::new().expect("a directory"),
             first_port: NEXT_PORT.fetch_add(6, Ordering::Relaxed),
+            expects: true,
         }
     }
 
@@ -60,7 +64,7 @@ impl Nodes {
         let mut command = fermata();
         command
             .env("FERMATA_BOOTSTRAP_KEY", KEY)
-            .args(["serve", "--bootstrap-expect", "3", "--join", &join])
+            .args(["serve", "--join", &join])
             .args(["--profile", "standard", "--data", &self.data(node)])
             .args([
                 "--listen",
@@ -68,6 +72,9 @@ impl Nodes {
                 "--peer-listen",
                 &self.peer(node),
             ]);
+        if self.expects {
+            command.args(["--bootstrap-expect", "3"]);
+        }
         let log = self.path(&format!("{node}.log"));
         self.processes[node].insert(Process::start(&mut command, log.into()))
     }
@@ -143,6 +150,12 @@ impl Nodes {
         let mut head = [0; 12];
         stream.read_exact(&mut head).expect("a response");
         String::from_utf8_lossy(&head[9..]).into_owned()
+    }
+
+    /// Waits until the node logs `text`.
+    fn wait_for_log(&self, node: usize, text: &str) {
+        let process = self.processes[node].as_ref();
+        process.expect("a running node").wait_for_log(text);
     }
 
     /// Starts a job and returns the log index of its fencing token.

@@ -97,13 +97,13 @@ fn a_backup_under_load_restores_the_state_and_fencing_tokens_keep_rising() {
         nodes.wipe(0);
         nodes.wipe(1);
         wait_for("the loss of the quorum", || {
-            (nodes.get(2, "/readyz") == "503").then_some(())
+            let status = nodes.status(2);
+            let follows = status["leader"].is_u64() && status["leader"] != status["node"];
+            (!follows && nodes.get(2, "/readyz") == "503").then_some(())
         });
         run(&["restore", &file, "--data", &nodes.data(target)]).assert_exit(0, "is now node 1");
-        // A forgotten member of the old cluster neither disturbs the new one nor restarts.
-        nodes.start(target).wait_for_log("became leader");
-        nodes.kill(2);
-        nodes.start(2).assert_exit(2);
+        // A forgotten member of the old cluster keeps the new one waiting.
+        nodes.start(target).wait_for_log("has data of cluster");
         nodes.wipe(2);
         let new = nodes.start_all();
         assert_ne!(new["cluster_id"], cluster);
@@ -120,7 +120,7 @@ fn a_backup_under_load_restores_the_state_and_fencing_tokens_keep_rising() {
 }
 
 /// A cluster with one override, its backup, and a path to restore to.
-fn backed_up() -> (Cluster, String, String) {
+pub(super) fn backed_up() -> (Cluster, String, String) {
     let cluster = Cluster::start();
     cluster
         .run(&["override", "set", "cap:a", "--amount", "0"])

@@ -3,7 +3,7 @@
 use crate::cluster::harness::{Cluster, DEADLINE, eventually};
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
 use fermata_replica::store::{Owner, Store};
-use fermata_replica::{Config, Options, Replica, Start};
+use fermata_replica::{Config, Options, Replica, ReplicaError, Start};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -135,4 +135,36 @@ async fn duplicate_ids_or_different_lists_found_nothing() {
         keep_waiting(&dns, &nodes).await;
         nodes.iter().for_each(JoinHandle::abort);
     }
+}
+
+/// The other cluster is unreachable at startup, so only the periodic check can find it.
+#[tokio::test]
+async fn only_voter_stops_when_another_cluster_appears_in_its_list() {
+    let (mut cluster, dns) = (Cluster::with_nodes(1).await, Arc::<Dns>::default());
+    cluster.kill(1).await;
+    let peers = vec![NAMES[1].to_owned()];
+    let mut config = cluster.config(1, Start::Join { peers });
+    config.peer_listen.set_port(0);
+    let host = Arc::new(Host(NAMES[0], Arc::clone(&dns)));
+    let opening = Replica::open_with_transport(config, Options::default(), host);
+    let alone = Box::pin(opening).await.expect("the node restarts");
+
+    let other = Cluster::with_nodes(1).await;
+    let address = other.peers().remove(0);
+    dns.addresses
+        .lock()
+        .expect("a lock")
+        .insert(NAMES[1], address);
+    let failed = tokio::time::timeout(DEADLINE, alone.failed()).await;
+    let error = failed.expect("the node stops");
+    assert!(
+        matches!(
+            error,
+            ReplicaError::Foreign {
+                what: "cluster",
+                ..
+            }
+        ),
+        "{error}"
+    );
 }

@@ -8,6 +8,7 @@ mod failover;
 mod formation;
 mod forwarding;
 mod harness;
+mod health;
 mod leases;
 mod membership;
 mod peer_status;

@@ -19,8 +19,9 @@ use crate::state::AppState;
 
 /// Reports the metrics of the local replica.
 pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
+    let health = app.replica.health().await;
     let scrape = Scrape::default();
-    node::collect(&app, &scrape);
+    node::collect(&app, health, &scrape);
     jobs::collect(&app.replica, &scrape);
     pools::collect(&app.replica, app.options.metrics_pools, &scrape);
     let mut families = scrape.finish();

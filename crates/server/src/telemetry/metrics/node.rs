@@ -2,17 +2,16 @@
 
 use fermata_pool::Pool;
 use fermata_replica::store::DiskUsage;
-use fermata_replica::{Leadership, Role, Status};
+use fermata_replica::{Health, Role, Status};
 use fermata_tls::Identity;
 
 use super::scrape::Scrape;
 use super::seconds;
 use crate::state::AppState;
 
-pub(super) fn collect(app: &AppState, scrape: &Scrape) {
+pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     let status = app.replica.status();
     let (requests, long_polls) = app.capacity.taken();
-    let has_leader = *app.replica.leadership().borrow() != Leadership::Unknown;
     let voters = status.members.iter().filter(|member| member.voter).count();
     let gauge = |name, help, value: u64| scrape.gauge(name, help, value as f64);
     gauge(
@@ -25,9 +24,11 @@ pub(super) fn collect(app: &AppState, scrape: &Scrape) {
     gauge("raft_voters", "Voting members.", voters as u64);
     gauge(
         "raft_has_leader",
-        "1 if a leader is known.",
-        has_leader.into(),
+        "1 if this node reaches a leader that has a quorum.",
+        health.has_quorum().into(),
     );
+    let is_ready = u64::from(health == Health::Ready);
+    gauge("node_ready", "1 if /readyz succeeds.", is_ready);
     let is_leader = u64::from(status.role == Role::Leader);
     gauge("raft_is_leader", "1 if this node is the leader.", is_leader);
     let index = |name, help, index: Option<u64>| gauge(name, help, index.unwrap_or(0));
