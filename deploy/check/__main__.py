@@ -1,10 +1,13 @@
-"""Checks the files in deploy/ without a container engine or a Kubernetes cluster.
+"""Checks the files in deploy/ without a container engine.
 
   static      validates the systemd units, the Compose file and the kustomizations
   compose     runs the Compose services as processes in namespaces (needs root)
-  kubernetes  does the same for the StatefulSets (needs root)
+  kubernetes  does the same for the StatefulSets, with IPv6 disabled (needs root)
+  ipv6        does the same on a network that has only IPv6 (needs root)
+  rollout     upgrades the StatefulSet under a real API server and controller manager on loopback
 
 Uses FERMATA_BIN if it is set, and otherwise a debug build. Needs PyYAML and Compose 2 or later.
+The rollout needs the conda-forge packages kubernetes-server, kubernetes-client and etcd.
 """
 
 import argparse
@@ -17,15 +20,17 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
-from . import compose, image, kubernetes, scenario, systemd
+from . import compose, image, kubernetes, rollout, scenario, systemd
 from .commands import DEPLOY, CheckError, passed
 from .sandbox import Sandbox
 
-SANDBOX_TOOLS = ["chroot", "curl", "ip", "mount", "pgrep", "setpriv", "socat", "tini", "unshare"]
+SANDBOX_TOOLS = "chroot curl ip mount pgrep setpriv socat sysctl tini unshare".split()
 TOOLS = {
     "static": ["kubectl", "systemd-analyze"],
     "compose": SANDBOX_TOOLS,
     "kubernetes": ["kubectl", *SANDBOX_TOOLS],
+    "ipv6": ["kubectl", *SANDBOX_TOOLS],
+    "rollout": ["etcd", "kube-apiserver", "kube-controller-manager", "kubectl"],
 }
 
 
@@ -40,7 +45,7 @@ def parse_stages() -> list[str]:
             parser.error(f"unknown stage {stage!r}; expected {', '.join(TOOLS)}")
         if missing := [tool for tool in TOOLS[stage] if not shutil.which(tool)]:
             parser.error(f"stage {stage} needs {', '.join(missing)}")
-        if stage != "static" and os.geteuid() != 0:
+        if stage not in ("static", "rollout") and os.geteuid() != 0:
             parser.error(f"stage {stage} needs root")
     return stages
 
@@ -61,7 +66,10 @@ def run_stage(stage: str, directory: Path, binary: Path) -> None:
         kubernetes.verify(kubernetes.Manifests(directory, binary))
         passed("kubectl kustomize")
         return
-    with closing(Sandbox(directory, binary, image.read())) as sandbox:
+    if stage == "rollout":
+        rollout.exercise(directory, binary)
+        return
+    with closing(Sandbox(directory, binary, image.read(), is_ipv6=stage == "ipv6")) as sandbox:
         sandbox.open()
         if stage == "compose":
             deployment = compose.start(sandbox)

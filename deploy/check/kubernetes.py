@@ -35,7 +35,7 @@ class Manifests:
 
 
 def _render(path: Path) -> Objects:
-    documents = yaml.safe_load_all(run("kubectl", "kustomize", path))
+    documents = yaml.safe_load_all(run("kubectl", "--kubeconfig=/dev/null", "kustomize", path))
     return {(item["kind"], item["metadata"]["name"]): item for item in documents}
 
 

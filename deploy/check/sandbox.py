@@ -48,7 +48,9 @@ class Endpoint:
 
 
 class Sandbox:
-    def __init__(self, directory: Path, binary: Path, image: Image) -> None:
+    def __init__(self, directory: Path, binary: Path, image: Image, is_ipv6: bool) -> None:
+        """The network has one address family. With IPv4, IPv6 is disabled."""
+        self._is_ipv6 = is_ipv6
         self.directory = directory
         self.image = image
         self.endpoints: dict[str, Endpoint] = {}
@@ -63,7 +65,7 @@ class Sandbox:
     def open(self) -> None:
         host = self._create_endpoint(self.host)
         run("ip", "-n", host.namespace, "link", "add", "br0", "up", "type", "bridge")
-        run("ip", "-n", host.namespace, "address", "add", f"{host.address}/24", "dev", "br0")
+        self._add_address(host, "br0")
 
     def close(self) -> None:
         with ExitStack() as stack:
@@ -85,7 +87,8 @@ class Sandbox:
         self.processes[container.name] = self._spawn(endpoint, container.name, command)
         for published, port in container.ports.items():
             listen = f"TCP-LISTEN:{published},bind=127.0.0.1,fork,reuseaddr"
-            proxy = self._command(self.host, ["socat", listen, f"TCP:{endpoint.address}:{port}"])
+            target = f"TCP6:[{endpoint.address}]" if self._is_ipv6 else f"TCP4:{endpoint.address}"
+            proxy = self._command(self.host, ["socat", listen, f"{target}:{port}"])
             self._spawn(endpoint, "ports", proxy)
 
     def execute(self, container: Container, *argv: str) -> str:
@@ -126,21 +129,32 @@ class Sandbox:
     def _create_endpoint(self, container: Container) -> Endpoint:
         number = next(self._numbers)
         namespace = f"fermata-deploy-{os.getpid()}-{number}"
-        endpoint = Endpoint(namespace, f"192.0.2.{number}", container.dns_names, ExitStack())
+        address = f"2001:db8::{number}" if self._is_ipv6 else f"192.0.2.{number}"
+        endpoint = Endpoint(namespace, address, container.dns_names, ExitStack())
         self.endpoints[container.name] = endpoint
         run("ip", "netns", "add", namespace)
         endpoint.cleanup.callback(run, "ip", "netns", "delete", namespace)
         run("ip", "-n", namespace, "link", "set", "lo", "up")
+        # Neither setting may keep a node that listens on [::] from accepting IPv4.
+        if not self._is_ipv6 and Path("/proc/sys/net/ipv6").exists():
+            settings = ["net.ipv6.conf.all.disable_ipv6=1", "net.ipv6.bindv6only=1"]
+            run("ip", "netns", "exec", namespace, "sysctl", *settings)
         return endpoint
+
+    def _add_address(self, endpoint: Endpoint, device: str) -> None:
+        prefix, flags = (64, ["nodad"]) if self._is_ipv6 else (24, [])
+        ip = ["ip", "-n", endpoint.namespace]
+        run(*ip, "address", "add", f"{endpoint.address}/{prefix}", "dev", device, *flags)
 
     def _connect(self, container: Container) -> Endpoint:
         if container.name not in self.endpoints:
             endpoint = self._create_endpoint(container)
-            host, port = self.endpoints[self.host.name].namespace, f"v{endpoint.address}"
+            host = self.endpoints[self.host.name].namespace
+            port = "veth" + endpoint.namespace.rpartition("-")[2]
             ip = ["ip", "-n", endpoint.namespace]
             run(*ip, "link", "add", "eth0", "type", "veth", "peer", "name", port, "netns", host)
             run("ip", "-n", host, "link", "set", port, "master", "br0", "up")
-            run(*ip, "address", "add", f"{endpoint.address}/24", "dev", "eth0")
+            self._add_address(endpoint, "eth0")
             run(*ip, "link", "set", "eth0", "up")
             self._write_hosts()
         return self.endpoints[container.name]

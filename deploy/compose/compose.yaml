@@ -35,8 +35,8 @@ x-conductor: &conductor
 
 x-conductor-environment: &conductor-environment
   FERMATA_DATA: /var/lib/fermata
-  FERMATA_LISTEN: 0.0.0.0:7400
-  FERMATA_PEER_LISTEN: 0.0.0.0:7401
+  FERMATA_LISTEN: "[::]:7400"
+  FERMATA_PEER_LISTEN: "[::]:7401"
   FERMATA_TIME_ZONE: ${FERMATA_TIME_ZONE:-UTC}
   FERMATA_BOOTSTRAP_KEY_FILE: /etc/fermata/node/bootstrap.key
   FERMATA_TLS_CA: /etc/fermata/trust/ca.pem
@@ -45,6 +45,7 @@ x-conductor-environment: &conductor-environment
   # The origins from which a browser may use the dashboard.
   FERMATA_PUBLIC_URL: https://localhost:7400,https://localhost:7410,https://localhost:7420
   FERMATA_METRICS_POOLS: ${FERMATA_METRICS_POOLS:-0}
+  FERMATA_HIDE_DEPRECATED_METRICS: "true"
 
 x-client-environment: &client-environment
   FERMATA_URL: https://conductor-1:7400,https://conductor-2:7400,https://conductor-3:7400

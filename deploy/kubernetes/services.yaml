@@ -5,7 +5,7 @@ metadata:
   name: fermata-peers
 spec:
   clusterIP: None
-  # A pod is ready only once it knows a leader, and an election needs these names.
+  # A pod is ready only in a working cluster, and an election needs these names.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: fermata
@@ -19,6 +19,7 @@ kind: Service
 metadata:
   name: fermata
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector:
     app.kubernetes.io/name: fermata
   ports:

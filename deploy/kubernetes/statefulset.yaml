@@ -7,7 +7,13 @@ spec:
   replicas: 3
   # The first pod cannot become ready without the others.
   podManagementPolicy: Parallel
-  # Lets a restarted node catch up before a rollout stops the next one.
+  # A rolling update ignores the disruption budget, and stops a pod while another is down. Run
+  # ./roll-out instead.
+  updateStrategy:
+    type: OnDelete
+    # Clears the default of a StatefulSet that was created with rolling updates.
+    rollingUpdate: null
+  # How long a new pod must stay ready before ./roll-out stops the next one.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -59,10 +65,12 @@ spec:
             - {name: PEER_DOMAIN, value: "fermata-peers.$(POD_NAMESPACE).svc"}
             # A subdirectory, because the volume's root belongs to root and may hold lost+found.
             - {name: FERMATA_DATA, value: /var/lib/fermata/data}
-            - {name: FERMATA_LISTEN, value: "0.0.0.0:7400"}
-            - {name: FERMATA_PEER_LISTEN, value: "0.0.0.0:7401"}
+            # IPv4 and IPv6, or whichever the pod has.
+            - {name: FERMATA_LISTEN, value: "[::]:7400"}
+            - {name: FERMATA_PEER_LISTEN, value: "[::]:7401"}
             - {name: FERMATA_TIME_ZONE, value: UTC}
             - {name: FERMATA_LOG_FORMAT, value: json}
+            - {name: FERMATA_HIDE_DEPRECATED_METRICS, value: "true"}
             - {name: FERMATA_BOOTSTRAP_KEY_FILE, value: /etc/fermata/node/bootstrap.key}
             - {name: FERMATA_TLS_CA, value: /etc/fermata/trust/ca.pem}
             - {name: FERMATA_TLS_CERT, value: /etc/fermata/node/node.pem}
