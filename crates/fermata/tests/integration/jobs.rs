@@ -11,6 +11,17 @@ use crate::harness::{Cluster, capture, isolated, run, words};
 const QUEUED: &str = r#"[{"type": "job", "amount": 1}, {"type": "queue", "amount": 9}]"#;
 
 #[test]
+fn repeat_of_a_rejected_launch_asks_only_for_a_new_id() {
+    let cluster = Cluster::start();
+    let _worker = cluster.worker("w1", &[], "true");
+    let limits = r#"[{"type":"rate","key":"k","count":1,"per_seconds":86400,"style":"sliding"}]"#;
+    let submit = |id: &str| cluster.run(&["job", "submit", "--id", id, "--limits", limits]);
+    submit("a").assert_exit(0, "attempt 1");
+    submit("b").assert_exit(4, "with a new id, in ");
+    submit("b").assert_exit(4, "with a new id\n");
+}
+
+#[test]
 fn exit_codes_match_the_outcome() {
     let cluster = Cluster::start();
     let _worker = cluster.worker("w1", &["--max-jobs", "2"], "echo why; exit $(cat)");
