@@ -150,6 +150,9 @@ impl ClientError {
     }
 
     /// Returns how long to wait before a retry may succeed, if the rejection says so.
+    ///
+    /// A rejected launch has used up its id, so the retry needs a new one. A repeat of that launch,
+    /// such as the client sends after a lost response, returns `None`.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.problem()?.retry_after_ms.map(Duration::from_millis)
