@@ -24,7 +24,10 @@ from . import compose, image, kubernetes, rollout, scenario, systemd
 from .commands import DEPLOY, CheckError, passed
 from .sandbox import Sandbox
 
-SANDBOX_TOOLS = "chroot curl ip mount pgrep setpriv socat sysctl tini unshare".split()
+SANDBOX_TOOLS = [
+    *("chroot", "curl", "ip", "mount", "pgrep"),
+    *("setpriv", "socat", "sysctl", "tini", "unshare"),
+]
 TOOLS = {
     "static": ["kubectl", "systemd-analyze"],
     "compose": SANDBOX_TOOLS,

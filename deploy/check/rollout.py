@@ -1,4 +1,4 @@
-"""Runs the documented upgrade against real controllers. No kubelet runs, so this sets pod status."""
+"""Runs the documented upgrade against real controllers. With no kubelet, it sets pod status."""
 
 import json
 import re
@@ -100,7 +100,7 @@ def exercise(directory: Path, binary: Path) -> None:
 
 
 def _install_with_rolling_updates(cluster: Cluster) -> None:
-    """Starts from the default strategy, which 0.2.0 used, and shows that the check sees its fault."""
+    """Starts from the default strategy of 0.2.0, and shows that the check sees its fault."""
     file = cluster.path / "statefulset.yaml"
     current = file.read_text()
     file.write_text(re.sub(r"  updateStrategy:\n(    .*\n)+", "", current))
