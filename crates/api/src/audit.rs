@@ -59,8 +59,8 @@ pub struct AuditEntry {
     /// Changed fields whose values were too large to store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
-    /// The precise action if [`AuditAction`] has no value for it: `create_key`, `revoke_key` or
-    /// `clear_backoff`.
+    /// The precise action if [`AuditAction`] has no value for it: `create_key`, `revoke_key`,
+    /// `clear_backoff`, `put_quota` or `delete_quota`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
 }

@@ -46,10 +46,16 @@ pub const AMOUNT_MAX: u64 = 10_000_000;
 pub const COUNT_MAX: u64 = 1_000_000_000_000;
 /// Maximum starts per window, and maximum capacity of a token bucket, in format 1 (S3).
 pub const RATE_MAX: u64 = 1_000_000;
-/// Maximum windows in the `cost` of a launch or completion (S62).
+/// Maximum units and windows in the `cost` of a launch or completion (S62).
 pub const COSTS_MAX: usize = 16;
-/// Longest backoff of a pool or bucket, in seconds (S66).
+/// Longest backoff of a pool or bucket in format 2, in seconds (S66).
 pub const BACKOFF_S_MAX: u64 = 86_400;
+/// Longest backoff of a pool or bucket, in seconds (S83).
+pub const LONG_BACKOFF_S_MAX: u64 = 32 * 86_400;
+/// Maximum rates of a quota, and of its per-tenant limits (S78).
+pub const QUOTA_RATES_MAX: usize = 8;
+/// Maximum `reserve_percent` of a quota (S78).
+pub const RESERVE_PERCENT_MAX: u64 = 99;
 /// Longest window, in seconds (S3).
 pub const WINDOW_S_MAX: u64 = 604_800;
 /// Maximum job weight and server capacity (S3).

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds::{self, LIMITS_MAX, NODES_MAX, TARGETS_MAX};
+use crate::integer;
 use crate::jobs::Priority;
 use crate::limits::Limit;
 use crate::params::Params;
@@ -59,7 +60,7 @@ pub struct EventDefinition {
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "bounds::list::<_, _, NODES_MAX>"
     )]
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeDefinition>,
     /// When a job's limits are resolved (S8).
     #[serde(default)]
     pub resolve_limits: ResolveLimits,
@@ -73,6 +74,16 @@ pub struct EventDefinition {
     /// to true, which responses omit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherit_rates: Option<bool>,
+    /// The quota under which its jobs run (S79).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// Seconds after which a job is aborted if it has not started; 0 means now or never (S88).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
+    )]
+    pub queue_timeout_s: Option<u64>,
 }
 
 impl EventDefinition {
@@ -88,9 +99,12 @@ impl EventDefinition {
 }
 
 /// A node of a workflow: jobs launched from it share a pool within one execution (S9).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a node: an object")]
-pub struct Node {
+#[serde(rename = "Node")]
+#[schema(as = Node)]
+#[non_exhaustive]
+pub struct NodeDefinition {
     /// The id, unique within the workflow.
     pub id: String,
     /// A display name.
@@ -102,6 +116,20 @@ pub struct Node {
     /// Its limits (S7), at most [`LIMITS_MAX`].
     #[serde(default, deserialize_with = "bounds::list::<_, _, LIMITS_MAX>")]
     pub limits: Vec<Limit>,
+    /// The quota under which its jobs run (S79).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+}
+
+impl NodeDefinition {
+    /// Creates a node without an event or limits.
+    #[must_use]
+    pub fn new(id: impl Into<String>) -> Self {
+        Self {
+            id: id.into(),
+            ..Self::default()
+        }
+    }
 }
 
 /// A category, which supplies the limit types that its events do not set (S7).

@@ -19,11 +19,14 @@ pub const APPLIED_INDEX: &str = "fermata-applied-index";
 /// Request header for `POST /v1/jobs`: makes retries safe without an explicit `id` (S40).
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Request header for `POST /v1/jobs`: [`RETURN_MINIMAL`] asks for only ids and states (RFC 7240).
+/// For `PUT /v1/servers/{id}`, see [`EPHEMERAL`].
 pub const PREFER: &str = "prefer";
 /// Response header: [`RETURN_MINIMAL`] if the node followed that preference.
 pub const PREFERENCE_APPLIED: &str = "preference-applied";
 /// The value of [`PREFER`] and [`PREFERENCE_APPLIED`].
 pub const RETURN_MINIMAL: &str = "return=minimal";
+/// The value of [`PREFER`] with which a worker defines its own server, which may then expire (S77).
+pub const EPHEMERAL: &str = "ephemeral";
 /// Request header for `PUT` and `DELETE` of a definition: the expected revision, in quotes.
 pub const IF_MATCH: &str = "if-match";
 /// Request header for `PUT` of a definition: `*` requires that it does not exist yet.

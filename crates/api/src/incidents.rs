@@ -15,16 +15,22 @@ pub struct ImpactView {
     /// How many of them are starting or active. Absent for a bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u64>,
-    /// The starts counted by the open window, if there is one.
+    /// The units counted by the open window, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used: Option<u64>,
-    /// Whether a job, an open window or an event uses it.
+    /// Whether a job, an open window, an event or a quota uses it.
     pub in_use: bool,
     /// Whether any of those has a rate in it.
     pub has_rate: bool,
     /// The pool or bucket that was probably meant: the event's real pool, or a similar name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suggestion: Option<String>,
+    /// The quota to which it belongs. Resetting a quota's pool resets all its windows (S78).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// What `used` counts, if it belongs to a quota. Otherwise that is starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
 }
 
 /// One step of a bulk cancellation. It needs `pool` or `event`, and a job must match all fields.

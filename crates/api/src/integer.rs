@@ -51,6 +51,36 @@ where
     }
 }
 
+/// Parses any number, rounding it up and clamping it to `MIN..=MAX`.
+pub(crate) fn clamped<'de, D: Deserializer<'de>, const MIN: u64, const MAX: u64>(
+    deserializer: D,
+) -> Result<u64, D::Error> {
+    struct Clamped<const MIN: u64, const MAX: u64>;
+
+    impl<const MIN: u64, const MAX: u64> Visitor<'_> for Clamped<MIN, MAX> {
+        type Value = u64;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("a number")
+        }
+
+        fn visit_u64<E: Error>(self, number: u64) -> Result<u64, E> {
+            Ok(number.clamp(MIN, MAX))
+        }
+
+        fn visit_i64<E: Error>(self, number: i64) -> Result<u64, E> {
+            self.visit_u64(u64::try_from(number).unwrap_or(0))
+        }
+
+        fn visit_f64<E: Error>(self, number: f64) -> Result<u64, E> {
+            // The cast saturates.
+            self.visit_u64(number.ceil() as u64)
+        }
+    }
+
+    deserializer.deserialize_any(Clamped::<MIN, MAX>)
+}
+
 /// Omits a count of zero: `#[serde(skip_serializing_if = "integer::is_zero")]`.
 pub(crate) fn is_zero<T: Copy + Into<u64>>(count: &T) -> bool {
     (*count).into() == 0

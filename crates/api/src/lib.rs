@@ -46,6 +46,7 @@ mod integer;
 pub mod jobs;
 pub mod leader;
 pub mod limits;
+pub mod named_quotas;
 mod object;
 pub mod params;
 pub mod pools;

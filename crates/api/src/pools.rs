@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::limits::{Align, Style};
+use crate::named_quotas::Period;
 use crate::time::Timestamp;
 use crate::{bounds, integer};
 
@@ -45,6 +46,18 @@ pub struct Pool {
     /// The number of tenants with queued jobs; absent if there are none (S69).
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub tenants: u64,
+    /// The quota that governs the pool. `limits.rate` and `window` are then its first rate (S80).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// What `limits.rate` counts, if a quota governs the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// The calendar period of `limits.rate`, whose `window_s` is then nominal (S83).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
+    /// Whether the head waits for its tenant's own `max`, which `waits_for` shows as `slot` (S84).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_tenant_slot: bool,
 }
 
 /// A pool's effective limits, including overrides.
@@ -101,7 +114,7 @@ pub enum Gate {
 #[schema(as = WindowView)]
 #[non_exhaustive]
 pub struct Window {
-    /// The pool's id, or `rate:KEY`.
+    /// The pool's id, `rate:KEY`, or `quota:NAME/…` for a further rate of a quota (S78).
     pub id: String,
     /// The event; null if the pool or bucket is shared.
     pub event: Option<String>,
@@ -128,6 +141,18 @@ pub struct Window {
     /// When its backoff ends (S66).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backoff_until: Option<Timestamp>,
+    /// The quota to which it belongs (S78).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// What `count` and `max` count, if it belongs to a quota.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// Its calendar period. `window_s` is then nominal (S83).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
+    /// The tenant, if it is a per-tenant rate (S84).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 /// An override of a pool or `rate:KEY` (S33): the body of `PUT /v1/overrides/{id}`.

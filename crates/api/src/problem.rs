@@ -47,7 +47,7 @@ pub enum ErrorCode {
     UnknownCategory,
     /// No such node of the cluster.
     UnknownMember,
-    /// The pool has no jobs, window or override.
+    /// The pool has no jobs, window or override, or the quota does not exist.
     UnknownPool,
     /// No window of this pool or bucket is open (S30).
     UnknownWindow,
@@ -69,7 +69,7 @@ pub enum ErrorCode {
     IdConflict,
     /// The definition does not have the expected revision.
     RevisionConflict,
-    /// The category still has an event, or the server still runs a job.
+    /// The category still has an event, the server still runs a job, or the quota has users.
     InUse,
     /// The cluster's nodes do not currently allow this membership change or format.
     MembershipConflict,

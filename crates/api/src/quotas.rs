@@ -7,7 +7,7 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, WINDOW_S_MAX};
+use crate::bounds::{COSTS_MAX, COUNT_MAX, LONG_BACKOFF_S_MAX, WINDOW_S_MAX};
 use crate::excerpt::excerpt;
 use crate::integer;
 use crate::limits::Style;
@@ -22,8 +22,10 @@ pub const CODE_THROTTLED: u8 = 75;
 #[serde(deny_unknown_fields, expecting = "an object with `retry_after_s`")]
 #[non_exhaustive]
 pub struct Throttled {
-    /// The length of the backoff in seconds.
-    #[serde(deserialize_with = "integer::number::<_, _, 1, BACKOFF_S_MAX>")]
+    /// The length of the backoff in seconds. Any number is accepted: it is rounded up, and clamped
+    /// to between 1 second and the longest backoff of the cluster's format.
+    #[serde(deserialize_with = "integer::clamped::<_, 1, LONG_BACKOFF_S_MAX>")]
+    #[schema(value_type = f64)]
     pub retry_after_s: u64,
     /// The window that backs off. Defaults to all of the job's windows, or else its pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,7 +56,7 @@ impl Throttled {
 #[non_exhaustive]
 pub struct BackoffRequest {
     /// Seconds for which nothing starts. A backoff that ends later stays in effect.
-    #[serde(deserialize_with = "integer::number::<_, _, 1, BACKOFF_S_MAX>")]
+    #[serde(deserialize_with = "integer::number::<_, _, 1, LONG_BACKOFF_S_MAX>")]
     pub for_s: u64,
 }
 
@@ -195,6 +197,9 @@ pub struct TenantView {
     /// The gate that blocks the head.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Gate>,
+    /// Whether that gate is the tenant's own `max`, which `waits_for` shows as `slot` (S84).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_tenant_slot: bool,
 }
 
 impl TenantView {
@@ -206,11 +211,13 @@ impl TenantView {
             waiting,
             head,
             waits_for,
+            waits_for_tenant_slot: false,
         }
     }
 }
 
-/// Deserializes at most [`COSTS_MAX`] costs by window id, each from `MIN` to [`COUNT_MAX`].
+/// Deserializes at most [`COSTS_MAX`] costs of up to [`COUNT_MAX`]. The cost of a window id is at
+/// least `MIN`, and that of a unit may be 0 (S81).
 pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
     deserializer: D,
 ) -> Result<BTreeMap<String, u64>, D::Error> {
@@ -228,12 +235,17 @@ pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
         type Value = BTreeMap<String, u64>;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("an object with a cost for each window id")
+            formatter.write_str("an object with a cost for each unit or window id")
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
             let mut costs = BTreeMap::new();
-            while let Some((window, Amount::<MIN>(amount))) = map.next_entry::<String, _>()? {
+            while let Some(window) = map.next_key::<String>()? {
+                let amount = if window.contains(':') {
+                    map.next_value::<Amount<MIN>>()?.0
+                } else {
+                    map.next_value::<Amount<0>>()?.0
+                };
                 if costs.contains_key(&window) {
                     let window = excerpt(&window);
                     return Err(Error::custom(format_args!("duplicate window \"{window}\"")));

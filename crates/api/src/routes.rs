@@ -60,6 +60,16 @@ pub const WINDOW_BACKOFF: &str = "/v1/windows/{id}/backoff";
 pub const BACKOFFS: &str = "/v1/backoffs";
 /// `POST`: takes units from the bucket `rate:KEY`. The id is the key, without the prefix.
 pub const RATE_TAKE: &str = "/v1/rates/{id}/take";
+/// One quota: `PUT`, `GET`, `DELETE`. The id is its name.
+pub const QUOTA: &str = "/v1/quotas/{id}";
+/// All quotas: `GET`.
+pub const QUOTAS: &str = "/v1/quotas";
+/// `GET`: the usage of each active tenant of a quota.
+pub const QUOTA_TENANTS: &str = "/v1/quotas/{id}/tenants";
+/// `POST`: takes units from all rates of a quota, optionally as a long poll.
+pub const QUOTA_TAKE: &str = "/v1/quotas/{id}/take";
+/// `POST`: records usage that has already happened.
+pub const QUOTA_CHARGE: &str = "/v1/quotas/{id}/charge";
 /// One override: `PUT`, `GET`, `DELETE`.
 pub const OVERRIDE: &str = "/v1/overrides/{id}";
 /// All overrides: `GET`.

@@ -192,7 +192,7 @@ pub struct CompletedAttempt {
     /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// The actual cost of the attempt, by window id (S65).
+    /// The actual cost of the attempt, by unit or window id (S65).
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
@@ -275,7 +275,7 @@ pub struct JobOffer {
     /// The parameters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Params>,
-    /// The costs given at launch, by window id (S62).
+    /// The costs given at launch, by unit or window id (S62).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// The tenant (S69).

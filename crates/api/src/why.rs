@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 
 use crate::jobs::{AbortReason, JobState};
 use crate::limits::Mode;
+use crate::named_quotas::Period;
 use crate::pools::{Override, Window};
 use crate::problem::{ProblemDetails, split_result};
 use crate::time::Timestamp;
@@ -78,6 +79,12 @@ pub struct Explanation {
     /// The tenant. `position` and `behind` then refer to the tenant's own queue (S69).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// The quota that governs its pool (S80).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// When its queue timeout aborts it unless it has started (S88).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub times_out_at: Option<Timestamp>,
     /// The gates in evaluation order (S12). Empty once the job has started or ended.
     #[serde(default)]
     pub gates: Vec<GateStatus>,
@@ -110,6 +117,22 @@ pub struct GateStatus {
     /// An earlier job that holds the gate until it can start (S64).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserved_by: Option<String>,
+    /// The tenant, if this slot or rate is one of the quota's per-tenant limits (S84).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// What the rate counts, if it belongs to a quota.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// The rate's calendar period (S83).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
+    /// The slots or units that the job must leave unused because its priority is negative (S85).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserve: Option<u64>,
+    /// Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
+    /// under the current limits (S62, S81).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oversized: bool,
 }
 
 impl GateStatus {
@@ -124,6 +147,11 @@ impl GateStatus {
             cost: None,
             backoff_until: None,
             reserved_by: None,
+            tenant: None,
+            unit: None,
+            period: None,
+            reserve: None,
+            oversized: false,
         }
     }
 }
@@ -151,7 +179,7 @@ pub enum GateDetail {
     },
     /// The pool's rate, or a bucket.
     Rate {
-        /// The pool's id, or `rate:KEY`.
+        /// The window's id: the pool's id, `rate:KEY` or `quota:NAME/…`.
         id: String,
         /// What happens to a blocked job. If absent, the queue limit decides.
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,10 +1,13 @@
-//! The released form of an event.
+//! The released forms of an event and of a workflow node.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::list;
 use crate::bounds::{self, LIMITS_MAX, NODES_MAX, TARGETS_MAX};
-use crate::events::{Algorithm, EventDefinition, EventType, Node, ResolveLimits, StartAction};
+use crate::events::{
+    Algorithm, EventDefinition, EventType, NodeDefinition, ResolveLimits, StartAction,
+};
 use crate::jobs::Priority;
 use crate::limits::Limit;
 use crate::params::Params;
@@ -63,11 +66,31 @@ pub struct Event {
     pub revision: Option<u64>,
 }
 
+/// A node of a workflow: jobs launched from it share a pool within one execution (S9).
+///
+/// Superseded by [`NodeDefinition`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "a node: an object")]
+pub struct Node {
+    /// The id, unique within the workflow.
+    pub id: String,
+    /// A display name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// The default event for jobs launched from this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
+    /// Its limits (S7), at most [`LIMITS_MAX`].
+    #[serde(default, deserialize_with = "bounds::list::<_, _, LIMITS_MAX>")]
+    pub limits: Vec<Limit>,
+}
+
 fn enabled() -> bool {
     true
 }
 
 convert!(Event <=> EventDefinition {
-    id, title, r#type, enabled, category, limits, targets, algo, priority, params, nodes,
-    resolve_limits, on_start, revision,
+    id, title, r#type, enabled, category, limits, targets, algo, priority, params,
+    nodes: list, resolve_limits, on_start, revision,
 });
+convert!(Node <=> NodeDefinition { id, title, event, limits });

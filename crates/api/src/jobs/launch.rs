@@ -79,7 +79,7 @@ pub struct Launch {
         deserialize_with = "integer::optional::<_, _, 1, { bounds::DURATION_S_MAX }>"
     )]
     pub lease_s: Option<u64>,
-    /// The units that a start takes from each window, by window id; 1 by default (S62).
+    /// The cost of a start, by unit or window id; 1 by default (S62, S81).
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
@@ -92,6 +92,21 @@ pub struct Launch {
     /// False drops the `rate` limits of the event and all later sources (S73).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherit_rates: Option<bool>,
+    /// The quota under which the job runs. Defaults to that of its event or node (S79).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// Confirms each start at once, so that the caller sends no `started` (S87). Only for a job that
+    /// its caller executes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm: Option<bool>,
+    /// Seconds after which the job is aborted if it has not started; 0 means now or never (S88).
+    /// Defaults to the event's.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
+    )]
+    pub queue_timeout_s: Option<u64>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.

@@ -309,7 +309,7 @@ pub struct Job {
     /// Its meta log, oldest first; absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub meta: Vec<MetaLine>,
-    /// The costs given at launch, by window id (S62).
+    /// The costs given at launch, by unit or window id (S62).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// The tenant (S69).
@@ -321,6 +321,18 @@ pub struct Job {
     /// How often the job was requeued because it was throttled; absent if never (S67).
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub throttles: u32,
+    /// The quota that it names, or that governs its pool (S79, S80).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// Whether its starts are confirmed at once; absent if not (S87).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirm: bool,
+    /// Its queue timeout in seconds, from the launch or the event (S88).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue_timeout_s: Option<u64>,
+    /// Whether this is a take from a quota or a charge to it; absent if not (S86).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub take: bool,
 }
 
 impl Job {
@@ -393,7 +405,7 @@ pub struct CompletionReport {
     /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// The actual cost of the attempt, by window id (S65).
+    /// The actual cost of the attempt, by unit or window id (S65).
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",

@@ -6,7 +6,7 @@
 //! attributes hide their field names from [`super::lenient`].
 
 use fermata_api::cluster::{Role, Warning, WarningCode};
-use fermata_api::events::{Algorithm, EventType, Node, OnFailure, ResolveLimits};
+use fermata_api::events::{Algorithm, EventType, NodeDefinition, OnFailure, ResolveLimits};
 use fermata_api::jobs::{AbortReason, Executor, JobState};
 use fermata_api::limits::{Align, Limit, Mode, SourcedLimit};
 use fermata_api::pools::{Gate, Override, RateInForce, Window};
@@ -38,7 +38,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.optional::<Algorithm>("algo")?;
             object.optional::<ResolveLimits>("resolve_limits")?;
             object.list::<Limit>("limits")?;
-            object.list::<Node>("nodes")?;
+            object.list::<NodeDefinition>("nodes")?;
         }
         "Node" | "Category" => object.list::<Limit>("limits")?,
         "StartAction" => object.optional::<OnFailure>("on_failure")?,

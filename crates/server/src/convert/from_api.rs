@@ -184,7 +184,7 @@ fn start_action(action: events::StartAction) -> Result<Box<StartAction>, Problem
     }))
 }
 
-fn node(node: events::Node) -> Node {
+fn node(node: events::NodeDefinition) -> Node {
     Node {
         id: node.id.into(),
         title: node.title.unwrap_or_default().into(),

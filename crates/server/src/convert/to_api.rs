@@ -226,13 +226,12 @@ pub(super) fn start_action(action: &StartAction) -> events::StartAction {
     }
 }
 
-pub(super) fn node(node: &Node) -> events::Node {
-    events::Node {
-        id: node.id.to_string(),
-        title: text(&node.title),
-        event: node.event.as_deref().map(Into::into),
-        limits: node.limits.iter().map(limit).collect(),
-    }
+pub(super) fn node(node: &Node) -> events::NodeDefinition {
+    let mut shown = events::NodeDefinition::new(&*node.id);
+    shown.title = text(&node.title);
+    shown.event = node.event.as_deref().map(Into::into);
+    shown.limits = node.limits.iter().map(limit).collect();
+    shown
 }
 
 pub(crate) fn category(stored: &Stored<'_, Category>) -> events::Category {

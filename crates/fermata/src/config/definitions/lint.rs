@@ -2,7 +2,7 @@
 
 use fermata_api::bounds::NODES_MAX;
 use fermata_api::decode;
-use fermata_api::events::{Node, StartAction};
+use fermata_api::events::{NodeDefinition, StartAction};
 use fermata_api::excerpt::excerpt;
 use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
@@ -20,7 +20,7 @@ pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String>
         found.extend(unknown_fields::<StartAction>("on_start.", action));
     }
     for (path, node) in items("", definition, "nodes") {
-        found.extend(unknown_fields::<Node>(&path, node));
+        found.extend(unknown_fields::<NodeDefinition>(&path, node));
     }
     for (path, limit) in limits(definition) {
         match limit_type(limit) {
