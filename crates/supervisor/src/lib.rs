@@ -26,6 +26,7 @@ mod watchdog;
 
 pub use error::Error;
 pub use parent::spawner::{Process, Reaper, Spawner};
+pub use parent::start_gate::StartGate;
 pub use parent::tree::ProcessTree;
 pub use parent::watchdog::Watchdog;
 pub use reaper::args::{ProcessGroup, ReaperArgs, command};

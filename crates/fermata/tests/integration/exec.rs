@@ -414,7 +414,7 @@ fn terminal_ctrl_c_reaches_other_process_groups() {
             let active = cluster.json(&["job", "list", "--state", "active"]);
             (active["items"] != json!([])).then_some(())
         });
-        // The job is active before its command exists, and the terminal cannot signal it until then.
+        // Wait until `timeout` has left the terminal's process group.
         let comm = format!("/proc/{}/comm", wait_for_line(&pid).trim());
         wait_for("the command", || {
             (std::fs::read_to_string(&comm).ok()? == "sleep\n").then_some(())
@@ -746,6 +746,47 @@ fn terminal_input_and_ctrl_c_reach_the_command() {
         script.try_wait().expect("a child")
     });
     assert_eq!(ended.code(), Some(7));
+    wait_for_free_slot(&cluster);
+}
+
+/// Each round presses Ctrl-C a little later after the start of the command's reaper.
+#[test]
+#[ignore = "needs script"]
+fn terminal_ctrl_c_before_the_spawn_is_delivered() {
+    let children = |pid: &str| -> Vec<String> {
+        let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+        list.unwrap_or_default()
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect()
+    };
+    // The moment to hit is shorter than the interval of `wait_for`.
+    let spin_until = |is_met: &dyn Fn() -> bool| {
+        let since = Instant::now();
+        while !is_met() {
+            assert!(since.elapsed() < Duration::from_secs(60), "no reaper");
+            std::thread::yield_now();
+        }
+    };
+    let cluster = Cluster::start();
+    for round in 0..12 {
+        let mut script = at_terminal(&cluster, &cluster.path("terminal"), "sleep 600");
+        let mut keyboard = script.stdin.take().expect("a pipe");
+        let terminal = script.id().to_string();
+        // The first child of `exec` is its watchdog.
+        spin_until(&|| {
+            children(&terminal)
+                .iter()
+                .any(|exec| children(exec).len() >= 2)
+        });
+        let press_at = Instant::now() + Duration::from_micros(400) * round;
+        spin_until(&|| Instant::now() >= press_at);
+        keyboard.write_all(b"\x03").expect("a write");
+        let ended = wait_for("the process to exit", || {
+            script.try_wait().expect("a child")
+        });
+        assert_eq!(ended.code(), Some(130), "round {round}");
+    }
     wait_for_free_slot(&cluster);
 }
 

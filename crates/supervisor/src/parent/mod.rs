@@ -3,5 +3,6 @@
 mod fork_server;
 mod orphans;
 pub(crate) mod spawner;
+pub(crate) mod start_gate;
 pub(crate) mod tree;
 pub(crate) mod watchdog;

@@ -13,6 +13,7 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::args::{ProcessGroup, ReaperArgs, StartMode};
+use super::gate;
 use super::request::ExecRequest;
 use crate::error::Error;
 use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
@@ -160,6 +161,11 @@ impl Supervised {
             };
         }
         prepare(&mut command, args.process_group);
+        if args.process_group == ProcessGroup::Inherited
+            && let Some(socket) = gate::inherited()
+        {
+            gate::wait_before_exec(&mut command, socket);
+        }
         let until = Instant::now() + START_TIME_MAX;
         let child = loop {
             match command.spawn() {

@@ -28,6 +28,7 @@
 pub(crate) mod args;
 pub(crate) mod child;
 pub(crate) mod fork;
+pub(crate) mod gate;
 pub(crate) mod request;
 
 use std::fs::File;

@@ -2,14 +2,14 @@
 
 use std::ffi::OsString;
 use std::future::pending;
-use std::io::{IsTerminal, stdin};
+use std::io::{self, IsTerminal, stdin};
 use std::time::Duration;
 
 use fermata_api::jobs::Job;
 use fermata_client::permit::PermitLease;
 use fermata_client::{Permit, PermitStop};
 use fermata_supervisor::{
-    ForwardedSignals, ProcessGroup, ProcessTree, Watchdog, exit_code, is_termination,
+    ForwardedSignals, ProcessGroup, ProcessTree, StartGate, Watchdog, exit_code, is_termination,
 };
 use rustix::process::Signal;
 use tokio::process::Child;
@@ -30,6 +30,8 @@ pub(super) fn kill_margin(lease: Duration) -> Duration {
 pub(super) struct Running {
     child: Child,
     tree: ProcessTree,
+    /// Holds back a command that will get its keyboard signals from the terminal.
+    gate: Option<StartGate>,
     watchdog: Watchdog,
     grace: Duration,
     kill_margin: Duration,
@@ -61,19 +63,24 @@ impl Running {
             // This process was suspended after it acquired the permit.
             return Err(CommandError::PermitLost { has_run: false });
         }
-        let spawn = || {
+        let spawn = || -> io::Result<_> {
             let place = match stdin().is_terminal() {
                 true => ProcessGroup::Inherited,
                 false => ProcessGroup::New,
             };
             let mut command = fermata_supervisor::command(argv, place, grace);
             set_environment(&mut command, permit.map(Permit::started_job), variables);
-            ProcessTree::start(command, place, &watchdog)
+            let gate = match place {
+                ProcessGroup::Inherited => Some(StartGate::attach(&mut command)?),
+                ProcessGroup::New => None,
+            };
+            Ok((ProcessTree::start(command, place, &watchdog)?, gate))
         };
-        let (child, tree) = spawn().map_err(CommandError::cannot("start the command"))?;
+        let ((child, tree), gate) = spawn().map_err(CommandError::cannot("start the command"))?;
         let running = Self {
             child,
             tree,
+            gate,
             watchdog,
             grace,
             kill_margin,
@@ -99,7 +106,10 @@ impl Running {
     ) -> Result<Exit, CommandError> {
         let mut lease = permit.as_deref().map(Permit::lease);
         let mut was_lost = false;
-        let mut was_signalled = false;
+        let mut was_signalled = match self.gate.take() {
+            Some(gate) => gate.open(signals.interruption()).await,
+            None => false,
+        };
         let mut was_forwarded = false;
         let status = loop {
             let kill_at = self.kill_at;
