@@ -112,7 +112,7 @@ fn any_throttle<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Thr
 }
 
 pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
-    !completion.cost.is_empty() || completion.throttled.is_some()
+    !completion.cost.is_empty() || completion.throttled.is_some() || completion.requeue
 }
 
 /// Whether a completion may have been rejected for its report: by a node that predates reports, a

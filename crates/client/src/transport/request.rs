@@ -55,6 +55,8 @@ pub(crate) struct ApiRequest {
     pub(crate) warns_on_failure: bool,
     /// Whether to leave the body of a successful response unread.
     pub(super) is_streamed: bool,
+    /// The value of the `Prefer` header.
+    preference: Option<&'static str>,
 }
 
 impl ApiRequest {
@@ -70,6 +72,7 @@ impl ApiRequest {
             class: RequestClass::Ordinary,
             warns_on_failure: false,
             is_streamed: false,
+            preference: None,
         }
     }
 
@@ -78,6 +81,11 @@ impl ApiRequest {
             .map_err(|error| ClientError::InvalidRequest(error.to_string()))?;
         self.body = Some(Bytes::from(json));
         Ok(self)
+    }
+
+    pub(crate) fn prefer(mut self, preference: &'static str) -> Self {
+        self.preference = Some(preference);
+        self
     }
 
     pub(crate) fn once_only(mut self) -> Self {
@@ -158,6 +166,9 @@ pub(super) fn request(
     headers.insert(names::TIMEOUT_MS, time_ms.into());
     if let Some(authorization) = authorization {
         headers.insert(header::AUTHORIZATION, authorization.clone());
+    }
+    if let Some(preference) = call.preference {
+        headers.insert(names::PREFER, HeaderValue::from_static(preference));
     }
     if call.body.is_some() {
         let json = HeaderValue::from_static(names::JSON);

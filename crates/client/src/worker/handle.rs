@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fermata_api::problem::{Problem, ProblemDetails};
+use fermata_api::servers::ServerBody;
 use thiserror::Error;
 use tokio::sync::watch;
 use tracing::info;
@@ -101,8 +102,16 @@ impl WorkerError {
 pub struct Worker {
     client: Client,
     options: WorkerOptions,
+    recovery: Recovery,
     phase: watch::Sender<Phase>,
     lease: watch::Sender<Option<LeaseEnd>>,
+}
+
+/// What the worker does about interrupted jobs and an expired server.
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    pub(super) requeues_interrupted: bool,
+    pub(super) registration: Option<ServerBody>,
 }
 
 /// Shuts a worker down and observes its lease. A shutdown can only become more urgent. Dropping the
@@ -120,6 +129,7 @@ impl Client {
         Worker {
             client: self.clone(),
             options,
+            recovery: Recovery::default(),
             phase: watch::Sender::default(),
             lease: watch::Sender::default(),
         }
@@ -127,6 +137,20 @@ impl Client {
 }
 
 impl Worker {
+    /// Requeues the jobs that a shutdown stops, without using their retries (S75). By default, and
+    /// on a cluster below format 3, they fail and are retried.
+    pub fn requeue_interrupted(mut self, requeues: bool) -> Self {
+        self.recovery.requeues_interrupted = requeues;
+        self
+    }
+
+    /// Registers the server again with this definition if it expired during an outage (S77).
+    /// Otherwise the worker fails with `unknown_server`.
+    pub fn reregister_with(mut self, server: ServerBody) -> Self {
+        self.recovery.registration = Some(server);
+        self
+    }
+
     /// Returns a handle for shutting the worker down, for example on a signal.
     #[must_use]
     pub fn handle(&self) -> WorkerHandle {
@@ -160,7 +184,13 @@ impl Worker {
         } = &self.options;
         info!(server, incarnation, "worker started");
         let phases = self.phase.subscribe();
-        let mut worker = EventLoop::new(self.client, self.options, execute, self.lease);
+        let mut worker = EventLoop::new(
+            self.client,
+            self.options,
+            self.recovery,
+            execute,
+            self.lease,
+        );
         let result = worker.work(phases).await;
         if result.is_err() {
             worker.dismiss().await;

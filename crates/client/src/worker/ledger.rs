@@ -100,7 +100,13 @@ impl Ledger {
         }
     }
 
-    pub(super) fn ended(&mut self, attempt: &AttemptRef, ending: Ending, report: Report) {
+    pub(super) fn ended(
+        &mut self,
+        attempt: &AttemptRef,
+        ending: Ending,
+        report: Report,
+        requeue: bool,
+    ) {
         match self.attempts.get_mut(attempt) {
             Some(state @ AttemptState::Running { is_reported: true }) => {
                 let mut completion =
@@ -109,6 +115,7 @@ impl Ledger {
                 let report = report.sanitized(&attempt.job);
                 completion.cost = report.cost;
                 completion.throttled = report.throttled;
+                completion.requeue = requeue;
                 *state = AttemptState::Ended(completion);
             }
             Some(AttemptState::Running { .. }) => {
@@ -121,7 +128,11 @@ impl Ledger {
     /// Reduces a report that the cluster rejected. Returns false if there was none.
     pub(super) fn reduce_report(&mut self, attempt: &AttemptRef) -> bool {
         match self.attempts.get_mut(attempt) {
-            Some(AttemptState::Ended(it)) => reduce(&mut it.cost, &mut it.throttled, &mut it.code),
+            // A node that predates `requeue` may accept the rest.
+            Some(AttemptState::Ended(it)) => {
+                std::mem::take(&mut it.requeue)
+                    || reduce(&mut it.cost, &mut it.throttled, &mut it.code)
+            }
             _ => false,
         }
     }

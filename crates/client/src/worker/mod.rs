@@ -13,6 +13,8 @@
 //!   shutdown or the job's next attempt.
 //! - A [`WorkerHandle`] or the cluster can start a drain. The worker then accepts no new jobs,
 //!   finishes the running ones and leaves, so the cluster need not wait for its lease.
+//! - An executor that receives a stop for a shutdown or an expiring lease never succeeds
+//!   ([`Stop::exit_code`]). Its job is retried, or [requeued](Worker::requeue_interrupted).
 //! - A response whose lease has already expired, for example after a pause, is ignored.
 //!
 //! Up to two polls are in flight. A long poll waits for updates, and a second poll sends
@@ -34,7 +36,7 @@
 //!     ..ServerBody::default()
 //! };
 //! client.register_server("w1", &server).await?;
-//! let worker = client.worker(WorkerOptions::new("w1"));
+//! let worker = client.worker(WorkerOptions::new("w1")).reregister_with(server);
 //! let ends = worker.handle();
 //! tokio::spawn(async move {
 //!     if tokio::signal::ctrl_c().await.is_ok() {

@@ -1,5 +1,6 @@
 //! Registers a worker's server.
 
+use fermata_api::headers::EPHEMERAL;
 use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
 use fermata_api::servers::{ServerBody, ServerView};
@@ -13,6 +14,9 @@ use crate::transport::request::ApiRequest;
 impl Client {
     /// Creates or updates a server regardless of its revision, retrying while the cluster is
     /// unreachable. A server that an operator has disabled stays disabled.
+    ///
+    /// A server that this creates is deleted after 24 hours offline, unless an operator edits it
+    /// (S77). Use [`Client::put_server`] for one that must stay.
     ///
     /// # Errors
     /// The cluster rejected the definition, for example with `invalid_request`, or its certificates
@@ -32,11 +36,11 @@ impl Client {
             let registered = match known {
                 Ok(view) => {
                     (body.enabled, body.revision) = (view.enabled, Some(view.revision));
-                    self.put_server(server, &body).await
+                    self.put_own_server(server, &body).await
                 }
                 Err(error) if error.code() == Some(ErrorCode::UnknownServer) => {
                     body.revision = Some(0);
-                    self.put_server(server, &body).await
+                    self.put_own_server(server, &body).await
                 }
                 Err(error) => Err(error),
             };
@@ -50,5 +54,16 @@ impl Client {
                 registered => return registered,
             }
         }
+    }
+
+    async fn put_own_server(
+        &self,
+        server: &str,
+        body: &ServerBody,
+    ) -> Result<ServerView, ClientError> {
+        let call = ApiRequest::new(Method::PUT, routes::path(routes::SERVER, server));
+        self.send(&call.prefer(EPHEMERAL).json(body)?)
+            .await?
+            .value()
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fermata_api::jobs::LogPlace;
 use fermata_api::params::Params;
-use fermata_api::servers::{JobOffer, Offer};
+use fermata_api::servers::{CODE_INTERRUPTED, JobOffer, Offer};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -246,24 +246,51 @@ impl Stop {
     pub fn has_grace(self) -> bool {
         matches!(self, Self::Cancelled | Self::TimeLimit | Self::DrainEnded)
     }
+
+    /// The code to report for an executor that received this stop and returned `code`.
+    ///
+    /// The cluster does not know of a stop that the worker decided on, and would take 0 for a
+    /// success. It therefore becomes [`CODE_INTERRUPTED`].
+    #[must_use]
+    pub fn exit_code(self, code: i32) -> i32 {
+        match self {
+            Self::LeaseExpired | Self::DrainEnded | Self::Shutdown if code == 0 => {
+                CODE_INTERRUPTED.into()
+            }
+            _ => code,
+        }
+    }
 }
 
 /// Tells an executor when to stop.
 #[derive(Clone, Debug)]
 pub struct StopSignal {
     signal: watch::Receiver<Option<Stop>>,
+    received: Arc<Mutex<Option<Stop>>>,
 }
 
 impl StopSignal {
     pub(super) fn new(signal: watch::Receiver<Option<Stop>>) -> Self {
-        Self { signal }
+        Self {
+            signal,
+            received: Arc::default(),
+        }
+    }
+
+    /// The last stop that the executor received, through any clone.
+    pub(super) fn received(&self) -> Option<Stop> {
+        *self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Resolves when the work must stop. Later calls resolve if a more urgent reason arises. Cancel
     /// safe.
+    ///
+    /// Once this has resolved, the attempt counts as interrupted; see [`Stop::exit_code`].
     pub async fn requested(&mut self) -> Stop {
         // If the worker is gone, this executor is about to be dropped.
-        notify::next(&mut self.signal).await
+        let stop = notify::next(&mut self.signal).await;
+        *self.received.lock().unwrap_or_else(PoisonError::into_inner) = Some(stop);
+        stop
     }
 }
 

@@ -8,8 +8,8 @@ use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::jobs::Wait;
 use fermata_api::servers::ServerBody;
 use fermata_client::worker::{
-    CODE_KILLED, Departure, Ending, LeaseEnd, Run, STOP_TIME_MAX, Stop, WorkerError, WorkerHandle,
-    WorkerOptions,
+    CODE_KILLED, Departure, Ending, LeaseEnd, Run, STOP_TIME_MAX, Stop, Worker, WorkerError,
+    WorkerHandle, WorkerOptions,
 };
 use fermata_client::{Client, ClientOptions};
 use serde_json::{Value, json};
@@ -49,6 +49,10 @@ impl Harness {
     }
 
     async fn start_with(drain_timeout: Option<Duration>) -> Self {
+        Self::configured(drain_timeout, |worker| worker).await
+    }
+
+    async fn configured(drain_timeout: Option<Duration>, configure: fn(Worker) -> Worker) -> Self {
         let node = FakeNode::start().await;
         let options = ClientOptions {
             answer_timeout: DEADLINE,
@@ -64,7 +68,7 @@ impl Harness {
             drain_timeout,
             ..WorkerOptions::new("s1")
         };
-        let worker = client.worker(options);
+        let worker = configure(client.worker(options));
         Self {
             node,
             client,
@@ -863,6 +867,67 @@ async fn drain_timeout_stops_and_reports_jobs() {
         unreported: 0,
     };
     assert_eq!(departure, one_stopped);
+}
+
+/// Stops the worker, lets its executor return 0, and returns the poll that reports it.
+async fn stop_with_code_0(harness: &mut Harness, receives_stop: bool) -> Request {
+    let mut execution = harness.run_one("j").await;
+    harness.handle.stop();
+    harness.drain_report().await;
+    if receives_stop {
+        within_deadline("a stop", execution.run.stop.requested()).await;
+    }
+    execution
+        .end
+        .send(exit(0))
+        .expect("the executor is running");
+    harness.report().await
+}
+
+#[tokio::test]
+async fn executor_that_received_a_stop_does_not_succeed() {
+    for (receives_stop, code) in [(true, 75), (false, 0)] {
+        let mut harness = Harness::start().await;
+        let report = stop_with_code_0(&mut harness, receives_stop).await;
+        let end = json!([{"job": "j", "attempt": 1, "code": code}]);
+        assert_eq!(report.body["completed"], end);
+    }
+}
+
+#[tokio::test]
+async fn requeue_becomes_a_failure_on_an_older_node() {
+    let mut harness = Harness::configured(None, |worker| worker.requeue_interrupted(true)).await;
+    let report = stop_with_code_0(&mut harness, true).await;
+    let end = json!([{"job": "j", "attempt": 1, "code": 75, "requeue": true}]);
+    assert_eq!(report.body["completed"], end);
+    report.respond(400, &json!({"code": "unknown_field", "detail": "requeue"}));
+    let end = json!([{"job": "j", "attempt": 1, "code": 75}]);
+    assert_eq!(harness.report().await.body["completed"], end);
+}
+
+#[tokio::test]
+async fn expired_server_is_registered_again_and_a_deleted_one_is_not() {
+    let reregisters = |worker: Worker| worker.reregister_with(ServerBody::default());
+    let mut harness = Harness::configured(None, reregisters).await;
+    let unknown = json!({"code": "unknown_server", "detail": "there is no server s1"});
+    // With a timeout of 0, the server has been offline by the time of any rejection.
+    let renewal = response_with_lease(LONG_MS, 0, &json!({}));
+    harness.long_poll().await.respond(200, &renewal);
+    // The rejected poll is the only request in flight, so the next two are the registration.
+    harness.long_poll().await.respond(404, &unknown);
+    harness.node.next_request().await.respond(404, &unknown);
+    let put = harness.node.next_request().await;
+    assert_eq!(put.method, "PUT");
+    assert_eq!(put.headers["prefer"], "ephemeral");
+    put.respond(200, &server(true, 1));
+
+    harness
+        .long_poll()
+        .await
+        .respond(200, &response(&json!({})));
+    harness.long_poll().await.respond(404, &unknown);
+    let result = harness.finished().await;
+    assert!(matches!(result, Err(WorkerError::Refused(_))), "{result:?}");
 }
 
 /// Otherwise it would block the shutdown or the job's next attempt forever.

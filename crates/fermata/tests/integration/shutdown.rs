@@ -130,6 +130,38 @@ fn drain_timeout_stops_running_jobs() {
     assert!(description.ends_with(why), "{description}");
 }
 
+/// The first attempt runs into the drain timeout, and its signal handler exits with 0.
+#[test]
+fn interrupted_job_is_retried_or_requeued() {
+    let cluster = Cluster::start();
+    for (job, option, retries) in [
+        ("retried", None, 1),
+        ("requeued", Some("--requeue-interrupted"), 0),
+    ] {
+        let pids = cluster.path(job);
+        let script = format!(
+            "trap 'exit 0' TERM; {}",
+            until_go(&pids, &cluster.path("go"))
+        );
+        let mut options = vec!["--drain-timeout-s", "1"];
+        options.extend(option);
+        let mut worker = cluster.worker(job, &options, &script);
+        let limits = format!(r#"[{{"type": "retry", "amount": {retries}, "duration": 0}}]"#);
+        let submit = ["job", "submit", "--id", job, "--limits", &limits];
+        cluster.run(&submit).assert_exit(0, job);
+        wait_for_line(&pids);
+        worker.signal(Signal::TERM);
+        worker.assert_exit(1);
+        cluster.wait_for_state(job, "queued");
+
+        let mut next = cluster.worker(&format!("{job}-next"), &[], "true");
+        let shown = cluster.wait_for_state(job, "complete");
+        assert_eq!((&shown["attempt"], &shown["code"]), (&2.into(), &0.into()));
+        next.signal(Signal::TERM);
+        next.assert_exit(0);
+    }
+}
+
 #[test]
 fn worker_exits_while_the_cluster_is_down() {
     let mut cluster = Cluster::start();

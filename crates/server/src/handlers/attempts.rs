@@ -13,10 +13,9 @@ use fermata_api::jobs::{
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Holder};
+use fermata_pool::command::{Claim, Command};
 use fermata_pool::format::QUOTAS;
 use fermata_pool::outcome::Refusal;
-use fermata_pool::quota::Report;
 use fermata_replica::{HeardError, Leadership};
 use http::StatusCode;
 use serde::Deserialize;
@@ -96,28 +95,17 @@ pub(crate) async fn completed(
         let checked = app.replica.read(|pool| pool.check_report(&job, &report));
         checked.map_err(invalid)?;
     }
-    let command = completion(job.clone(), attempt, body.code, description, None, report);
+    let command = Command::Completed {
+        job: job.clone(),
+        attempt,
+        code: body.code,
+        description,
+        from: None,
+    };
+    let command = command.with(report.into_attributes());
     let proposed = app.propose_for_job(deadline, &job, command).await;
     proposed.map_err(|error| with_attempt_detail(error, attempt))?;
     Ok(json(StatusCode::OK, &app.job(&job)?))
-}
-
-pub(crate) fn completion(
-    job: Box<str>,
-    attempt: u32,
-    code: i32,
-    description: Box<str>,
-    from: Option<Holder>,
-    report: Report,
-) -> Command {
-    let command = Command::Completed {
-        job,
-        attempt,
-        code,
-        description,
-        from,
-    };
-    command.with(report.into_attributes())
 }
 
 pub(crate) async fn heartbeat(

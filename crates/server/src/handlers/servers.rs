@@ -7,6 +7,7 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::servers::{LeaveRequest, ServerBody, ServerView};
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, StatusCode};
@@ -18,7 +19,7 @@ use super::request_checks::Resource;
 use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Id, Json, OptionalJson, Query};
+use crate::protocol::extract::{Id, Json, OptionalJson, Query, prefers_ephemeral};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::protocol::round_trip::PutBody;
@@ -48,6 +49,11 @@ pub(crate) async fn put(
         server,
         if_revision,
     };
+    let is_worker = !principal.is_admin() || prefers_ephemeral(&headers);
+    let may_expire = is_worker && app.replica.read(Pool::features).expires_servers();
+    let command = command.with(Vec::from_iter(
+        may_expire.then_some(Attribute::SelfRegistered),
+    ));
     app.edit(actor, deadline, expected, command).await?;
     respond(&app, &id)
 }

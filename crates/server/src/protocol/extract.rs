@@ -275,13 +275,23 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Probl
 
 /// Whether the first `return` preference is `minimal` (RFC 7240). Other preferences are ignored.
 pub(crate) fn prefers_minimal(headers: &HeaderMap) -> bool {
-    let lines = headers.get_all(headers::PREFER).iter();
-    let mut preferences = lines.flat_map(|line| line.to_str().unwrap_or_default().split(','));
-    let value = preferences.find_map(|preference| {
-        let (name, value) = preference.split(';').next()?.split_once('=')?;
+    let value = preferences(headers).find_map(|preference| {
+        let (name, value) = preference.split_once('=')?;
         name.trim().eq_ignore_ascii_case("return").then_some(value)
     });
     value.is_some_and(|value| matches!(value.trim(), "minimal" | "\"minimal\""))
+}
+
+/// Whether the sender is a worker that defines its own server (S77).
+pub(crate) fn prefers_ephemeral(headers: &HeaderMap) -> bool {
+    preferences(headers).any(|it| it.trim().eq_ignore_ascii_case(headers::EPHEMERAL))
+}
+
+/// The items of `Prefer`, without their parameters.
+fn preferences(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all(headers::PREFER).into_iter();
+    let items = lines.flat_map(|line| line.to_str().unwrap_or_default().split(','));
+    items.filter_map(|item| item.split(';').next())
 }
 
 /// The node id in the path.

@@ -40,6 +40,7 @@ pub(super) fn routes() -> Vec<Route> {
                 )
                 .ok(&[of::<ServerView>])
                 .with_revision()
+                .headers(&["If-Match", "If-None-Match", "Prefer"], &[])
             }),
         get(routes::SERVER, Viewer, servers::get)
             .preconditions()

@@ -1,6 +1,8 @@
-//! Draining, leaving and deleting servers.
+//! Draining, leaving, deleting and expiring servers.
 
 use crate::harness::{self, Node};
+use fermata_server::member::Start;
+use http::Method;
 use serde_json::{Value, json};
 
 /// `s1` with a worker that polls, one job `active` and one `starting`.
@@ -145,4 +147,47 @@ async fn server_with_active_jobs_cannot_be_deleted() {
     node.poll(json!({"holds": held(), "completed": end})).await;
     assert_eq!(node.delete("/v1/servers/s1").await.status, 204);
     assert_eq!(states(&node).await, ["complete", "queued"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_servers_that_workers_registered_expire() {
+    let node = harness::single_node().await;
+    let register = async || {
+        let prefer = [("prefer", "wait=1, Ephemeral; a=b")];
+        let put = node.json(Method::PUT, "/v1/servers/s1", &prefer, json!({}));
+        assert_eq!(put.await.status, 200);
+    };
+    let expires = || {
+        node.replica
+            .read(|pool| pool.server_expires_at("s1").is_some())
+    };
+    register().await;
+    assert!(expires());
+    node.poll(json!({})).await;
+    assert!(!expires());
+    node.post("/v1/servers/s1/leave", json!({"incarnation": 1}))
+        .await;
+    assert!(expires());
+
+    assert_eq!(node.put("/v1/servers/s1", json!({})).await.status, 200);
+    register().await;
+    assert!(!expires());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_format_registers_workers_and_fails_interrupted_jobs() {
+    let node = Node::start_held(1, Start::Bootstrap, 2).await;
+    let prefer = [("prefer", "ephemeral")];
+    let put = node.json(Method::PUT, "/v1/servers/s1", &prefer, json!({}));
+    assert_eq!(put.await.status, 200);
+    node.poll(json!({})).await;
+    assert_eq!(
+        node.post("/v1/jobs", json!({"id": "active"})).await.status,
+        201
+    );
+    node.poll(json!({"holds": held(), "started": held()})).await;
+    let end = json!([{"job": "active", "attempt": 1, "code": 0, "requeue": true}]);
+    node.poll(json!({"holds": held(), "completed": end})).await;
+    let job = node.get("/v1/jobs/active").await.json();
+    assert_eq!(json!([job["state"], job["code"]]), json!(["complete", 75]));
 }

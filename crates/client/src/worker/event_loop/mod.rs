@@ -17,10 +17,10 @@ use tracing::{error, info, warn};
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::denial::Denials;
-use crate::worker::handle::{Departure, WorkerError, WorkerOptions};
+use crate::worker::handle::{Departure, Recovery, WorkerError, WorkerOptions};
 use crate::worker::lease::{Lease, LeaseEnd, Stage};
 use crate::worker::ledger::Ledger;
-use crate::worker::run::{self, Ending, Run, SharedReport, Stop, StopSignal};
+use crate::worker::run::{self, CODE_KILLED, Ending, Run, SharedReport, Stop, StopSignal};
 use crate::worker::shutdown::{self, Phase, Shutdown};
 
 /// The timeout of the leave request.
@@ -29,6 +29,9 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) struct EventLoop<F> {
     client: Client,
     options: WorkerOptions,
+    recovery: Recovery,
+    /// Whether the next long poll registers the server first.
+    must_register: bool,
     execute: Arc<F>,
     ledger: Ledger,
     /// Polls in flight and running executors.
@@ -40,10 +43,12 @@ pub(super) struct EventLoop<F> {
     lease_sender: watch::Sender<Option<LeaseEnd>>,
     /// The long-poll duration, known after the first response.
     wait: Duration,
+    /// The silence after which the server is offline, known after the first response.
+    server_timeout: Duration,
     answer_timeout: Duration,
     long_poll: Slot,
     report: Slot,
-    /// The attempts whose completions in the last report poll had a cost or a throttle.
+    /// The attempts whose completions in the last report poll had a cost, a throttle or `requeue`.
     sent_reports: Vec<AttemptRef>,
     /// The number of the last poll.
     polls: u64,
@@ -82,6 +87,8 @@ enum TaskOutput {
 
 struct Executor {
     stop: watch::Sender<Option<Stop>>,
+    /// Shared with the executor, to see whether it received a stop.
+    signal: StopSignal,
     task: AbortHandle,
     report: SharedReport,
 }
@@ -94,6 +101,7 @@ where
     pub(super) fn new(
         client: Client,
         options: WorkerOptions,
+        recovery: Recovery,
         execute: F,
         lease_sender: watch::Sender<Option<LeaseEnd>>,
     ) -> Self {
@@ -101,6 +109,8 @@ where
             answer_timeout: client.options().answer_timeout,
             client,
             options,
+            recovery,
+            must_register: false,
             execute: Arc::new(execute),
             ledger: Ledger::default(),
             tasks: JoinSet::new(),
@@ -109,6 +119,7 @@ where
             lease: None,
             lease_sender,
             wait: Duration::ZERO,
+            server_timeout: Duration::ZERO,
             long_poll: Slot::default(),
             report: Slot::default(),
             sent_reports: Vec::new(),
@@ -231,11 +242,15 @@ where
         }
     }
 
-    fn ended(&mut self, attempt: &AttemptRef, ending: Ending) {
+    fn ended(&mut self, attempt: &AttemptRef, mut ending: Ending) {
         let executor = self.executors.remove(attempt);
+        let stop = executor.as_ref().and_then(|it| it.stopped_by(&ending));
+        ending.code = stop.map_or(ending.code, |stop| stop.exit_code(ending.code));
+        let requeue = self.recovery.requeues_interrupted
+            && matches!(stop, Some(Stop::DrainEnded | Stop::Shutdown));
         let report = executor.map(|it| std::mem::take(&mut *it.report.lock()));
         self.ledger
-            .ended(attempt, ending, report.unwrap_or_default());
+            .ended(attempt, ending, report.unwrap_or_default(), requeue);
         self.shutdown.ends_after(self.executors.is_empty());
         if self.executors.is_empty() && self.shutdown.is_draining() && self.failing_since.is_some()
         {
@@ -254,10 +269,11 @@ where
         self.shutdown.stopped += usize::from(told.is_some());
         let (stop, signal) = watch::channel(told);
         let overdue = run::overdue(signal.clone());
+        let signal = StopSignal::new(signal);
         let mut run = Run::new(
             offer,
             self.options.incarnation,
-            StopSignal::new(signal),
+            signal.clone(),
             self.lease_sender.subscribe(),
         );
         run.traceparent = traces.traceparents.get(&attempt.job).cloned();
@@ -281,7 +297,12 @@ where
             TaskOutput::Ended(key, ending)
         });
         self.attempts.insert(task.id(), attempt.clone());
-        let executor = Executor { stop, task, report };
+        let executor = Executor {
+            stop,
+            signal,
+            task,
+            report,
+        };
         self.executors.insert(attempt.clone(), executor);
         self.shutdown.ends_after(false);
         true
@@ -358,6 +379,14 @@ where
 }
 
 impl Executor {
+    /// The stop that ended it. An executor that finished without receiving one has done its work.
+    fn stopped_by(&self, ending: &Ending) -> Option<Stop> {
+        match ending.code {
+            CODE_KILLED => *self.stop.borrow(),
+            _ => self.signal.received(),
+        }
+    }
+
     /// Returns whether the stop reason changed.
     fn request_stop(&self, stop: Stop) -> bool {
         run::request_stop(&self.stop, stop)

@@ -86,15 +86,33 @@ where
         let client = self.client.clone();
         let server = self.options.server.clone();
         let answer_timeout = self.answer_timeout;
+        let registers = self.must_register && kind == PollKind::LongPoll;
+        let registration = self
+            .recovery
+            .registration
+            .as_ref()
+            .filter(|_| registers)
+            .cloned();
         self.tasks.spawn(async move {
             if !pause.is_zero() {
                 sleep(jitter(pause)).await;
             }
+            let registered = match &registration {
+                Some(body) => Box::pin(client.register_server(&server, body))
+                    .await
+                    .map(drop),
+                None => Ok(()),
+            };
             let sent = Instant::now();
             let draining = poll.draining;
-            let result = client
-                .poll_with_traces(&server, &poll, answer_timeout)
-                .await;
+            let result = match registered {
+                Ok(()) => {
+                    client
+                        .poll_with_traces(&server, &poll, answer_timeout)
+                        .await
+                }
+                Err(error) => Err(error),
+            };
             TaskOutput::Polled {
                 kind,
                 draining,
@@ -113,6 +131,7 @@ where
         let made_progress = match result {
             Ok((answer, traces)) => {
                 self.denials.clear();
+                self.must_register = false;
                 // Recovery counts as progress, so the next poll needs no backoff.
                 let was_failing = self.failing_since.take().is_some();
                 if std::mem::take(&mut self.has_warned) {
@@ -121,6 +140,11 @@ where
                 self.on_response(sent, answer, &traces) || was_failing
             }
             Err(error) => match error.into_problem() {
+                Ok(problem)
+                    if problem.code == ErrorCode::UnknownServer && self.on_unknown_server(sent) =>
+                {
+                    false
+                }
                 Ok(problem) => self.on_rejection(kind, *problem)?,
                 Err(error) if self.denials.record(&error) => {
                     return Err(WorkerError::Denied(error));
@@ -179,6 +203,23 @@ where
         Ok(false)
     }
 
+    /// Returns whether the worker continues. Only an offline server expires (S77), so one that was
+    /// renewed recently has been deleted on purpose.
+    fn on_unknown_server(&mut self, sent: Instant) -> bool {
+        let Some(lease) = self.lease.filter(|_| self.recovery.registration.is_some()) else {
+            return false;
+        };
+        if sent < lease.sent {
+            // The server may have been registered since. The next poll will tell.
+            return true;
+        }
+        let was_offline = lease.sent.elapsed() >= self.server_timeout;
+        if was_offline && !std::mem::replace(&mut self.must_register, true) {
+            warn!("the server was removed while it was offline; registering it again");
+        }
+        was_offline
+    }
+
     /// Whether the worker continues after a poll is rejected with this code.
     fn is_recoverable(&self, code: ErrorCode) -> bool {
         match code {
@@ -227,6 +268,7 @@ where
             self.lease_sender
                 .send_replace(Some(LeaseEnd { kills, ends }));
         }
+        self.server_timeout = Duration::from_millis(answer.server_timeout_ms);
         let wait_ms = (answer.server_timeout_ms / 3).min(POLL_WAIT_MS_MAX);
         self.wait = Duration::from_millis(wait_ms);
         let answer_timeout = self.client.options().answer_timeout;

@@ -178,8 +178,10 @@ impl Execution {
                 }
                 let lines = [output, killed.or(drained).map(str::to_owned)];
                 let lines: Vec<_> = lines.into_iter().flatten().collect();
+                let code = exit_code(status).into();
                 Ending {
-                    code: exit_code(status).into(),
+                    // The journal must have the code that the cluster gets.
+                    code: stopping.requested.map_or(code, |stop| stop.exit_code(code)),
                     description: (!lines.is_empty()).then(|| lines.join("\n")),
                 }
             }

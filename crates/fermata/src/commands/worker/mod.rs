@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::builder::BoolishValueParser;
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
 use fermata_api::servers::ServerBody;
 use fermata_client::Client;
@@ -67,6 +68,9 @@ Shutdown:
   SIGTERM, then SIGKILL, and are reported. If the cluster is unreachable, the worker retries its
   reports until the drain timeout. A second signal kills and reports running jobs, then exits. A
   third exits immediately.
+
+  A job that is stopped this way fails, with code 75 if its command exits with 0, and is retried if
+  it has a retry limit. See also --requeue-interrupted.
 
   The worker also drains if it cannot write its journal, spawn processes or find its command, since
   every job would fail. It then exits with 1, 126 or 127.
@@ -124,6 +128,10 @@ pub(crate) struct WorkerArgs {
         value_parser = seconds(0..=DURATION_S_MAX)
     )]
     drain_timeout_s: u64,
+    /// Requeue the jobs that the drain timeout or a second signal stops, without using their
+    /// retries; up to 10 times per job
+    #[arg(long, env = "FERMATA_REQUEUE_INTERRUPTED", value_parser = BoolishValueParser::new())]
+    requeue_interrupted: bool,
     /// Append a durable record of each job's start and end to this file, for audits
     #[arg(long, env = "FERMATA_JOURNAL", value_name = "FILE")]
     journal: Option<PathBuf>,
@@ -160,7 +168,9 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
         stop_timeout: None,
         ..WorkerOptions::new(&execution.server)
     };
-    let worker = client.worker(options);
+    let worker = client
+        .worker(options)
+        .requeue_interrupted(args.requeue_interrupted);
     let handle = worker.handle();
     block_on(async {
         let mut signals = ShutdownSignals::new()?;
@@ -201,10 +211,10 @@ pub(crate) async fn work(
     execution: Execution,
 ) -> Result<(), CommandError> {
     let mut handle = worker.handle();
-    tokio::select! {
+    let body = tokio::select! {
         registered = register(client, &execution.server, body) => registered?,
         () = handle.told_to_end() => return Ok(()),
-    }
+    };
     execution.spawner.prepare();
     notify::ready(&format!("registered as {}", execution.server));
     let execution = Arc::new(execution);
@@ -214,7 +224,7 @@ pub(crate) async fn work(
         let execution = Arc::clone(&executing);
         async move { execution.execute(run).await }
     };
-    let mut working = std::pin::pin!(worker.run(execute));
+    let mut working = std::pin::pin!(worker.reregister_with(body).run(execute));
     let departure = loop {
         tokio::select! {
             biased;
@@ -246,8 +256,12 @@ pub(crate) async fn work(
 }
 
 /// Registers the server, retrying while the cluster is unreachable. A disabled server stays
-/// disabled.
-async fn register(client: &Client, server: &str, body: ServerBody) -> Result<(), CommandError> {
+/// disabled. Returns the definition with its capacity.
+async fn register(
+    client: &Client,
+    server: &str,
+    body: ServerBody,
+) -> Result<ServerBody, CommandError> {
     let cpu_count = || std::thread::available_parallelism().map_or(1, NonZero::get);
     let cpu_count = || u64::try_from(cpu_count()).unwrap_or(1);
     let max_jobs = body.max_jobs.unwrap_or_else(cpu_count);
@@ -259,5 +273,5 @@ async fn register(client: &Client, server: &str, body: ServerBody) -> Result<(),
     if !view.enabled {
         warn!(server, "the server is disabled and will receive no jobs");
     }
-    Ok(())
+    Ok(body)
 }

@@ -6,9 +6,11 @@
 use fermata_api::jobs::JobState;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::Features;
 use fermata_pool::id::check_scope_name;
+use fermata_pool::job::CODE_INTERRUPTED;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::quota::{CODE_THROTTLED, Report};
 use fermata_replica::ServerLease;
@@ -16,7 +18,7 @@ use tokio::time::timeout_at;
 
 use super::attempt_of;
 use crate::convert::{from_api, quotas, rejections, to_api};
-use crate::handlers::attempts::{NotReady, completion, description};
+use crate::handlers::attempts::{NotReady, description};
 use crate::protocol::response::ApiError;
 use crate::state::polls::Poll;
 use crate::state::{AppState, unexpected};
@@ -73,15 +75,21 @@ impl Reports {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
             let report = quotas::report(ended.cost, ended.throttled);
-            let (report, code) = storable(report, ended.code, features);
-            let command = completion(
-                from_api::id(&format!("{field}.job"), &ended.job)?,
-                attempt.attempt,
+            let (report, mut code) = storable(report, ended.code, features);
+            let mut attributes = report.into_attributes();
+            if ended.requeue && features.requeues_interrupted_jobs() {
+                attributes.push(Attribute::Interrupted);
+            } else if ended.requeue && code == 0 {
+                code = CODE_INTERRUPTED;
+            }
+            let command = Command::Completed {
+                job: from_api::id(&format!("{field}.job"), &ended.job)?,
+                attempt: attempt.attempt,
                 code,
-                description(&format!("{field}.description"), ended.description)?,
-                Some(poll.holder.clone()),
-                report,
-            );
+                description: description(&format!("{field}.description"), ended.description)?,
+                from: Some(poll.holder.clone()),
+            };
+            let command = command.with(attributes);
             reports.completed.push((attempt, command));
         }
         Ok(reports)
