@@ -3,6 +3,8 @@
 //! A poll is a heartbeat, a report and a request for work. Workers poll continuously. The node
 //! responds when it has an update, or after at most a third of `server_timeout` (S42).
 //!
+//! - A worker that defines its own server sends `Prefer: ephemeral` with the `PUT`, so that the
+//!   server expires after the worker is gone (S77).
 //! - Each worker process picks a new `incarnation`, such as its start time in Unix microseconds.
 //!   The previous incarnation then gets `superseded`.
 //! - `launches` repeats every `starting` attempt that the worker does not hold, until it is
@@ -31,6 +33,9 @@ use crate::time::Timestamp;
 use crate::{integer, object};
 
 pub use crate::compat::servers::*;
+
+/// The code of an attempt that its worker interrupted and that exited with 0: `EX_TEMPFAIL` (S75).
+pub const CODE_INTERRUPTED: u8 = 75;
 
 /// The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
 /// defaults.
@@ -206,6 +211,11 @@ pub struct CompletedAttempt {
         deserialize_with = "object::optional_by_name"
     )]
     pub throttled: Option<Throttled>,
+    /// The worker interrupted the attempt, for example to shut down. The job is requeued without
+    /// using a retry, up to 10 times and from format 3. Otherwise it fails, with code 75 instead of
+    /// 0 (S75).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requeue: bool,
 }
 
 impl CompletedAttempt {
