@@ -492,3 +492,20 @@ fn unwritable_journal_prevents_execution() {
         ])
         .assert_exit(1, "/nowhere/j");
 }
+
+/// The broken worker is always the least loaded, and its id sorts first.
+#[test]
+fn retry_leaves_the_worker_that_fails_every_job() {
+    let cluster = Cluster::start();
+    let _broken = cluster.worker("a", &[], "exit 1");
+    let _healthy = cluster.worker("b", &[], "true");
+    let limits = r#"[{"type": "retry", "amount": 1, "duration": 0}]"#;
+    cluster
+        .run(&["job", "submit", "--id", "j", "--limits", limits])
+        .assert_exit(0, "j");
+    let job = cluster.wait_for_state("j", "complete");
+    assert_eq!(
+        (&job["attempt"], &job["server"], &job["code"]),
+        (&2.into(), &"b".into(), &0.into())
+    );
+}
