@@ -6,6 +6,7 @@ use fermata_api::audit::AuditRecord;
 use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
 use fermata_api::jobs::{BatchResponse, Job, MinimalBatchResponse};
+use fermata_api::named_quotas::{Quota, QuotaReceipt, TenantUsage};
 use fermata_api::pools::{Pool, Window};
 use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, ProblemDetails};
 use fermata_api::query::Page;
@@ -57,6 +58,13 @@ fn responses_round_trip() {
     round_trip::<BackoffView>(&documents["quotas"]["backoff"]);
     round_trip::<TakeView>(&documents["quotas"]["take"]);
     round_trip::<TenantView>(&documents["quotas"]["tenant"]);
+    let named = &documents["named_quotas"];
+    round_trip::<Quota>(&named["quota"]);
+    round_trip::<TenantUsage>(&named["tenant"]);
+    round_trip::<QuotaReceipt>(&named["receipt"]);
+    round_trip::<Job>(&named["job"]);
+    round_trip::<Pool>(&named["pool"]);
+    round_trip::<Explanation>(&named["why"]);
 }
 
 #[test]
