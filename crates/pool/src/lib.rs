@@ -28,6 +28,7 @@
 //! - A *head* is the first job in a pool's queue.
 //! - A *waiter class* is a set of heads that buckets and servers treat identically.
 //! - A *managed head* has a cost or takes turns with tenants. It is in no waiter class.
+//! - A *governed* job is in the pool of a named quota.
 //! - A *job spec* ([`terms::Terms`]) is the resolved definition that a job was launched with.
 //!
 //! # Complexity
@@ -76,6 +77,12 @@ pub mod command {
     pub use crate::model::command::*;
     pub use crate::model::definitions::*;
     pub use crate::model::submission::Submission;
+}
+
+/// Named quotas and their calendars.
+pub mod named_quota {
+    pub use crate::model::calendar::*;
+    pub use crate::model::named_quota::*;
 }
 
 /// Writes the state as rows and restores it from them.

@@ -1,4 +1,4 @@
-//! Decides whether a new or due job starts, queues or is aborted (S15–S17).
+//! Decides whether a new or due job starts, queues or is aborted (S15–S17, S80, S88).
 //!
 //! The decision has no side effects, so dry runs use the same code as launches.
 
@@ -19,6 +19,8 @@ pub(crate) enum Decision {
     /// Queue at this gate, or behind other jobs.
     Queue(Option<Blocked>),
     Abort(Reason),
+    /// Abort without a retry, because the queue timeout is 0 (S88).
+    TimeOut(Reason),
 }
 
 impl Pool {
@@ -26,7 +28,7 @@ impl Pool {
     /// queue only to take turns.
     pub(crate) fn first_ahead(&self, it: &Applicant) -> Option<u64> {
         let queue = self.jobs_in(&it.queue)?;
-        let is_one_pool = matches!(it.queue.owner, QueueOwner::Pool(_));
+        let is_one_pool = !matches!(it.queue.owner, QueueOwner::Spec(_));
         queue
             .first()
             .filter(|first| is_one_pool && *first < it.order)
@@ -39,7 +41,7 @@ impl Pool {
         &self,
         it: &Applicant,
         found: Result<Option<ServerNumber>, Blocked>,
-        head_blocker: impl FnOnce(&Applicant) -> Option<Blocked>,
+        mut head_blocker: impl FnMut(&Applicant) -> Option<Blocked>,
     ) -> Decision {
         let ahead = self.first_ahead(it);
         let blocked = match found {
@@ -50,24 +52,40 @@ impl Pool {
             }
             found => found.err(),
         };
-        let has_room = |amount| (self.waiting_in(it.pool) as u64) < u64::from(amount);
-        match (it.interned.rules.queue, blocked) {
-            (Some(amount), _) if has_room(amount) => Decision::Queue(blocked),
-            (Some(_), _) => Decision::Abort(Reason::QueueFull),
-            (None, Some(gate)) if gate.mode == Some(Mode::Wait) => Decision::Queue(blocked),
-            (None, Some(blocked)) => Decision::Abort(blocked.reason()),
-            (None, None) => {
-                let head = ahead.and_then(|head| self.applicant(job_of(head)));
-                match head.and_then(|head| head_blocker(&head)) {
-                    // The rate is open for this job, but not for the head's cost (S64).
-                    Some(blocked) if self.mode_at(it, blocked.gate) == Some(Mode::Wait) => {
-                        Decision::Queue(None)
-                    }
-                    Some(blocked) => Decision::Abort(blocked.reason()),
-                    None => Decision::Abort(Reason::ConcurrencyLimited),
-                }
-            }
+        let mut head_blocker = || head_blocker(&self.applicant(job_of(ahead?))?);
+        let own_queue = it.interned.rules.queue;
+        let is_at_wait = |blocked: Blocked| self.mode_at(it, blocked.gate) == Some(Mode::Wait);
+        // Behind a head, the rate may be open for this job but not for the head's cost (S64).
+        let chooses_to_wait = own_queue.is_some()
+            || it.interned.names_quota
+            || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);
+        let has_queue = it
+            .quota
+            .as_ref()
+            .is_none_or(|stored| stored.quota.queue > 0);
+        if !(chooses_to_wait && has_queue && it.may_wait) {
+            let blocked = blocked.or_else(head_blocker);
+            let reason = blocked.map_or(Reason::ConcurrencyLimited, Blocked::reason);
+            return if it.may_wait {
+                Decision::Abort(reason)
+            } else {
+                Decision::TimeOut(reason)
+            };
         }
+        let is_full = match own_queue.filter(|_| it.quota.is_none()) {
+            Some(amount) => self.waiting_in(it.pool) as u64 >= u64::from(amount),
+            None => self.is_quota_queue_full(it),
+        };
+        if is_full {
+            Decision::Abort(Reason::QueueFull)
+        } else {
+            Decision::Queue(blocked)
+        }
+    }
+
+    pub(super) fn decide_now(&self, it: &Applicant, context: &ApplyContext) -> Decision {
+        let check = |job: &Applicant| self.check_gates(job, context.place(), self.now());
+        self.decide(it, check(it), |head| check(head).err())
     }
 
     /// Runs admission for a delayed job or retry that is due (S49).
@@ -78,16 +96,16 @@ impl Pool {
     }
 
     pub(crate) fn consider_now(&mut self, it: &Applicant, context: &mut ApplyContext) {
-        let check = |job: &Applicant| self.check_gates(job, context.place(), self.now());
-        match self.decide(it, check(it), |head| check(head).err()) {
+        self.claim_take_windows(it);
+        match self.decide_now(it, context) {
             Decision::Start(server) => self.start(it, server, context),
             Decision::Abort(reason) => {
-                let skipped = reason == Reason::RateLimited;
-                self.header.stats.skipped += u64::from(skipped);
-                if skipped && self.records_rate_checks {
-                    self.record_skipped(it, context);
-                }
+                self.count_skipped(it, reason, context);
                 self.end(it.number(), Err(reason), "".into(), context);
+            }
+            Decision::TimeOut(reason) => {
+                self.count_skipped(it, reason, context);
+                self.time_out(it, reason, context);
             }
             Decision::Queue(blocked) => {
                 if let Some(blocked) = blocked {
@@ -95,6 +113,14 @@ impl Pool {
                 }
                 self.queue_arrival(it, blocked, context);
             }
+        }
+    }
+
+    fn count_skipped(&mut self, it: &Applicant, reason: Reason, context: &mut ApplyContext) {
+        let skipped = reason == Reason::RateLimited;
+        self.header.stats.skipped += u64::from(skipped);
+        if skipped && self.records_rate_checks {
+            self.record_skipped(it, context);
         }
     }
 

@@ -139,6 +139,7 @@ impl Pool {
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from, context)
             }
+            Command::UseQuota(request) => self.use_quota(request, attributes, context),
             Command::CallerSeen { job } => self.caller_seen(job),
             Command::LeaseExpired { job } => self.lease_expired(job, context),
             Command::StartActionFailed {
@@ -171,6 +172,13 @@ impl Pool {
                 category,
                 if_revision,
             } => self.delete_category(category, *if_revision),
+            Command::PutQuota {
+                quota,
+                if_revision,
+                calendars,
+            } => self.put_quota(quota, *if_revision, calendars),
+            Command::DeleteQuota { quota, if_revision } => self.delete_quota(quota, *if_revision),
+            Command::SetCalendar(calendar) => self.set_calendar(calendar),
             Command::PutSettings {
                 settings,
                 if_revision,
@@ -224,6 +232,7 @@ impl Pool {
                 Err(nested("two lists of attributes", "one list"))
             }
             Command::Launch(_)
+            | Command::UseQuota(_)
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }

@@ -58,22 +58,27 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let number = self.attempt_of(job, attempt, from)?;
-        let now = self.now();
-        let Some(job) = self.jobs.get(&number) else {
-            return Err(Refusal::UnknownJob);
-        };
-        match &job.state {
+        let outcome = match self.jobs.get(&number).ok_or(Refusal::UnknownJob)?.state {
             State::Ended(_) => return Err(Refusal::Final),
-            State::Active(_) => {
-                self.renew_caller_lease(number);
-                return Ok(PendingOutcome::repeated(number));
-            }
-            State::Starting(current) => {
-                if let Some(deadline) = current.deadline {
-                    self.index.starting.remove(&(deadline, number));
-                }
-            }
             State::Queued | State::Delayed { .. } => return Err(Refusal::StaleAttempt),
+            State::Active(_) => PendingOutcome::repeated(number),
+            State::Starting(_) => {
+                self.confirm(number, context);
+                PendingOutcome::first(number)
+            }
+        };
+        self.renew_caller_lease(number);
+        Ok(outcome)
+    }
+
+    /// Makes a starting job active (S13, S87).
+    pub(super) fn confirm(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        let (now, attempt) = (self.now(), job.attempt);
+        if let Some(deadline) = job.current().and_then(|current| current.deadline) {
+            self.index.starting.remove(&(deadline, number));
         }
         let time_s = self.interned(job).rules.time_s;
         let deadline = time_s.map(|time_s| now.plus_s(u64::from(time_s)));
@@ -90,9 +95,7 @@ impl Pool {
             .time_limits
             .extend(deadline.map(|deadline| (deadline, number)));
         self.header.stats.confirmed += 1;
-        self.renew_caller_lease(number);
         self.notify(number, context);
-        Ok(PendingOutcome::first(number))
     }
 
     pub(super) fn completed(

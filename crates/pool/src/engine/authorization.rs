@@ -6,9 +6,11 @@
 use crate::engine::resolve::PendingSpecs;
 use crate::model::access::{ApiKey, BOOTSTRAP, Role};
 use crate::model::attribute::find_attribute;
+use crate::model::id::parse_quota_bucket;
 use crate::model::job::JobNumber;
-use crate::model::job_spec::SourcedLimit;
+use crate::model::job_spec::{Rules, Source, SourcedLimit};
 use crate::model::limits::{InvalidField, Limit, LimitKind};
+use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::submission::Submission;
 use crate::state::Pool;
@@ -175,6 +177,13 @@ impl Pool {
         if key.is_bound() && !key.events.contains(&event.id) && !key.has_pool_of(&inherited()) {
             return deny("an event that the key is bound to, directly or by its capacity key");
         }
+        if let Some(quota) = launch.limits.iter().find_map(Limit::quota_name)
+            && !key.limits
+            && leaves_limits(quota, &inherited())
+        {
+            let allowed = "none or the event's own, because the key lacks the `limits` right";
+            return Err(InvalidField::new("quota", format!("{quota:?}"), allowed));
+        }
         Ok(())
     }
 
@@ -214,6 +223,22 @@ impl Pool {
         key.map(|id| self.authorized_owner(id, check)).transpose()
     }
 
+    /// Checks the key that sent a take or charge, if any, and returns its owner (S86).
+    pub(super) fn authorize_use(
+        &self,
+        request: &QuotaUse,
+        key: Option<&Arc<str>>,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let check = |key: &ApiKey| {
+            key.authorize_quota(&request.quota)?;
+            request
+                .id
+                .iter()
+                .try_for_each(|id| self.is_own_job(key, "id", id).map(|_| ()))
+        };
+        key.map(|id| self.authorized_owner(id, check)).transpose()
+    }
+
     pub(super) fn claim_server(
         &mut self,
         server: &str,
@@ -234,7 +259,8 @@ impl ApiKey {
     pub fn authorize_scope(&self, scope: &str) -> Result<(), InvalidField> {
         let deny = |allowed| Err(InvalidField::new("id", format!("\"{scope}\""), allowed));
         let listed = match scope.split_once(':') {
-            Some(("cap" | "rate", key)) => self.capacity_keys.iter().any(|it| **it == *key),
+            Some(("cap" | "rate", key)) => self.lists_key(key),
+            Some(("quota", _)) => parse_quota_bucket(scope).is_some_and(|it| self.lists_key(&it.0)),
             Some(("event", event)) => self.events.iter().any(|it| **it == *event),
             _ => false,
         };
@@ -246,27 +272,52 @@ impl ApiKey {
         }
     }
 
+    /// Checks that the key may name a quota, take from it or charge it (S79, S86).
+    ///
+    /// # Errors
+    /// The key may not launch jobs, or is bound to other events and keys.
+    pub fn authorize_quota(&self, quota: &str) -> Result<(), InvalidField> {
+        let allowed = match self.role {
+            Role::Admin => return Ok(()),
+            Role::Submitter if !self.is_bound() || self.lists_key(quota) => return Ok(()),
+            Role::Submitter => "a capacity key that the key is bound to",
+            Role::Viewer | Role::Worker => "none, because the key may not launch jobs",
+        };
+        Err(InvalidField::new("quota", format!("{quota:?}"), allowed))
+    }
+
+    fn lists_key(&self, key: &str) -> bool {
+        self.capacity_keys.iter().any(|it| **it == *key)
+    }
+
     fn is_bound(&self) -> bool {
         !self.events.is_empty() || !self.capacity_keys.is_empty()
     }
 
     fn has_key_of(&self, limit: &Limit) -> bool {
-        shared_key(limit).is_some_and(|name| self.capacity_keys.iter().any(|it| &**it == name))
+        shared_key(limit).is_some_and(|name| self.lists_key(name))
     }
 
     /// Inherited rate keys do not count, because unrelated events share them.
     fn has_pool_of(&self, limits: &[SourcedLimit]) -> bool {
         limits
             .iter()
-            .any(|it| matches!(it.limit.kind, LimitKind::Job(_)) && self.has_key_of(&it.limit))
+            .any(|it| sets_pool(&it.limit) && self.has_key_of(&it.limit))
     }
 
     fn authorize_limits(&self, limits: &[Limit]) -> Result<(), InvalidField> {
         // Every permit turns retries off, which bypasses nothing.
         let is_no_retry = |it: &Limit| matches!(&it.kind, LimitKind::Retry(it) if it.amount == 0);
-        if !self.limits && !limits.iter().all(is_no_retry) {
+        if !self.limits
+            && !limits
+                .iter()
+                .all(|it| is_no_retry(it) || it.quota_name().is_some())
+        {
             let allowed = "none, because the key lacks the `limits` right";
             return Err(InvalidField::new("limits", "limits", allowed));
+        }
+        if let Some(quota) = limits.iter().find_map(Limit::quota_name) {
+            self.authorize_quota(quota)?;
         }
         let is_foreign = |limit: &Limit| shared_key(limit).is_some() && !self.has_key_of(limit);
         match limits.iter().position(is_foreign) {
@@ -280,11 +331,22 @@ impl ApiKey {
     }
 }
 
+/// Whether naming a quota would take a job away from its event's own pool limits (S79).
+fn leaves_limits(quota: &str, inherited: &[SourcedLimit]) -> bool {
+    let is_own = |it: &SourcedLimit| it.source != Source::Universal && sets_pool(&it.limit);
+    inherited.iter().any(is_own) && Rules::of(inherited).cap_key.as_deref() != Some(quota)
+}
+
+fn sets_pool(limit: &Limit) -> bool {
+    matches!(limit.kind, LimitKind::Job(_) | LimitKind::Quota(_))
+}
+
 /// The capacity or rate key through which a limit affects other jobs.
 fn shared_key(limit: &Limit) -> Option<&str> {
     let name = match &limit.kind {
         LimitKind::Job(job) => job.cap_key.as_deref()?,
         LimitKind::Rate(rate) => &rate.key,
+        LimitKind::Quota(quota) => &quota.name,
         LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => return None,
     };
     (limit.enabled && !name.is_empty()).then_some(name)

@@ -84,7 +84,7 @@ impl Pool {
         });
     }
 
-    fn finish(
+    pub(super) fn finish(
         &mut self,
         number: JobNumber,
         interned: &InternedSpec,
@@ -134,6 +134,7 @@ impl Pool {
         self.header.unfinished = self.header.unfinished.saturating_sub(1);
         let stats = &mut self.header.stats;
         match result {
+            _ if interned.is_take => {}
             Ok(0) => stats.succeeded += 1,
             Ok(_) => stats.failed += 1,
             Err(reason) => {

@@ -29,7 +29,11 @@ pub(super) fn check_count(known: bool, count: usize, most: usize) -> Result<(), 
 
 impl Pool {
     /// Checks the precondition and returns the new revision. `before` is `None` on creation.
-    fn next_revision(&self, before: Option<u64>, if_revision: Option<u64>) -> Result<u64, Refusal> {
+    pub(super) fn next_revision(
+        &self,
+        before: Option<u64>,
+        if_revision: Option<u64>,
+    ) -> Result<u64, Refusal> {
         check_revision(if_revision, before.unwrap_or(0))?;
         Ok(before.unwrap_or(self.header.last.deleted_revision) + 1)
     }
@@ -55,6 +59,7 @@ impl Pool {
             let error = InvalidField::new("category", category, "an existing category");
             return Err(Refusal::Invalid(error));
         }
+        self.check_quotas_of(event)?;
         let old = self.events.get(&event.id);
         let revision = self.next_revision(old.map(|old| old.revision), if_revision)?;
         check_count(old.is_some(), self.events.len(), EVENTS_MAX)?;

@@ -31,7 +31,7 @@ impl Blocked {
     /// The abort reason for this gate (S16).
     pub(crate) fn reason(self) -> Reason {
         match self.gate {
-            Gate::Due | Gate::Slot => Reason::ConcurrencyLimited,
+            Gate::Due | Gate::Slot | Gate::TenantSlot => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
             Gate::Server => Reason::NoServer,
         }
@@ -63,20 +63,21 @@ impl Pool {
     /// Whether the job's pool has a slot for it.
     pub(crate) fn has_slot(&self, it: &Applicant) -> bool {
         self.scopes.get(&it.pool).is_none_or(|scope| {
-            let amount = scope.amount_in_force(it.interned.rules.amount);
-            amount.is_none_or(|amount| scope.running < amount)
+            let slots = it.slots(scope.sizes.as_ref().and_then(|sizes| sizes.amount));
+            slots.is_none_or(|slots| u64::from(scope.running) < slots)
         })
     }
 
-    /// Checks the pool's slot and window.
+    /// Checks the pool's slot and window, and the other gates of its quota (S80).
     pub(crate) fn check_own_gates(&self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
+        self.check_tenant_gates(it, at)?;
         if !self.has_slot(it) {
             return Err(self.blocked_at(it, Gate::Slot));
         }
         if !self.is_open_for(it, it.pool, at) {
             return Err(self.blocked_at(it, Gate::Rate(it.pool)));
         }
-        Ok(())
+        self.check_quota_buckets(it, at)
     }
 
     /// The first of the earlier heads that hold the job's pool or one of its buckets (S64). A held
@@ -86,11 +87,15 @@ impl Pool {
         if !managed.lines.has_holders() {
             return None;
         }
-        let pool = Resource::Pool(it.pool);
         let shared = it.interned.shared.iter();
         let buckets = shared.filter(|resource| matches!(resource, Resource::Bucket(_)));
-        let holders = buckets.chain([&pool]);
-        let first = holders.filter_map(|it| managed.lines.holder(it)).min()?;
+        let own = it
+            .pool_resources()
+            .filter_map(|it| managed.lines.holder(&it));
+        let first = buckets
+            .filter_map(|it| managed.lines.holder(it))
+            .chain(own)
+            .min()?;
         managed.get(first.job).filter(|_| first < self.rank_of(it))
     }
 

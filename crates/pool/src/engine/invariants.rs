@@ -77,7 +77,38 @@ impl Pool {
         self.check_usage()?;
         self.check_classes()?;
         self.check_managed()?;
+        self.check_quota_indexes()?;
         self.check_servers()
+    }
+
+    fn check_quota_indexes(&self) -> Result<(), String> {
+        let (mut running, mut deadlines) = (BTreeMap::new(), BTreeSet::new());
+        for (number, job) in self.jobs.iter() {
+            let tenant = self.launch_options(number).tenant.clone();
+            if let Some(key) = job.pool.zip(tenant).filter(|_| job.current().is_some()) {
+                *running.entry(key).or_default() += 1;
+            }
+            let deadline = self
+                .queue_deadline(number)
+                .filter(|_| job.state == State::Queued);
+            deadlines.extend(deadline.map(|at| (at, number)));
+        }
+        if !running.iter().eq(self.index.tenants_running.iter()) {
+            return Err("the tenants' running counts do not match their jobs".into());
+        }
+        if !deadlines.iter().eq(self.index.queue_deadlines.iter()) {
+            return Err("the queue deadlines do not match the queued jobs".into());
+        }
+        let scopes: BTreeSet<_> = self
+            .quotas
+            .iter()
+            .flat_map(|(pool, it)| it.scopes(*pool))
+            .collect();
+        let exist = scopes.iter().all(|scope| self.scopes.get(scope).is_some());
+        if !exist || !scopes.iter().eq(self.index.quota_scopes.iter()) {
+            return Err("the scopes of the quotas are missing or indexed wrongly".into());
+        }
+        Ok(())
     }
 
     fn check_usage(&self) -> Result<(), String> {

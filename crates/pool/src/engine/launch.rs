@@ -3,7 +3,8 @@
 use crate::collections::digest::hash_of;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::idempotency::fingerprint;
-use crate::engine::resolve::{Definition, check_capacities};
+use crate::engine::resolve::Definition;
+use crate::model::attribute::Attribute;
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::job::{
@@ -49,6 +50,7 @@ impl Pool {
             .priority
             .or(event.map(|event| event.priority))
             .unwrap_or(0);
+        let timeout_s = self.queue_timeout_of(submission, event);
         let unresolved = late.then(|| {
             let node = definition
                 .node
@@ -81,15 +83,25 @@ impl Pool {
         if let Some(options) = &options {
             self.job_options.insert(number, Arc::clone(options));
         }
-        self.store_job_attributes(number, owner, submission.attributes);
+        let delay_s = launch.delay_s.unwrap_or(0);
+        if timeout_s.is_some() {
+            let mut attributes = submission.attributes.to_vec();
+            attributes.retain(|it| !matches!(it, Attribute::QueueTimeout(_)));
+            attributes.extend(self.timeout_attributes(timeout_s, delay_s));
+            self.store_job_attributes(number, owner, &attributes);
+        } else {
+            self.store_job_attributes(number, owner, submission.attributes);
+        }
         self.add_usage(number);
-        match (launch.delay_s.unwrap_or(0), pool) {
+        match (delay_s, pool) {
             (0, Some(pool)) => {
                 let spec = interned
                     .has_own_pool(launch.parent.as_ref())
                     .then_some(terms);
-                let arrival =
-                    Applicant::new(pool, interned, options, spec, order(priority, number));
+                let arrival = Applicant {
+                    may_wait: timeout_s != Some(0),
+                    ..self.new_applicant(pool, interned, options, spec, order(priority, number))
+                };
                 self.consider_now(&arrival, context);
             }
             // A job without a pool resolves its limits when it is due.
@@ -124,14 +136,14 @@ impl Pool {
         number
     }
 
-    fn acquire_spec(&mut self, terms: TermsNumber) -> Arc<InternedSpec> {
+    pub(super) fn acquire_spec(&mut self, terms: TermsNumber) -> Arc<InternedSpec> {
         match self.index.interner.acquire_spec(terms) {
             Some(interned) => interned,
             None => unreachable!("a spec is interned before its first use"),
         }
     }
 
-    fn spec_number(&mut self, terms: Terms) -> TermsNumber {
+    pub(super) fn spec_number(&mut self, terms: Terms) -> TermsNumber {
         if let Some(number) = self.index.interner.find(&terms) {
             return number;
         }
@@ -143,7 +155,7 @@ impl Pool {
         number
     }
 
-    fn new_job(
+    pub(super) fn new_job(
         &self,
         launch: &Launch,
         fingerprint: u64,
@@ -171,7 +183,7 @@ impl Pool {
 
     /// The initial lease, if the caller executes the job (S46).
     fn first_lease(&self, launch: &Launch, interned: &InternedSpec) -> Option<Box<Lease>> {
-        if interned.terms.executor != Executor::Caller {
+        if interned.terms.executor != Executor::Caller || interned.is_take {
             return None;
         }
         let own = u64::from(self.header.settings.lease_s);
@@ -183,7 +195,7 @@ impl Pool {
     }
 
     /// Inserts a job, and adds it to its pool if its limits are resolved.
-    fn create(
+    pub(super) fn create(
         &mut self,
         number: JobNumber,
         mut job: Job,
@@ -204,25 +216,32 @@ impl Pool {
         pool
     }
 
-    /// Adds a job to a pool and returns its mismatch warnings (S35).
+    /// Adds a job to a pool and returns its mismatch warnings (S35, S80).
     fn join_pool(
         &mut self,
         number: JobNumber,
         name: &str,
         terms: TermsNumber,
         interned: &InternedSpec,
-    ) -> (ScopeNumber, Vec<Difference>) {
+    ) -> (ScopeNumber, Vec<Note>) {
         let pool = self.scope_of(name);
-        let differences = self.index.members.differences(pool, terms, interned);
+        let of_quota = self.quota_at(pool).map(|it| it.quota.differences(interned));
+        let differences = match of_quota {
+            Some(_) => Vec::new(),
+            None => self.index.members.differences(pool, terms, interned),
+        };
         self.index.members.join(pool, terms, interned, number);
         self.scopes.change(&pool, |scope| scope.members += 1);
         let named = |(other, mut difference): (JobNumber, Difference)| {
             if let Some(other) = self.jobs.get(&other) {
                 difference.job = Arc::clone(&other.id);
             }
-            difference
+            Note::Differs(Box::new(difference))
         };
-        (pool, differences.into_iter().map(named).collect())
+        (
+            pool,
+            of_quota.unwrap_or_else(|| differences.into_iter().map(named).collect()),
+        )
     }
 
     fn delay(&mut self, number: JobNumber, delay_s: u64, context: &mut ApplyContext) {
@@ -256,7 +275,7 @@ impl Pool {
             self.subtract_usage(number);
             self.resolve_late(number);
             self.add_usage(number);
-            if !self.costs_fit(number) {
+            if !self.fits_its_limits(number) {
                 self.end(number, Err(Reason::RateLimited), "".into(), context);
                 return;
             }
@@ -264,12 +283,12 @@ impl Pool {
         self.consider(number, context);
     }
 
-    /// Whether no cost of the job exceeds the declared capacity (S62).
-    fn costs_fit(&self, number: JobNumber) -> bool {
-        self.jobs.get(&number).is_none_or(|job| {
-            let interned = self.interned(job);
-            let pool = Pool::pool_name_of(job, &interned);
-            check_capacities(self.launch_options(number), &interned, &pool).is_ok()
+    /// Whether the job's quota exists, and no cost exceeds the declared capacity (S62, S79).
+    fn fits_its_limits(&self, number: JobNumber) -> bool {
+        self.applicant(number).is_none_or(|it| {
+            let pool = self.scopes.get(&it.pool).map_or("", |scope| &scope.name);
+            (it.quota.is_some() || !it.interned.names_quota)
+                && self.check_capacities(&it, pool).is_ok()
         })
     }
 

@@ -1,4 +1,4 @@
-//! Schedules managed heads: those with a cost, and those that take turns with tenants (S64).
+//! Schedules managed heads: those with a cost or quota, and those that take turns (S64, S80).
 //!
 //! Waiter classes do not suit them, because costs differ from job to job and ranks change. Instead,
 //! only the first head that a gate blocks waits for it, and *holds* it. Later heads that need the
@@ -7,7 +7,7 @@
 //! A queue's row stores its head, that head's gate and its turns. Everything else is an index.
 
 use crate::engine::context::ApplyContext;
-use crate::model::job::JobNumber;
+use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{ManagedQueue, QueueKey, Rank};
 use crate::model::queue_order::{job_of, order, priority_of};
 use crate::model::scope::Gate;
@@ -72,7 +72,7 @@ impl Pool {
         }
     }
 
-    fn unindex_head(&mut self, job: JobNumber) {
+    pub(super) fn unindex_head(&mut self, job: JobNumber) {
         if let Some(status) = self.index.managed.remove(job) {
             self.after_waiting(status.gate());
         }
@@ -88,8 +88,11 @@ impl Pool {
 
     /// The resource behind one of the job's gates.
     pub(super) fn resource_at(&self, it: &Applicant, gate: Gate) -> Option<Resource> {
+        if let Some(resource) = self.quota_resource_at(it, gate) {
+            return Some(resource);
+        }
         let name = match gate {
-            Gate::Due => return None,
+            Gate::Due | Gate::TenantSlot => return None,
             Gate::Server => return it.interned.shared.last().cloned(),
             Gate::Rate(scope) if scope != it.pool => &*self.scopes.get(&scope)?.name,
             Gate::Slot | Gate::Rate(_) => return Some(Resource::Pool(it.pool)),
@@ -99,11 +102,20 @@ impl Pool {
     }
 
     /// A count of 0 blocks every job, so the first one may as well hold the gate.
+    fn is_oversized_at(&self, it: &Applicant, number: ScopeNumber) -> bool {
+        if self.is_quota_window(it, number) {
+            return self.exceeds_quota_at(it, number);
+        }
+        let count = self
+            .scopes
+            .get(&number)
+            .and_then(|it| self.rate_override(number, it).count);
+        count.is_some_and(|count| count > 0 && self.cost_at(it, number) > Some(count))
+    }
+
     pub(super) fn status_at(&self, it: &Applicant, gate: Gate) -> Status {
         if let Gate::Rate(number) = gate
-            && let Some(scope) = self.scopes.get(&number)
-            && let Some(count @ 1..) = self.rate_override(number, scope).count
-            && self.cost_at(it, number).is_some_and(|cost| cost > count)
+            && self.is_oversized_at(it, number)
         {
             return Status::Oversized(number);
         }
@@ -162,6 +174,7 @@ impl Pool {
     pub(super) fn has_opened_for(&self, head: &ManagedHead) -> bool {
         match head.status {
             Status::Holds(Gate::Slot, _) => self.has_slot(&head.job),
+            Status::Holds(Gate::TenantSlot, _) => self.has_tenant_slot(&head.job),
             Status::Holds(Gate::Rate(scope), _) => self.is_open_for(&head.job, scope, self.now()),
             Status::Holds(Gate::Server, _) => self.server_for(&head.job.interned).is_some(),
             Status::Holds(Gate::Due, _) | Status::Due | Status::Oversized(_) => false,

@@ -50,10 +50,13 @@ impl Pool {
         Outcome::Done
     }
 
-    /// Discards the scope's window, if it has one (S32).
+    /// Discards the scope's window, if it has one, and all windows of its quota (S32, S78).
     pub(crate) fn reset(&mut self, name: &str) -> Result<Outcome, Refusal> {
         check_scope_name("id", name).map_err(Refusal::Invalid)?;
         if let Some(scope) = self.index.scope_names.get(name).copied() {
+            for bucket in self.quota_buckets(scope) {
+                self.reset_scope(bucket);
+            }
             self.reset_scope(scope);
         }
         Ok(Outcome::Done)
@@ -111,6 +114,7 @@ impl Pool {
         if let Some(window) = &mut window {
             let before = self.rate_override(number, scope);
             let after = RateOverride::new(sizes.as_ref(), large_count);
+            let stamp = self.stamp_for(&scope.name, after, stamp);
             window.reconfigure(window.settings, before, after, &stamp, &self.history);
         } else {
             self.close_window(number);

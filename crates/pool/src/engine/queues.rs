@@ -37,14 +37,16 @@ impl Pool {
         } else {
             return false;
         }
+        let first = jobs.first();
         self.index.demand.update(waits, &interned, (order, pool));
+        self.track_queue_deadline(number, waits);
         let first = match tenant_queue {
             Some(queue) => {
                 let first = self.index_tenant_job(&queue, order, waits);
                 self.refresh_managed(&queue, first, true);
                 first
             }
-            None => match jobs.first() {
+            None => match first {
                 // Most jobs queue behind another, which changes no head.
                 Some(first) if waits && first != order => return false,
                 first => first,
@@ -54,10 +56,12 @@ impl Pool {
         first == Some(order)
     }
 
-    /// The queue of a job that has a tenant and a pool.
+    /// The queue of a take, or of a job that has a tenant and a pool.
     pub(crate) fn tenant_queue_of(&self, number: JobNumber) -> Option<QueueKey> {
-        self.options_of(number)?.tenant.as_ref()?;
-        Some(self.applicant(number)?.queue)
+        // Every take has options.
+        self.options_of(number)?;
+        let it = self.applicant(number)?;
+        (it.is_take() || it.queue.tenant.is_some()).then_some(it.queue)
     }
 
     /// Adds a job to a tenant's queue or removes it. Returns the order of the first job.
@@ -92,7 +96,10 @@ impl Pool {
         let first = known.queue.first()?;
         let options = self.options_of(job_of(first));
         let has_costs = options.is_some_and(|options| !options.costs.is_empty());
-        Some((first, has_costs || !known.tenant_jobs.is_empty()))
+        Some((
+            first,
+            has_costs || !known.tenant_jobs.is_empty() || self.quota_at(pool).is_some(),
+        ))
     }
 
     pub(crate) fn has_tenant_jobs(&self, pool: ScopeNumber) -> bool {
@@ -101,7 +108,7 @@ impl Pool {
     }
 
     /// Updates the head of the pool's queue without a tenant. A new head is due for evaluation.
-    fn refresh_head(&mut self, pool: ScopeNumber) {
+    pub(super) fn refresh_head(&mut self, pool: ScopeNumber) {
         let (managed, first) = match self.first_without_tenant(pool) {
             Some((first, true)) => (Some(first), None),
             other => (None, other.map(|(first, _)| first)),

@@ -5,10 +5,10 @@
 
 use crate::engine::context::{ApplyContext, SWEPT_PER_ENTRY_MAX};
 use crate::engine::gates::Blocked;
-use crate::model::job::{ScopeNumber, Ticket};
+use crate::model::job::{JobNumber, ScopeNumber, Ticket};
 use crate::model::outcome::{RATE_CHECKS_PER_ENTRY_MAX, RateCheck, RateOutcome};
 use crate::model::queue_order::job_of;
-use crate::model::rate::{Rate, saturate};
+use crate::model::rate::{Rate, RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
@@ -48,9 +48,13 @@ impl Pool {
             && window.is_none_or(|it| it.is_open(cost, sizes, at, &self.history))
     }
 
-    /// The units that the job takes from its pool or one of its buckets. `None` if it has no rate
-    /// in its pool (S34).
+    /// The units that the job needs left in its pool's window or one of its buckets: its cost, and
+    /// any reserve (S85). `None` if it has no rate there (S34).
     pub(crate) fn cost_at(&self, it: &Applicant, scope: ScopeNumber) -> Option<u64> {
+        if self.is_quota_window(it, scope) {
+            let need = self.need_at(it, scope)?;
+            return Some(need.cost + need.reserve(self.named_rate_override(&need.window)));
+        }
         if scope == it.pool && it.interned.pool_rate.is_none() {
             return None;
         }
@@ -61,6 +65,7 @@ impl Pool {
     /// When the job's pool or one of its buckets next allows it to start.
     pub(crate) fn opening_for(&self, it: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
         match self.cost_at(it, scope) {
+            _ if self.exceeds_quota_at(it, scope) => Opening::Never,
             Some(cost) => self.rate_opening(scope, cost, at),
             None => Opening::Open.not_before(self.backoff_of(scope, at)),
         }
@@ -69,6 +74,7 @@ impl Pool {
     /// Whether [`Pool::opening_for`] is `at`.
     pub(crate) fn is_open_for(&self, it: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
         match self.cost_at(it, scope) {
+            _ if self.exceeds_quota_at(it, scope) => false,
             Some(cost) => self.is_rate_open(scope, cost, at),
             None => self.backoff_of(scope, at).is_none(),
         }
@@ -76,7 +82,7 @@ impl Pool {
 
     /// Charges the scope's window, opening one if needed.
     pub(crate) fn charge(&mut self, number: ScopeNumber, charge: &Charge) -> Ticket {
-        let stamp = self.header.stamp;
+        let (stamp, features) = (self.header.stamp, self.features());
         let Some(scope) = self.scopes.get(&number) else {
             unreachable!("a scope is created before it is charged");
         };
@@ -84,17 +90,53 @@ impl Pool {
         let mut window = match self.live_window(number, scope, stamp.at) {
             Some(window) => window,
             None => {
+                let stamp = self.stamp_for(&scope.name, sizes, stamp);
                 self.close_window(number);
                 self.header.last.window += 1;
                 Meter::open(self.header.last.window, charge, sizes, &stamp)
             }
         };
-        window.charge(charge, sizes, &stamp, &mut self.history);
+        window.charge(charge, sizes, (&stamp, features), &mut self.history);
         self.store_window(number, window);
         Ticket {
             scope: number,
             window: window.number,
         }
+    }
+
+    /// Makes a window that is in no scope the window of this one, with other settings. What was
+    /// used stays used (S82, S89). `job` is the job that counts as started in it.
+    pub(crate) fn convert_window(
+        &mut self,
+        number: ScopeNumber,
+        (old, sizes_before): (Meter, RateOverride),
+        settings: Rate,
+        job: Option<JobNumber>,
+    ) {
+        self.close_window(number);
+        let Some(scope) = self.scopes.get(&number) else {
+            return;
+        };
+        let sizes = self.rate_override(number, scope);
+        let stamp = self.stamp_for(&scope.name, sizes, self.header.stamp);
+        let continued = old.continued(settings, (sizes_before, sizes), &stamp, &self.history);
+        if let Some(mut window) = continued {
+            window.newest = job.unwrap_or(window.newest);
+            return self.store_window(number, window);
+        }
+        let cost = old.used(sizes_before, stamp.at, &self.history);
+        self.discard_history(old.number);
+        if cost > 0 {
+            self.charge(
+                number,
+                &Charge {
+                    job,
+                    settings,
+                    cost,
+                },
+            );
+        }
+        self.refresh_rate(number);
     }
 
     pub(crate) fn store_window(&mut self, number: ScopeNumber, window: Meter) {
@@ -135,10 +177,14 @@ impl Pool {
     /// Removes the window and leaves its history for a later sweep.
     pub(crate) fn close_window(&mut self, number: ScopeNumber) {
         let closed = self.scopes.change(&number, |scope| scope.window.take());
-        if let Some(window) = closed.flatten()
-            && self.first_run(window.number).is_some()
-        {
-            self.index.closed_windows.insert(window.number);
+        if let Some(window) = closed.flatten() {
+            self.discard_history(window.number);
+        }
+    }
+
+    fn discard_history(&mut self, window: u64) {
+        if self.first_run(window).is_some() {
+            self.index.closed_windows.insert(window);
         }
     }
 

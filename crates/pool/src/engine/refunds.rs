@@ -5,7 +5,6 @@
 
 use crate::engine::context::ApplyContext;
 use crate::model::job::{Attempt, JobNumber, Note, PutBackCause, State, Ticket};
-use crate::model::time::Instant;
 use crate::state::Pool;
 use alloc::boxed::Box;
 
@@ -47,10 +46,8 @@ impl Pool {
             self.offer_server(server);
         }
         if !was_active {
-            for ticket in attempt.taken.as_slice() {
-                let scope = self.scopes.get(&ticket.scope);
-                let cost = scope.map_or(0, |it| self.launch_options(number).cost_of(&it.name));
-                self.refund(*ticket, attempt.at, cost);
+            for window in self.windows_of_job(number) {
+                self.refund(&window.name, &attempt, window.cost);
             }
         }
         Some(attempt)
@@ -85,18 +82,20 @@ impl Pool {
         }
     }
 
-    /// Returns units to the window that was charged, if that window is still open (S31, S65).
-    pub(super) fn refund(&mut self, ticket: Ticket, taken_at: Instant, units: u64) {
-        let now = self.now();
-        let Some(scope) = self.scopes.get(&ticket.scope) else {
+    /// Returns units to a window, if it is still the one that the attempt was charged to (S31, S65).
+    pub(super) fn refund(&mut self, name: &str, attempt: &Attempt, units: u64) {
+        let Some((scope, mut window)) = self.named_window(name) else {
             return;
         };
-        let window = self.live_window(ticket.scope, scope, now);
-        let Some(mut window) = window.filter(|window| window.number == ticket.window) else {
-            return;
+        let ticket = Ticket {
+            scope,
+            window: window.number,
         };
-        let sizes = self.rate_override(ticket.scope, scope);
-        window.refund((taken_at, units), sizes, now, &mut self.history);
-        self.store_window(ticket.scope, window);
+        if !attempt.taken.as_slice().contains(&ticket) {
+            return;
+        }
+        let (sizes, now) = (self.named_rate_override(name), self.now());
+        window.refund((attempt.at, units), sizes, now, &mut self.history);
+        self.store_window(scope, window);
     }
 }

@@ -1,36 +1,35 @@
 //! Applies what a completion reports: actual costs and throttles (S65, S67).
 
 use crate::engine::context::ApplyContext;
+use crate::model::id::is_unit;
 use crate::model::job::{JobNumber, Note, PutBackCause, State};
 use crate::model::limits::InvalidField;
 use crate::model::quota::{CODE_THROTTLED, Cost, Report, Settlement, THROTTLES_MAX, Throttle};
-use crate::model::rate::Rate;
 use crate::model::window::meter::Charge;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::quotas::JobWindow;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The windows of a job, in the order of its attempt's tickets.
+/// The pool and windows of a job.
 struct JobWindows {
+    job: Applicant,
     pool: Box<str>,
-    rates: Vec<(Box<str>, Rate)>,
+    rates: Vec<JobWindow>,
 }
 
 impl JobWindows {
-    fn position(&self, window: &str) -> Option<usize> {
-        self.rates.iter().position(|(name, _)| **name == *window)
-    }
-
     /// A pool can back off without having a rate (S66).
     fn can_back_off(&self, window: &str) -> bool {
-        *self.pool == *window || self.position(window).is_some()
+        *self.pool == *window || self.rates.iter().any(|it| it.name == window)
     }
 }
 
 /// The error for a window that is not among a job's `windows`.
-pub(super) fn unknown_window<'a>(
+fn unknown_window<'a>(
     field: &str,
     given: &str,
     windows: impl Iterator<Item = &'a str>,
@@ -43,16 +42,55 @@ pub(super) fn unknown_window<'a>(
     InvalidField::new(field, format!("\"{given}\""), allowed)
 }
 
+/// Checks that each cost names a window of the job, or its quota's pool or one of its units.
+fn check_names<'a>(
+    it: &Applicant,
+    (pool, windows): (&str, &[JobWindow]),
+    mut costs: impl Iterator<Item = &'a Cost>,
+) -> Result<(), InvalidField> {
+    let units = it.quota.as_ref().map(|stored| stored.quota.units());
+    let names = || windows.iter().map(|window| &*window.name);
+    let is_known = |name: &str| {
+        names().any(|window| window == name)
+            || units
+                .as_ref()
+                .is_some_and(|units| units.contains(name) || name == pool)
+    };
+    let Some(Cost { window, .. }) = costs.find(|cost| !is_known(&cost.window)) else {
+        return Ok(());
+    };
+    Err(match units.filter(|_| is_unit(window)) {
+        Some(units) => {
+            let allowed = format!(
+                "one of the quota's units: {}",
+                Vec::from_iter(units).join(", ")
+            );
+            InvalidField::new("cost", format!("\"{window}\""), allowed)
+        }
+        None => unknown_window("cost", window, names()),
+    })
+}
+
 impl Pool {
-    fn windows_of(&self, number: JobNumber) -> Option<JobWindows> {
-        let job = self.jobs.get(&number)?;
-        let interned = self.interned(job);
-        let pool = Pool::pool_name_of(job, &interned);
-        let rates = interned.windows(&pool);
-        Some(JobWindows {
-            rates: rates.map(|(name, rate)| (name.into(), rate)).collect(),
-            pool: Box::from(&*pool),
-        })
+    fn reportable_windows(&self, number: JobNumber) -> Option<JobWindows> {
+        let row = self.jobs.get(&number)?;
+        let pool: Box<str> = Pool::pool_name_of(row, &self.interned(row)).into();
+        // A finished job has left its pool, but its completion may be repeated.
+        let scope = self
+            .index
+            .scope_names
+            .get(&*pool)
+            .copied()
+            .unwrap_or_default();
+        let job = self.applicant_in(scope, number, row);
+        let rates = self.windows_of(&job, &pool);
+        Some(JobWindows { job, pool, rates })
+    }
+
+    /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
+    pub(crate) fn check_cost_names(&self, it: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        let windows = self.windows_of(it, pool);
+        check_names(it, (pool, &windows), it.options().costs.iter())
     }
 
     /// Checks that a report names only windows of the job. An unknown job passes.
@@ -60,14 +98,18 @@ impl Pool {
     /// # Errors
     /// Returns the first field that names another window.
     pub fn check_report(&self, job: &str, report: &Report) -> Result<(), InvalidField> {
-        let Some(windows) = self.number_of_job(job).and_then(|it| self.windows_of(it)) else {
+        let Some(windows) = self
+            .number_of_job(job)
+            .and_then(|it| self.reportable_windows(it))
+        else {
             return Ok(());
         };
-        let names = || windows.rates.iter().map(|(name, _)| &**name);
-        let mut costs = report.costs.iter();
-        if let Some(cost) = costs.find(|cost| windows.position(&cost.window).is_none()) {
-            return Err(unknown_window("cost", &cost.window, names()));
-        }
+        let names = || windows.rates.iter().map(|it| &*it.name);
+        // An edit of the quota may have removed a rate that the launch named.
+        let launched = &windows.job.options().costs;
+        let is_new = |cost: &&Cost| launched.iter().all(|it| it.window != cost.window);
+        let costs = report.costs.iter().filter(is_new);
+        check_names(&windows.job, (&windows.pool, &windows.rates), costs)?;
         match report.throttle.as_ref().and_then(|it| it.window.as_deref()) {
             Some(window) if !windows.can_back_off(window) => {
                 let buckets = names().filter(|name| **name != *windows.pool);
@@ -87,11 +129,11 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> bool {
         if let Some(State::Active(active)) = self.jobs.get(&number).map(|job| &job.state)
-            && let Some(windows) = self.windows_of(number)
+            && let Some(windows) = self.reportable_windows(number)
         {
             let is_stopping = active.stop.is_some();
             for cost in &report.costs {
-                self.settle(number, &windows, cost);
+                self.settle(number, &windows, cost, &report.costs);
             }
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle);
@@ -115,31 +157,41 @@ impl Pool {
         self.throttles.get(&job).copied().unwrap_or(0)
     }
 
-    fn log(&mut self, number: JobNumber, note: Note) {
+    pub(super) fn log(&mut self, number: JobNumber, note: Note) {
         let now = self.now();
         self.jobs.change(&number, |job| job.log(now, note));
     }
 
-    /// Refunds a surplus or charges an overrun (S65).
-    fn settle(&mut self, number: JobNumber, windows: &JobWindows, cost: &Cost) {
-        let Some(position) = windows.position(&cost.window) else {
+    /// Refunds a surplus or charges an overrun (S65). A cost for a unit leaves out the windows for
+    /// which `all` has one by ID (S81).
+    fn settle(&mut self, number: JobNumber, windows: &JobWindows, cost: &Cost, all: &[Cost]) {
+        let is_meant = |window: &&JobWindow| {
+            let has_own = all.iter().any(|it| *it.window == *window.name);
+            window.name == *cost.window || !has_own && window.unit.as_ref() == Some(&cost.window)
+        };
+        let attempt = self
+            .jobs
+            .get(&number)
+            .and_then(|job| job.current().cloned());
+        let mut first_charged = None;
+        for window in windows.rates.iter().filter(is_meant) {
+            first_charged.get_or_insert(window.cost);
+            if cost.amount > window.cost {
+                let scope = self.scope_of(&window.name);
+                let overrun = Charge {
+                    job: Some(number),
+                    settings: window.rate,
+                    cost: cost.amount - window.cost,
+                };
+                self.charge(scope, &overrun);
+                self.recheck_own_gates(scope);
+            } else if let Some(attempt) = attempt.as_ref().filter(|_| cost.amount < window.cost) {
+                self.refund(&window.name, attempt, window.cost - cost.amount);
+            }
+        }
+        let Some(charged) = first_charged else {
             return self.log(number, Note::UnknownWindow(cost.window.clone()));
         };
-        let charged = self.launch_options(number).cost_of(&cost.window);
-        let attempt = self.jobs.get(&number).and_then(|job| job.current());
-        let taken = attempt.and_then(|it| Some((*it.taken.as_slice().get(position)?, it.at)));
-        if cost.amount > charged {
-            let scope = self.scope_of(&cost.window);
-            let overrun = Charge {
-                job: Some(number),
-                settings: windows.rates[position].1,
-                cost: cost.amount - charged,
-            };
-            self.charge(scope, &overrun);
-            self.recheck_own_gates(scope);
-        } else if let Some((ticket, taken_at)) = taken.filter(|_| cost.amount < charged) {
-            self.refund(ticket, taken_at, charged - cost.amount);
-        }
         let settlement = Settlement {
             window: cost.window.clone(),
             charged,
@@ -161,9 +213,11 @@ impl Pool {
                 if let Some(unknown) = unknown {
                     self.log(number, Note::UnknownWindow(unknown.into()));
                 }
-                let own = windows.rates.is_empty().then_some(&*windows.pool);
-                let rates = windows.rates.iter().map(|(name, _)| &**name);
-                rates.chain(own).collect()
+                // A backoff of its pool covers all rates of a quota (S81).
+                let is_pool = windows.rates.is_empty() || windows.job.quota.is_some();
+                let rates = windows.rates.iter().filter(|it| it.unit.is_none());
+                let own = is_pool.then_some(&*windows.pool);
+                rates.map(|it| &*it.name).chain(own).collect()
             }
         };
         let retry_after_s = throttle.retry_after_s;

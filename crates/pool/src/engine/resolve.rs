@@ -1,6 +1,6 @@
 //! Resolves a launch to its job spec and pool, without changing the state (S7, S9).
 
-use crate::engine::reports::unknown_window;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch, Parent};
 use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
 use crate::model::job::{Job, JobNumber, State};
@@ -54,6 +54,8 @@ pub(crate) struct ResolvedLaunch {
     pub(crate) pool_name: String,
     /// Whether limits are resolved only when the job is due (S8).
     pub(crate) is_late: bool,
+    /// The queue timeout of the launch or its event (S88).
+    pub(crate) timeout_s: Option<u64>,
 }
 
 /// The name of the pool of a job with this parent and id (S9).
@@ -79,9 +81,12 @@ fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
     let queue = limits
         .iter()
         .find(|it| matches!(&it.limit.kind, LimitKind::Queue(queue) if queue.amount > 0));
-    let has_gate = limits
-        .iter()
-        .any(|it| matches!(it.limit.kind, LimitKind::Job(_) | LimitKind::Rate(_)));
+    let has_gate = limits.iter().any(|it| {
+        matches!(
+            it.limit.kind,
+            LimitKind::Job(_) | LimitKind::Rate(_) | LimitKind::Quota(_)
+        )
+    });
     if let (Some(queue), false) = (queue, has_gate) {
         // Name the source, because the limit may be inherited.
         let from = match queue.source {
@@ -100,42 +105,48 @@ fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Rejects a cost above the declared capacity of its window (S62).
-pub(super) fn check_capacities(
-    options: &LaunchOptions,
-    interned: &InternedSpec,
-    pool: &str,
-) -> Result<(), InvalidField> {
-    for (window, rate) in interned.windows(pool) {
-        let (cost, capacity) = (options.cost_of(window), rate.capacity());
-        if cost > capacity {
-            let allowed = format!("1 to {capacity}, the capacity of that window");
-            return Err(InvalidField::new(window, cost, allowed).under("cost"));
-        }
-    }
-    Ok(())
-}
-
-/// Rejects a cost for a window that the job does not use, or that can never fit it (S62).
-fn check_costs(
-    options: &LaunchOptions,
-    interned: &InternedSpec,
-    pool: &str,
-) -> Result<(), InvalidField> {
-    let windows = || interned.windows(pool).map(|(name, _)| name);
-    let mut named = options.costs.iter().map(|cost| &*cost.window);
-    match named.find(|named| windows().all(|window| window != *named)) {
-        Some(unknown) => Err(unknown_window("cost", unknown, windows())),
-        None => check_capacities(options, interned, pool),
-    }
-}
-
 /// Drops the `rate` limits of all places after `last` (S73).
 fn drop_rates_after(last: Source, limits: &mut Vec<SourcedLimit>) {
     limits.retain(|it| it.source <= last || !matches!(it.limit.kind, LimitKind::Rate(_)));
 }
 
 impl Pool {
+    /// Rejects a cost above the declared capacity of its window (S62, S81).
+    pub(super) fn check_capacities(&self, it: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        self.check_quota_capacities(it)?;
+        for window in self.windows_of(it, pool) {
+            let capacity = window.rate.capacity();
+            if window.cost > capacity {
+                let allowed = format!("1 to {capacity}, the capacity of that window");
+                return Err(InvalidField::new(window.name, window.cost, allowed).under("cost"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects new jobs at the limit on their number or size (S47, S57).
+    pub(super) fn check_cluster_room(&self) -> Result<(), Refusal> {
+        let unfinished_max = u64::from(self.header.settings.unfinished_max);
+        let is_full = self.header.unfinished >= unfinished_max || self.is_memory_full();
+        if is_full {
+            Err(Refusal::ClusterFull)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The queue timeout of a launch, or else of its event (S88).
+    pub(super) fn queue_timeout_of(
+        &self,
+        submission: &Submission<'_>,
+        event: Option<&Event>,
+    ) -> Option<u64> {
+        let inherited = || find_attribute!(self.event_attributes(&event?.id), QueueTimeout);
+        find_attribute!(submission.attributes, QueueTimeout)
+            .or_else(inherited)
+            .copied()
+    }
+
     /// Validates a launch against the state, and looks up its event and workflow node.
     pub(super) fn check_launch<'a>(
         &'a self,
@@ -148,9 +159,7 @@ impl Pool {
             .check(settings.params_bytes_max)
             .and_then(|()| submission.check_attributes())
             .map_err(Refusal::Invalid)?;
-        if self.header.unfinished >= u64::from(settings.unfinished_max) || self.is_memory_full() {
-            return Err(Refusal::ClusterFull);
-        }
+        self.check_cluster_room()?;
         let definition = self.definition_of(launch, pending)?;
         if definition.is_workflow() && launch.executor == Some(Executor::Server) {
             let allowed = "`caller` or no value, because a workflow is executed by its caller";
@@ -163,6 +172,18 @@ impl Pool {
                 "no value unless `executor` is `caller`; jobs on a server use the worker's lease";
             let wrong = InvalidField::new("lease_s", format!("{lease_s}"), allowed);
             return Err(Refusal::Invalid(wrong));
+        }
+        let has_action = definition
+            .event
+            .is_some_and(|event| event.on_start.is_some());
+        if submission.attributes.contains(&Attribute::Confirm) && (!is_callers || has_action) {
+            let allowed = match is_callers {
+                true => "false, because the event's start action precedes the confirmation",
+                false => "false unless `executor` is `caller`",
+            };
+            return Err(Refusal::Invalid(InvalidField::new(
+                "confirm", true, allowed,
+            )));
         }
         Ok(definition)
     }
@@ -183,13 +204,24 @@ impl Pool {
         let terms = Arc::new(self.resolve_spec(submission, &definition)?);
         let interned = InternedSpec::of(terms);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
-        check_costs(options, &interned, &pool_name).map_err(Refusal::Invalid)?;
-        Ok(ResolvedLaunch {
+        let resolved = ResolvedLaunch {
             interned: Arc::new(interned),
             priority: priority.unwrap_or(0),
             pool_name,
             is_late: definition.is_late(launch),
-        })
+            timeout_s: self.queue_timeout_of(submission, definition.event),
+        };
+        if !options.costs.is_empty() {
+            let (job, pool) = (
+                self.applicant_for(submission, &resolved),
+                &*resolved.pool_name,
+            );
+            let names = self.check_cost_names(&job, pool);
+            names
+                .and_then(|()| self.check_capacities(&job, pool))
+                .map_err(Refusal::Invalid)?;
+        }
+        Ok(resolved)
     }
 
     /// The job that a launch would create.
@@ -210,7 +242,10 @@ impl Pool {
         });
         let options = (!options.is_default()).then(|| Arc::new(options.clone()));
         let order = order(resolved.priority, JobNumber(self.header.last.job + 1));
-        Applicant::new(pool.unwrap_or_default(), interned, options, spec, order)
+        Applicant {
+            may_wait: resolved.timeout_s != Some(0),
+            ..self.new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
+        }
     }
 
     pub(super) fn definition_of<'a>(
@@ -272,6 +307,9 @@ impl Pool {
         let limits = self.resolve_for(options, &launch.limits, *event, node_limits);
         if !first_start {
             check_resolved(&limits)?;
+        }
+        if let Some(quota) = limits.iter().find_map(|it| it.limit.quota_name()) {
+            self.quota_named(quota)?;
         }
         let workflow = definition.is_workflow();
         let targets = launch

@@ -66,7 +66,7 @@ impl Restore {
             self.digest = Some(digest);
         }
         match row {
-            // These two indexes read the row from its table.
+            // These indexes read the row from its table.
             Row::Terms(number, _) => {
                 pool.insert_row(row);
                 if let Some(terms) = pool.terms.get(&number) {
@@ -75,7 +75,15 @@ impl Restore {
             }
             Row::JobOptions(number, _) => {
                 pool.insert_row(row);
-                pool.move_to_tenant_queue(number);
+                pool.index_options(number);
+            }
+            Row::JobAttributes(number, _) => {
+                pool.insert_row(row);
+                let is_queued = pool
+                    .jobs
+                    .get(&number)
+                    .is_some_and(|it| it.state == State::Queued);
+                pool.track_queue_deadline(number, is_queued);
             }
             _ => {
                 pool.index_row(&row)?;
@@ -128,6 +136,7 @@ impl Pool {
                     .server_expiries
                     .extend(at.map(|at| (at, *server)));
             }
+            Row::Quota(pool, stored) => self.index_quota(*pool, stored),
             Row::Key(stored) => self.index_key(&stored.key),
             Row::Backoff(scope, until) => self.index_backoff(*scope, *until),
             _ => {}
@@ -194,16 +203,21 @@ impl Pool {
         Ok(())
     }
 
-    /// Moves a queued job with a tenant out of the queue that [`Pool::index_job`] put it in.
-    fn move_to_tenant_queue(&mut self, number: JobNumber) {
-        if let Some(job) = self
-            .applicant(number)
-            .filter(|it| it.queue.tenant.is_some())
-            && let Some(known) = self.index.scopes.get_mut(&job.pool)
-            && known.queue.remove(job.order)
+    /// Counts a running job for its tenant. Moves a take, or a queued job with a tenant, out of the
+    /// queue that [`Pool::index_job`] put it in.
+    fn index_options(&mut self, number: JobNumber) {
+        let Some(job) = self.jobs.get(&number) else {
+            return;
+        };
+        let (pool, order) = (job.pool.unwrap_or_default(), order_of(number, job));
+        if job.current().is_some() {
+            self.track_tenant(pool, number, true);
+        } else if let Some(queue) = self.tenant_queue_of(number)
+            && let Some(known) = self.index.scopes.get_mut(&pool)
+            && known.queue.remove(order)
         {
-            known.tenant_jobs.insert(job.order);
-            self.index_tenant_job(&job.queue, job.order, true);
+            known.tenant_jobs.insert(order);
+            self.index_tenant_job(&queue, order, true);
         }
     }
 

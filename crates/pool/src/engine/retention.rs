@@ -2,7 +2,7 @@
 
 use crate::collections::digest::hash_of;
 use crate::engine::context::SWEPT_PER_ENTRY_MAX;
-use crate::model::job::TermsNumber;
+use crate::model::job::{JobNumber, State, TermsNumber};
 use crate::model::time::{Instant, SECOND_US};
 use crate::state::Pool;
 
@@ -27,19 +27,26 @@ impl Pool {
             if !too_old && !self.exceeds_finished_max() && !self.must_free_memory() {
                 break;
             }
-            self.index.finished.remove(&(at, number));
-            self.subtract_usage(number);
-            self.remove_params(number);
-            self.job_origins.remove(&number);
-            self.job_options.remove(&number);
-            self.job_attributes.remove(&number);
-            self.throttles.remove(&number);
-            let Some(job) = self.jobs.remove(&number) else {
-                continue;
-            };
-            self.index.job_ids.remove(hash_of(&*job.id), number);
-            self.release_spec(job.terms);
+            self.evict(number);
         }
+    }
+
+    /// Removes a finished job.
+    pub(super) fn evict(&mut self, number: JobNumber) {
+        self.subtract_usage(number);
+        self.remove_params(number);
+        self.job_origins.remove(&number);
+        self.job_options.remove(&number);
+        self.job_attributes.remove(&number);
+        self.throttles.remove(&number);
+        let Some(job) = self.jobs.remove(&number) else {
+            return;
+        };
+        if let State::Ended(end) = &job.state {
+            self.index.finished.remove(&(end.at, number));
+        }
+        self.index.job_ids.remove(hash_of(&*job.id), number);
+        self.release_spec(job.terms);
     }
 
     pub(crate) fn exceeds_finished_max(&self) -> bool {

@@ -120,7 +120,7 @@ impl Pool {
         interned: &InternedSpec,
     ) {
         match gate {
-            Gate::Slot => {}
+            Gate::Slot | Gate::TenantSlot => {}
             Gate::Due if waits => {
                 self.index.candidates.insert((order, pool, WakeSource::Due));
             }
@@ -199,6 +199,7 @@ impl Pool {
         if let Some(holder) = self.index.managed.pool_holder(scope) {
             self.wake_managed(holder.rank.job);
         }
+        self.wake_quota_waiters(scope);
     }
 
     /// Makes the first head that fits on the server a candidate. Returns whether there was one.
@@ -336,6 +337,7 @@ impl Pool {
             self.end(number, Err(Reason::EventMissing), "".into(), context);
             return None;
         }
+        self.claim_take_windows(it);
         match self.check_gates(it, context.place(), self.now()) {
             Ok(server) => {
                 self.dequeue(number, it.pool);
@@ -373,7 +375,7 @@ impl Pool {
             is_held: self.first_holder(it).is_some(),
             open_until: match open {
                 Gate::Rate(scope) => self.hold_bound(scope),
-                Gate::Due | Gate::Slot | Gate::Server => None,
+                _ => None,
             },
         })
     }
@@ -451,7 +453,7 @@ impl Pool {
     /// Whether a shared gate admits the job now.
     fn is_open_to(&self, gate: Gate, interned: &InternedSpec) -> bool {
         match gate {
-            Gate::Due | Gate::Slot => true,
+            Gate::Due | Gate::Slot | Gate::TenantSlot => true,
             Gate::Rate(scope) => self.is_rate_open(scope, 1, self.now()),
             Gate::Server => self.server_for(interned).is_some(),
         }

@@ -32,7 +32,8 @@ impl Pool {
             || scope.window.is_some()
             || scope.sizes.is_some()
             || self.backoffs.get(&number).is_some()
-            || self.has_rate_waiters(number);
+            || self.has_rate_waiters(number)
+            || self.index.quota_scopes.contains(&number);
         if !needed {
             self.index.scope_names.remove(&*scope.name);
             self.index.scopes.remove(&number);

@@ -1,6 +1,7 @@
 //! Starts a job by acquiring its slot, rates and server atomically (S12, S13).
 
 use crate::engine::context::ApplyContext;
+use crate::model::attribute::Attribute;
 use crate::model::definitions::Algo;
 use crate::model::job::{Attempt, JobNumber, Note, ScopeNumber, ServerNumber, State, Tickets};
 use crate::model::outcome::{Move, RateOutcome, Standing};
@@ -10,6 +11,7 @@ use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 impl Pool {
     fn record_pick(&mut self, interned: &InternedSpec, server: ServerNumber) {
@@ -28,20 +30,36 @@ impl Pool {
         }
     }
 
-    /// Charges the job's costs to its pool's window and its buckets, in that order.
-    fn charge_start(&mut self, it: &Applicant) -> Tickets {
+    /// Charges the job's costs to its quota's rates or its pool's window, and then its buckets.
+    pub(super) fn charge_start(&mut self, it: &Applicant, context: &mut ApplyContext) -> Tickets {
         let charge = |settings, cost| Charge {
             job: Some(it.number()),
             settings,
             cost,
         };
         let mut taken = Tickets::default();
-        if let Some((rate, cost)) = it.interned.pool_rate.zip(self.cost_at(it, it.pool)) {
+        if it.quota.is_some() {
+            let needs = self.needs_of(it).filter(|need| need.cost > 0);
+            let charges =
+                needs.map(|it| (it.window.into_owned(), charge(it.rate.settings(), it.cost)));
+            for (window, charge) in Vec::from_iter(charges) {
+                let scope = self.scope_of(&window);
+                taken.push(self.charge(scope, &charge));
+            }
+            if let Some(tenant) = &it.queue.tenant {
+                self.recheck_tenant(it.pool, tenant);
+            }
+        } else if let Some((rate, cost)) = it.interned.pool_rate.zip(self.cost_at(it, it.pool)) {
             taken.push(self.charge(it.pool, &charge(rate, cost)));
         }
         for (name, rate) in it.interned.buckets() {
             let scope = self.scope_of(name);
             taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
+        }
+        self.header.stats.acquired += taken.as_slice().len() as u64;
+        for ticket in taken.as_slice() {
+            let declared = |name: &str| it.interned.rate_at(name);
+            self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
         }
         taken
     }
@@ -57,17 +75,19 @@ impl Pool {
         let rules = &interned.rules;
         let server =
             server.map(|usual| self.server_for_retry(it, context.place()).unwrap_or(usual));
-        let taken = self.charge_start(it);
-        self.header.stats.acquired += taken.as_slice().len() as u64;
-        for ticket in taken.as_slice() {
-            let declared = |name: &str| interned.rate_at(name);
-            self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
+        // Counted first, because the charge rechecks the tenant's gates.
+        if !it.is_take() {
+            self.track_running(pool, number, true);
+        }
+        let taken = self.charge_start(it, context);
+        if it.is_take() {
+            context.starts += 1;
+            return self.finish(number, interned, Ok(0), "".into(), None, context);
         }
         let head = self.scopes.change(&pool, |scope| {
             scope.running += 1;
             scope.head
         });
-        self.track_running(pool, number, true);
         let server_id = server.and_then(|server| {
             self.record_pick(interned, server);
             self.index.held.insert((server, number));
@@ -109,6 +129,9 @@ impl Pool {
             },
             left: None,
         }));
+        if self.job_attributes(number).contains(&Attribute::Confirm) {
+            self.confirm(number, context);
+        }
         if head.flatten().is_some() {
             // The job overtook the head and may have used its slot or rate.
             self.recheck_own_gates(pool);
@@ -117,6 +140,7 @@ impl Pool {
 
     /// Adds a job to, or removes it from, the index of starting and active jobs.
     pub(crate) fn track_running(&mut self, pool: ScopeNumber, number: JobNumber, runs: bool) {
+        self.track_tenant(pool, number, runs);
         let Some(known) = self.index.scopes.get_mut(&pool) else {
             return;
         };

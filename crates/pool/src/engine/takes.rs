@@ -1,14 +1,15 @@
-//! Charges a bucket without a job (S72).
+//! Charges a bucket without a job (S72, S89).
 
 use crate::engine::context::ApplyContext;
 use crate::engine::definitions::check_count;
 use crate::model::id::bucket_name;
-use crate::model::job::ScopeNumber;
+use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::limits::Style;
 use crate::model::outcome::{Outcome, RateOutcome, Refusal};
 use crate::model::quota::{HISTORY_RUNS_MAX, OPEN_WINDOWS_MAX, Take};
-use crate::model::window::meter::Charge;
+use crate::model::window::meter::{Charge, Meter};
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 
 impl Pool {
     pub(super) fn take(
@@ -37,6 +38,26 @@ impl Pool {
         self.header.stats.acquired += 1;
         self.record_rate_check(scope, |_| None, RateOutcome::Acquired, context);
         Ok(Outcome::Done)
+    }
+
+    /// Gives a job's settings to those of its buckets' windows that only takes use (S89).
+    pub(super) fn claim_take_windows(&mut self, it: &Applicant) {
+        for (name, settings) in it.interned.buckets() {
+            if let Some((scope, window)) = self.window_of_takes(name) {
+                let sizes = self.named_rate_override(name);
+                self.scopes.change(&scope, |scope| scope.window = None);
+                self.convert_window(scope, (window, sizes), settings, Some(it.number()));
+                self.drop_unused_scope(scope);
+            }
+        }
+    }
+
+    /// The open window of a bucket, if the next job's settings will replace its own.
+    pub(crate) fn window_of_takes(&self, bucket: &str) -> Option<(ScopeNumber, Meter)> {
+        let number = self.index.scope_names.get(bucket)?;
+        let newest = self.scopes.get(number)?.window.as_ref()?.newest;
+        let is_replaced = newest == JobNumber(0) && self.features().jobs_own_their_windows();
+        is_replaced.then(|| self.named_window(bucket))?
     }
 
     fn admits_take(&self, scope: ScopeNumber, cost: u64) -> bool {

@@ -28,6 +28,7 @@ impl Pool {
         self.schedule(context);
         self.consider_due(now, context);
         self.schedule(context);
+        self.time_out_queued(context);
     }
 
     fn time_out_starts(&mut self, now: Instant, context: &mut ApplyContext) {

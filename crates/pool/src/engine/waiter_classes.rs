@@ -290,8 +290,12 @@ impl Pool {
         }
     }
 
-    /// Detaches the pool's head from its class if one of its own gates now blocks it.
+    /// Detaches the pool's head from its class if one of its own gates now blocks it. For a
+    /// tenant's window, rechecks that tenant's heads instead.
     pub(crate) fn recheck_own_gates(&mut self, pool: ScopeNumber) {
+        if let Some((pool, tenant)) = self.tenant_at(pool) {
+            return self.recheck_tenant(pool, &tenant);
+        }
         let head = self.scopes.get(&pool).and_then(|scope| scope.head);
         let Some(head) = head.filter(|head| matches!(head.waits, Waits::InKind(_))) else {
             return;

@@ -130,8 +130,12 @@ impl Pool {
                 let pool = self.jobs.get(&known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
             }
-            // The copy will reject this launch too.
-            let Ok(resolved) = self.resolve_launch(submission, Some(&before)) else {
+            // The copy will reject this launch too. For a wrong cost, it needs the job's limits.
+            let resolve = |it: &Submission<'_>| self.resolve_launch(it, Some(&before));
+            let without_costs = || resolve(&Submission::new(launch, &[]));
+            let found = resolve(submission);
+            let is_valid = found.is_ok();
+            let Ok(resolved) = found.or_else(|_| without_costs()) else {
                 continue;
             };
             let interned = &resolved.interned;
@@ -140,14 +144,19 @@ impl Pool {
             let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
-            let queue = self.applicant_for(submission, &resolved).queue;
+            let job = self.applicant_for(submission, &resolved);
             touched
                 .jobs
-                .extend(self.queues.get(&queue).map(|it| it.head));
+                .extend(self.queues.get(&job.queue).map(|it| it.head));
+            touched
+                .buckets
+                .extend(self.needs_of(&job).filter_map(|need| need.scope));
             self.touch_buckets(interned, &mut touched);
             self.touch_holders(interned, &mut touched);
             self.touch_servers(interned, &mut touched)?;
-            before.insert(launch.id.clone(), Arc::clone(&interned.terms));
+            if is_valid {
+                before.insert(launch.id.clone(), Arc::clone(&interned.terms));
+            }
         }
         self.touch_pools(&mut touched)?;
         for number in touched.jobs.clone() {
@@ -166,6 +175,11 @@ impl Pool {
             let pool = job.pool.filter(|pool| !touched.pools.contains(pool));
             touched.others.extend(pool);
             self.touch_buckets(&interned, &mut touched);
+            if let Some(job) = self.applicant(number) {
+                touched
+                    .buckets
+                    .extend(self.needs_of(&job).filter_map(|need| need.scope));
+            }
         }
         Ok((touched, is_uncontended))
     }
@@ -344,10 +358,19 @@ impl Pool {
         Ok(pool)
     }
 
-    /// The backoffs, attributes and turns that belong to the copied rows.
+    /// The quotas, backoffs, attributes and turns that belong to the copied rows.
     fn quota_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
         let mut rows = Vec::from_iter(self.last_turn.get(&()).copied().map(Row::LastTurn));
+        rows.extend(
+            self.calendars
+                .iter()
+                .map(|(_, it)| Row::Calendar(Cow::Borrowed(it))),
+        );
         for &scope in scopes {
+            rows.extend(
+                self.quota_at(scope)
+                    .map(|it| Row::Quota(scope, Cow::Borrowed(&**it))),
+            );
             let count = self.large_overrides.get(&scope);
             rows.extend(count.map(|count| Row::LargeOverride(scope, *count)));
             rows.extend(self.backoffs.get(&scope).map(|it| Row::Backoff(scope, *it)));
@@ -393,7 +416,7 @@ impl Rehearsal<'_> {
         let mut why = self.pool.dry_run(submission, self.at, self.calendar)?;
         match &mut why.standing {
             Standing::Starting { server, .. } if self.is_random => *server = None,
-            Standing::Starting { .. } => {}
+            Standing::Starting { .. } | Standing::Active { .. } => {}
             _ if self.is_uncontended => {}
             _ => (why.is_exact, why.aborts) = (false, None),
         }

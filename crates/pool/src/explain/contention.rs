@@ -38,7 +38,7 @@ pub(crate) struct Contender<'a> {
     pub(crate) order: u64,
     /// The due time of a delayed job, which is evaluated after all queued jobs.
     pub(crate) due: Option<Instant>,
-    /// With a cost or tenant, neither launch order nor its own forecast says who goes first.
+    /// With a cost, tenant or quota, neither launch order nor its own forecast says who goes first.
     pub(crate) has_options: bool,
 }
 
@@ -143,7 +143,8 @@ impl Pool {
         let Some(pool) = other.pool else {
             return true;
         };
-        let has_options = it.has_options || self.options_of(number).is_some();
+        let has_options =
+            it.has_options || self.options_of(number).is_some() || self.quota_at(pool).is_some();
         if pool == it.pool {
             // A later job never overtakes one that waits in the same queue (S17).
             return has_options || it.due.is_some() || order_of(number, other) < it.order;

@@ -4,6 +4,7 @@ use crate::engine::admission::Decision;
 use crate::engine::idempotency::fingerprint;
 use crate::explain::prediction::Subject;
 use crate::explain::report::Why;
+use crate::model::attribute::Attribute;
 use crate::model::command::Executor;
 use crate::model::definitions::Algo;
 use crate::model::outcome::{Refusal, Standing};
@@ -43,6 +44,9 @@ impl Pool {
             due: delay_s.map(|delay_s| at.plus_s(delay_s)),
             at,
             calendar,
+            deadline: resolved
+                .timeout_s
+                .map(|it| at.plus_s(delay_s.unwrap_or(0) + it)),
         };
         if resolved.is_late {
             let mut why = Why::new(Standing::Delayed, None);
@@ -63,6 +67,14 @@ impl Pool {
             why.waits_for = Some(subject.gate);
         }
         self.fill_prediction(&mut why, &subject);
+        if let Standing::Starting { attempt, .. } = why.standing
+            && submission.attributes.contains(&Attribute::Confirm)
+        {
+            why.standing = Standing::Active {
+                attempt,
+                server: None,
+            };
+        }
         Ok(why)
     }
 
@@ -104,6 +116,7 @@ impl Pool {
                 it.gate = blocked.map_or(Gate::Due, |blocked| blocked.gate);
                 Standing::Queued
             }
+            Decision::TimeOut(reason) => Standing::Aborted { reason },
             Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
                 Some(delay_s) => {
                     (it.job.put_back, it.due) = (true, Some(it.at.plus_s(delay_s)));

@@ -20,7 +20,8 @@ use crate::model::rate::RateOverride;
 use crate::model::scope::{Gate, Scope};
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::Opening;
-use crate::model::window::meter::Meter;
+use crate::model::window::history::History;
+use crate::model::window::meter::{Charge, Meter};
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use alloc::vec::Vec;
@@ -189,13 +190,23 @@ impl Pool {
         let buckets = it.interned.rules.buckets.iter();
         // An unused bucket has no window, so it is open.
         let buckets = buckets.filter_map(|bucket| self.index.scope_names.get(&*bucket.name));
-        let rates = [&it.pool]
+        let of_quota = it
+            .quota
+            .iter()
+            .flat_map(|stored| stored.scopes(it.pool).skip(1));
+        let rates = [it.pool]
             .into_iter()
-            .chain(buckets)
-            .copied()
-            .map(Gate::Rate);
+            .chain(of_quota)
+            .chain(buckets.copied());
+        let of_tenant = self
+            .tenant_needs_of(it)
+            .filter_map(|need| need.scope.map(Gate::Rate));
         let server = (it.interned.terms.executor == Executor::Server).then_some(Gate::Server);
-        let gates = [Gate::Slot].into_iter().chain(rates).chain(server);
+        let gates = [Gate::TenantSlot]
+            .into_iter()
+            .chain(of_tenant)
+            .chain([Gate::Slot]);
+        let gates = gates.chain(rates.map(Gate::Rate)).chain(server);
         let opens = |job, gate, starts| self.gate_opens(job, gate, starts, at, calendar);
         let hold = self.first_holder(it).map(|holder| {
             let gate = holder.status.gate();
@@ -221,19 +232,93 @@ impl Pool {
     ) -> OpenIntervals {
         match gate {
             Gate::Due => OpenIntervals::always(Some(at)),
-            Gate::Slot => self.slot_opens(it.pool, it.interned.rules.amount, starts, at),
+            Gate::Slot => self.slot_opens(it, starts, at),
+            Gate::TenantSlot => OpenIntervals::always(self.has_tenant_slot(it).then_some(at)),
+            Gate::Rate(number) if self.is_quota_window(it, number) => {
+                self.quota_rate_opens(it, number, at, calendar)
+            }
             Gate::Server => OpenIntervals::always(self.server_for(&it.interned).map(|_| at)),
             Gate::Rate(number) => match self.cost_at(it, number) {
-                Some(cost) => self.rate_opens(number, cost, at, calendar),
-                None => {
-                    let first = self.opening_for(it, number, at).time(at);
-                    let scope = self.scopes.get(&number);
-                    let ends = scope.and_then(|scope| self.override_ends(scope, at));
-                    let then = ends.map(|ends| (ends, first.max(Some(ends))));
-                    OpenIntervals { first, then }
+                Some(cost) => {
+                    let claimed = self.claimed_rate_opens(it, number, at, calendar);
+                    claimed.unwrap_or_else(|| self.rate_opens(number, cost, at, calendar))
                 }
+                None => self.backoff_opens(number, at),
             },
         }
+    }
+
+    /// When a pool's rate gate is open for a job without a rate there.
+    fn backoff_opens(&self, number: ScopeNumber, at: Instant) -> OpenIntervals {
+        let first = Some(self.backoff_of(number, at).unwrap_or(at));
+        let scope = self.scopes.get(&number);
+        let ends = scope.and_then(|scope| self.override_ends(scope, at));
+        let then = ends.map(|ends| (ends, first.max(Some(ends))));
+        OpenIntervals { first, then }
+    }
+
+    /// When a gate of a job's quota is open. Its reserve and capacity change with the override.
+    fn quota_rate_opens(
+        &self,
+        it: &Applicant,
+        number: ScopeNumber,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> OpenIntervals {
+        let first = self.opening_for(it, number, at).time(at);
+        let mut later = match self.need_at(it, number) {
+            None => self.backoff_opens(number, at),
+            Some(need) => match need.units(RateOverride::default()) {
+                Some(units) => self.rate_opens(number, units, at, calendar),
+                None => self.backoff_opens(number, at).not_before(None),
+            },
+        };
+        let mut of_tenant = self.tenant_needs_of(it).filter(|_| number == it.pool);
+        if of_tenant.any(|need| {
+            need.units(self.named_rate_override(&need.window)).is_none() && need.scope.is_none()
+        }) {
+            later = later.not_before(None);
+        }
+        OpenIntervals { first, ..later }
+    }
+
+    /// When a bucket that only takes use is open, once it has the job's settings (S89). An override
+    /// that expires is ignored.
+    fn claimed_rate_opens(
+        &self,
+        it: &Applicant,
+        number: ScopeNumber,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<OpenIntervals> {
+        let name = &*self.scopes.get(&number)?.name;
+        let (_, settings) = it.interned.buckets().find(|(bucket, _)| *bucket == name)?;
+        let (_, old) = self.window_of_takes(name)?;
+        let (sizes, cost) = (self.named_rate_override(name), it.cost_of(name));
+        if old.is_expired(sizes, at, &self.history) || sizes.count.is_some_and(|it| it < cost) {
+            return None;
+        }
+        let stamp = Stamp {
+            at,
+            boundaries: calendar(at),
+        };
+        let opening = match old.continued(settings, (sizes, sizes), &stamp, &self.history) {
+            Some(window) => window.opening(cost, sizes, at, &self.history),
+            None => {
+                let used = Charge {
+                    job: None,
+                    settings,
+                    cost: old.used(sizes, at, &self.history),
+                };
+                let (mut window, mut history) =
+                    (Meter::open(0, &used, sizes, &stamp), History::default());
+                window.charge(&used, sizes, (&stamp, self.features()), &mut history);
+                window.opening(cost, sizes, at, &history)
+            }
+        };
+        Some(OpenIntervals::always(
+            opening.not_before(self.backoff_of(number, at)).time(at),
+        ))
     }
 
     /// Turns a forecast into a lower bound. A job that starts during an override can change the
@@ -256,25 +341,18 @@ impl Pool {
         loosened
     }
 
-    /// When a pool has a slot for a job with concurrency limit `amount` (0 means unlimited).
-    fn slot_opens(
-        &self,
-        pool: ScopeNumber,
-        amount: u32,
-        starts: u32,
-        at: Instant,
-    ) -> OpenIntervals {
-        let Some(scope) = self.scopes.get(&pool) else {
+    /// When the job's pool has a slot for it.
+    fn slot_opens(&self, it: &Applicant, starts: u32, at: Instant) -> OpenIntervals {
+        let Some(scope) = self.scopes.get(&it.pool) else {
             return OpenIntervals::always(Some(at));
         };
-        let running = scope.running.saturating_add(starts);
-        let has_room = |amount: Option<u32>| amount.is_none_or(|amount| running < amount);
-        let own = Some(amount).filter(|amount| *amount > 0);
+        let running = u64::from(scope.running.saturating_add(starts));
+        let has_room = |overridden| it.slots(overridden).is_none_or(|slots| running < slots);
         let ends = scope.sizes.as_ref().and_then(|sizes| sizes.expires_at);
         let ends = ends.map(|ends| ends.max(at));
         OpenIntervals {
-            first: has_room(scope.amount_in_force(amount)).then_some(at),
-            then: ends.map(|ends| (ends, has_room(own).then_some(ends))),
+            first: has_room(scope.sizes.as_ref().and_then(|it| it.amount)).then_some(at),
+            then: ends.map(|ends| (ends, has_room(None).then_some(ends))),
         }
     }
 
@@ -323,6 +401,7 @@ impl Pool {
         let scope = self.scopes.get(&number)?;
         let (before, after) = (self.rate_override(number, scope), RateOverride::default());
         let mut window = self.live_window(number, scope, ends)?;
+        let stamp = self.stamp_for(&scope.name, after, stamp);
         window.reconfigure(window.settings, before, after, &stamp, &self.history);
         (!window.is_expired(after, ends, &self.history)).then_some(window)
     }

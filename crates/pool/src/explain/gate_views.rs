@@ -7,11 +7,13 @@ use crate::model::command::Executor;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
+use crate::model::rate::{RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::interner::InternedSpec;
+use crate::state::quotas::Need;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -31,10 +33,29 @@ impl Pool {
                 what,
             }
         };
-        let slot = self.slot_of(*pool, rules.amount);
-        let mut gates = Vec::from([over_time(Gate::Slot, slot)]);
+        let quota = it.job.quota.as_ref().map(|stored| &stored.quota);
+        let of_quota = |need: Need<'_>| {
+            let gate = Gate::Rate(need.scope.unwrap_or_default());
+            let (mode, count) = (
+                self.mode_at(&it.job, Gate::Rate(*pool)),
+                saturate(need.rate.count),
+            );
+            let mut view = over_time(gate, self.rate_of(&need.window, mode, count, it.at));
+            // An unused window has no gate of its own.
+            view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
+            view
+        };
+        let mut gates = Vec::from_iter(self.tenant_needs_of(&it.job).map(of_quota));
+        let amount = quota.map_or(rules.amount, |quota| quota.max.map_or(0, saturate));
+        gates.push(over_time(Gate::Slot, self.slot_of(*pool, amount)));
         let own = Gate::Rate(*pool);
-        if let Some(settings) = rules.rate {
+        if quota.is_some_and(|quota| !quota.rates.is_empty()) {
+            gates.extend(
+                self.needs_of(&it.job)
+                    .filter(|need| !need.is_tenants)
+                    .map(of_quota),
+            );
+        } else if let Some(settings) = rules.rate.filter(|_| quota.is_none()) {
             let rate = self.rate_of(it.name, rules.mode, settings.rate, it.at);
             gates.push(over_time(own, rate));
         } else if !forecast.opens(own).is_open(it.at) {

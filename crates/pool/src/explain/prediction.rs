@@ -33,6 +33,8 @@ pub(super) struct Subject<'a> {
     pub(super) due: Option<Instant>,
     pub(super) at: Instant,
     pub(super) calendar: Calendar<'a>,
+    /// When its queue timeout ends (S88).
+    pub(super) deadline: Option<Instant>,
 }
 
 impl Subject<'_> {
@@ -42,7 +44,7 @@ impl Subject<'_> {
             interned: &self.job.interned,
             order: self.job.order,
             due: self.due,
-            has_options: self.job.options.is_some(),
+            has_options: self.job.is_ranked(),
         }
     }
 
@@ -70,6 +72,19 @@ impl Pool {
     pub(super) fn fill_prediction<'a>(&'a self, why: &mut Why<'a>, it: &Subject<'_>) {
         let forecast = self.forecast(&it.job, 0, it.at, it.calendar);
         why.gates = self.gate_views(it, &forecast);
+        self.fill_times(why, it, &forecast);
+        let Some(deadline) = it.deadline.map(|deadline| deadline.max(it.at)) else {
+            return;
+        };
+        why.aborts.take_if(|(at, _)| *at > deadline);
+        if why.earliest.take_if(|at| *at > deadline).is_some() {
+            let blocked = forecast.first_blocked(deadline).filter(|_| why.is_exact);
+            why.aborts = blocked.map(|blocked| (deadline, blocked.reason()));
+            why.is_exact = false;
+        }
+    }
+
+    fn fill_times(&self, why: &mut Why<'_>, it: &Subject<'_>, forecast: &Forecast) {
         match why.standing {
             Standing::Starting { .. } => {
                 (why.earliest, why.is_exact) = (Some(it.at), true);
@@ -84,7 +99,7 @@ impl Pool {
         if self.takes_turns(it) {
             // Other heads decide when this one is evaluated, so only its own gates bound the time.
             let from = it.due.map_or(it.at, |due| due.max(it.at));
-            why.earliest = self.optimistic(&forecast).all_open(from);
+            why.earliest = self.optimistic(forecast).all_open(from);
             return;
         }
         let predict = |forecast: &Forecast| match it.due {
@@ -92,7 +107,7 @@ impl Pool {
             None => Some(forecast.predict(it.at, it.gate, it.job.put_back)),
         };
         let is_followed = it.due.is_some() || why.behind.is_none();
-        let Some(predicted) = is_followed.then(|| predict(&forecast)).flatten() else {
+        let Some(predicted) = is_followed.then(|| predict(forecast)).flatten() else {
             if !why.event_is_missing {
                 why.earliest = self.earliest_behind_head(it);
             }
@@ -102,14 +117,14 @@ impl Pool {
         let is_settled = it.due.is_none_or(|due| self.queue_stays(it, due));
         let is_certain = |at| {
             is_settled
-                && !self.is_contested(it.contender(), &forecast, it.at, at)
-                && !self.has_delayed_contenders(it.contender(), &forecast, it.at, at)
+                && !self.is_contested(it.contender(), forecast, it.at, at)
+                && !self.has_delayed_contenders(it.contender(), forecast, it.at, at)
         };
         match predicted {
             Prediction::Starts(at) => {
                 why.is_exact =
                     is_certain(at) && !self.servers_are_contested(it.job.pool, &it.job.interned);
-                let sooner = match predict(&self.optimistic(&forecast)) {
+                let sooner = match predict(&self.optimistic(forecast)) {
                     Some(Prediction::Starts(sooner)) if !why.is_exact => sooner.min(at),
                     _ => at,
                 };
@@ -128,11 +143,15 @@ impl Pool {
         let in_queue = self.jobs_in(&job.queue).map_or(0, |jobs| jobs.len());
         let is_queued = self.jobs.get(&job.number()).is_some() && it.due.is_none();
         let has_neighbours = match job.queue.owner {
-            QueueOwner::Pool(pool) => self.waiting_in(pool) > in_queue,
+            QueueOwner::Pool(pool) | QueueOwner::Takes(pool) => self.waiting_in(pool) > in_queue,
             QueueOwner::Spec(_) => in_queue > usize::from(is_queued),
         };
         let head = self.index.managed.get(job.number());
+        // The jobs ahead may time out at any gate (S88).
+        let may_move_up =
+            !self.index.queue_deadlines.is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
+            || may_move_up
             || self.first_holder(job).is_some()
             || head.is_some_and(|head| head.status == Status::Due)
     }
@@ -156,7 +175,7 @@ impl Pool {
             is_reason_known = !both.any(|job| {
                 let wants = Contender {
                     interned: &job.interned,
-                    has_options: job.options.is_some(),
+                    has_options: job.is_ranked(),
                     ..it.contender()
                 };
                 self.has_queued_contenders(it.job.pool, &job.interned)
@@ -172,6 +191,8 @@ impl Pool {
                 let is_first = first.is_none_or(|first| first > it.job.order);
                 is_first.then(|| forecast.predict(due, gate, it.job.put_back))
             }
+            Decision::TimeOut(_) if !is_reason_known => Some(Prediction::Waits),
+            Decision::TimeOut(reason) => Some(Prediction::Aborted(due, reason)),
             Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
                 // The job is retried, but time alone provides no server.
                 Some(_) => Some(Prediction::Waits),

@@ -2,6 +2,7 @@
 
 use crate::explain::contention::Contender;
 use crate::model::id::bucket_name;
+use crate::model::named_quota::QuotaUse;
 use crate::model::quota::Take;
 use crate::model::rate::RateOverride;
 use crate::model::time::{Calendar, Instant};
@@ -41,6 +42,20 @@ impl Pool {
         let held = holder.and_then(|holder| self.cost_at(&holder.job, *number));
         let opens = |cost, from| self.rate_opens(*number, cost, at, calendar).next(from);
         opens(take.cost, held.map_or(Some(at), |held| opens(held, at))?)
+    }
+
+    /// A lower bound for the time at which a take from a quota would pass. Returns `None` if it is
+    /// invalid, or waiting alone does not help (S86).
+    #[must_use]
+    pub fn quota_use_opens_at(
+        &self,
+        request: &QuotaUse,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Instant> {
+        let at = at.max(self.now());
+        let take = self.applicant_of_use(request).ok()?;
+        self.forecast(&take, 0, at, calendar).all_open(at)
     }
 
     /// When the scope's rate is fully replenished, if only time passes. Returns `None` if it
@@ -92,14 +107,18 @@ impl Pool {
         }
         let relaunch = self.applicant_in(pool, number, job);
         let forecast = self.forecast(&relaunch, 0, at, calendar);
-        let admits = forecast.admits_from(at, interned.rules.queue.is_some());
+        let has_queue = interned.rules.queue.is_some() || interned.names_quota;
+        let admits = match relaunch.may_wait && !self.is_quota_queue_full(&relaunch) {
+            true => forecast.admits_from(at, has_queue),
+            false => forecast.all_open(at),
+        };
         let wants = Contender {
             pool,
             interned: &interned,
             // Jobs that are due by then precede a new launch.
             order: u64::MAX,
             due: None,
-            has_options: relaunch.options.is_some(),
+            has_options: relaunch.is_ranked(),
         };
         admits.filter(|admits| !self.has_delayed_contenders(wants, &forecast, at, *admits))
     }

@@ -44,6 +44,7 @@ impl Pool {
             due,
             at,
             calendar,
+            deadline: self.queue_deadline(number),
         };
         self.fill_prediction(&mut why, &subject);
         Some(why)

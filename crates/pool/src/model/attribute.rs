@@ -4,9 +4,10 @@
 //! attributes in [`Command::With`], and the job or definition that it creates keeps them.
 
 use crate::model::command::Command;
-use crate::model::format::{ATTRIBUTES, WORKER_CHURN};
-use crate::model::limits::InvalidField;
+use crate::model::format::{ATTRIBUTES, NAMED_QUOTAS, WORKER_CHURN};
+use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::{Cost, Report, Throttle};
+use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
 use alloc::format;
@@ -37,6 +38,12 @@ pub enum Attribute {
     Interrupted,
     /// A worker defines its own server, which may therefore expire (S77).
     SelfRegistered,
+    /// Each start of a caller's job is confirmed at once (S87).
+    Confirm,
+    /// How many seconds the job of a launch or event may wait (S88).
+    QueueTimeout(u64),
+    /// When a job's queue timeout ends. Only stored jobs have it.
+    QueueDeadline(Instant),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -55,14 +62,15 @@ enum Target {
     Event,
     Override,
     Server,
+    QuotaUse,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
-        use Target::{Completion, Event, Launch, Override, Server};
+        use Target::{Completion, Event, Launch, Override, QuotaUse, Server};
         match self {
-            Self::Key(_) => ("key", ATTRIBUTES, &[Launch]),
+            Self::Key(_) => ("key", ATTRIBUTES, &[Launch, QuotaUse]),
             Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
             Self::Costs(_) => ("cost", ATTRIBUTES, &[Launch, Completion]),
             Self::Tenant(_) => ("tenant", ATTRIBUTES, &[Launch]),
@@ -71,6 +79,9 @@ impl Attribute {
             Self::Count(_) => ("count", ATTRIBUTES, &[Override]),
             Self::Interrupted => ("requeue", WORKER_CHURN, &[Completion]),
             Self::SelfRegistered => ("registration", WORKER_CHURN, &[Server]),
+            Self::Confirm => ("confirm", NAMED_QUOTAS, &[Launch]),
+            Self::QueueTimeout(_) => ("queue_timeout_s", NAMED_QUOTAS, &[Launch, Event]),
+            Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
         }
     }
 
@@ -112,7 +123,7 @@ macro_rules! find_attribute {
 
 pub use find_attribute;
 
-/// Checks that the command takes each attribute, and that none is repeated.
+/// Checks that the command takes each attribute, and that none is repeated or out of range.
 pub(crate) fn check_attributes(
     command: &Command,
     attributes: &[Attribute],
@@ -123,6 +134,7 @@ pub(crate) fn check_attributes(
         Command::PutEvent { .. } => Some(Target::Event),
         Command::PutOverride { .. } => Some(Target::Override),
         Command::PutServer { .. } => Some(Target::Server),
+        Command::UseQuota(_) => Some(Target::QuotaUse),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {
@@ -135,6 +147,9 @@ pub(crate) fn check_attributes(
         if attributes[..position].iter().any(is_same) {
             let given = format!("{name} twice");
             return Err(InvalidField::new("attributes", given, "each at most once"));
+        }
+        if let Attribute::QueueTimeout(seconds) = attribute {
+            within(name, *seconds, 0, DURATION_S_MAX)?;
         }
     }
     Ok(())

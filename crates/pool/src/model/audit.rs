@@ -3,6 +3,7 @@
 use crate::model::access::Role;
 use crate::model::definitions::{Algo, EventKind, Node, ResolveLimits, StartAction};
 use crate::model::limits::Limit;
+use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -62,6 +63,8 @@ pub enum Action {
     CreateKey,
     RevokeKey,
     ClearBackoff,
+    PutQuota,
+    DeleteQuota,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -133,6 +136,15 @@ pub enum Field {
     Server,
     KeysRequired,
     InheritRates,
+    Quota,
+    QueueTimeout,
+    Max,
+    Queue,
+    Rates,
+    TenantMax,
+    TenantQueue,
+    TenantRates,
+    ReservePercent,
 }
 
 /// The value of an audited field. Stored by position: only append variants.
@@ -157,4 +169,5 @@ pub enum Value {
     /// Header values are empty, because they often hold credentials.
     StartAction(Box<StartAction>),
     Role(Role),
+    Rates(Vec<QuotaRate>),
 }

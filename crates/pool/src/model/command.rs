@@ -8,8 +8,10 @@
 
 use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
+use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::limits::Limit;
+use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
 use crate::model::time::Stamp;
 use crate::model::trace::TraceContext;
@@ -302,6 +304,26 @@ pub enum Command {
         /// The fields.
         attributes: Vec<Attribute>,
     },
+    /// Creates or replaces a quota (S82). Since format 3.
+    PutQuota {
+        /// The definition.
+        quota: Box<Quota>,
+        /// The required current revision; 0 means create only.
+        if_revision: Option<u64>,
+        /// A calendar for each of its periods (S83).
+        calendars: Vec<ZoneCalendar>,
+    },
+    /// Deletes a quota that is not in use (S78). Since format 3.
+    DeleteQuota {
+        /// The quota.
+        quota: Box<str>,
+        /// The required current revision.
+        if_revision: Option<u64>,
+    },
+    /// Replaces a calendar, if a quota uses it (S83). Since format 3.
+    SetCalendar(ZoneCalendar),
+    /// Takes from a quota or charges it (S86). Since format 3.
+    UseQuota(Box<QuotaUse>),
 }
 
 /// A change of membership or leadership.

@@ -14,6 +14,9 @@ pub const ID_BYTES_MAX: usize = 64;
 /// Maximum length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 128;
 
+/// Maximum length of a unit, in bytes.
+const UNIT_BYTES_MAX: usize = 32;
+
 /// Checks that `id` matches `[A-Za-z0-9._:-]{1,64}` (S11).
 ///
 /// # Errors
@@ -33,19 +36,64 @@ pub fn check_id(field: &str, id: &str) -> Result<(), InvalidField> {
     ))
 }
 
+fn is_key(key: &str) -> bool {
+    (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.chars().any(char::is_control)
+}
+
 /// Checks that `key` has 1 to 128 bytes and no control characters (S11).
 ///
 /// # Errors
 /// Reports `field` as invalid otherwise.
 pub fn check_key(field: &str, key: &str) -> Result<(), InvalidField> {
-    if (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.chars().any(char::is_control) {
+    if is_key(key) {
         return Ok(());
     }
     let allowed = "1 to 128 bytes of UTF-8 without control characters";
     Err(InvalidField::new(field, quoted(key), allowed))
 }
 
-/// Checks that `name` is a valid `cap:`, `event:`, `node:`, `job:` or `rate:` name.
+/// Whether the text matches `[a-z][a-z0-9_]{0,31}`, as the unit of a rate does (S78).
+#[must_use]
+pub fn is_unit(text: &str) -> bool {
+    let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
+    text.len() <= UNIT_BYTES_MAX
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text.bytes().all(allowed)
+}
+
+/// Checks that `unit` is a unit.
+///
+/// # Errors
+/// Reports `field` as invalid otherwise.
+pub fn check_unit(field: &str, unit: &str) -> Result<(), InvalidField> {
+    if is_unit(unit) {
+        return Ok(());
+    }
+    let allowed = "1 to 32 of the characters a-z 0-9 _, starting with a letter";
+    Err(InvalidField::new(field, quoted(unit), allowed))
+}
+
+/// The quota, unit and tenant in `quota:NAME/UNIT/LENGTH[/TENANT]`, if `id` is valid (S78).
+#[must_use]
+pub fn parse_quota_bucket(id: &str) -> Option<(String, &str, Option<&str>)> {
+    let mut parts = id.strip_prefix("quota:")?.splitn(4, '/');
+    let (quota, unit, length) = (parts.next()?, parts.next()?, parts.next()?);
+    let quota = quota.replace("%2F", "/").replace("%25", "%");
+    let tenant = parts.next();
+    let is_seconds = |digits: &str| digits.len() <= 6 && digits.parse::<u32>().is_ok();
+    let is_valid = is_key(&quota)
+        && is_unit(unit)
+        && (matches!(length, "day" | "week" | "month")
+            || length.strip_suffix('s').is_some_and(is_seconds))
+        && tenant.is_none_or(is_key);
+    is_valid.then_some((quota, unit, tenant))
+}
+
+pub(crate) fn is_quota_bucket(scope: &str) -> bool {
+    scope.starts_with("quota:")
+}
+
+/// Checks that `name` is a valid `cap:`, `event:`, `node:`, `job:`, `rate:` or `quota:` name.
 ///
 /// # Errors
 /// Reports `field` as invalid otherwise.
@@ -56,12 +104,16 @@ pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
         Some(("node", rest)) => rest.split_once('@').is_some_and(|(node, job)| {
             check_id(field, node).is_ok() && check_id(field, job).is_ok()
         }),
+        Some(("quota", _)) => parse_quota_bucket(name).is_some(),
         _ => false,
     };
     if good {
         return Ok(());
     }
-    let allowed = "cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY";
+    let allowed = match is_quota_bucket(name) {
+        true => "quota:NAME/UNIT/LENGTH, with /TENANT for a tenant's rate",
+        false => "cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY",
+    };
     Err(InvalidField::new(field, quoted(name), allowed))
 }
 
@@ -84,7 +136,7 @@ pub fn bucket_name(key: &str) -> Box<str> {
 /// Whether the name denotes a bucket, which has a rate but no slots or queue.
 #[must_use]
 pub fn is_bucket_name(scope: &str) -> bool {
-    scope.starts_with("rate:")
+    scope.starts_with("rate:") || is_quota_bucket(scope)
 }
 
 #[cfg(test)]

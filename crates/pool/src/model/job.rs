@@ -116,16 +116,11 @@ impl Job {
         self.meta.push(MetaLine { at, note });
     }
 
-    /// Sets the pool and logs the mismatch warnings (S35).
-    pub(crate) fn assign_pool(
-        &mut self,
-        pool: ScopeNumber,
-        now: Instant,
-        differences: Vec<Difference>,
-    ) {
+    /// Sets the pool and logs the mismatch warnings (S35, S80).
+    pub(crate) fn assign_pool(&mut self, pool: ScopeNumber, now: Instant, warnings: Vec<Note>) {
         self.pool = Some(pool);
-        for difference in differences {
-            self.log(now, Note::Differs(Box::new(difference)));
+        for warning in warnings {
+            self.log(now, warning);
         }
     }
 
@@ -353,6 +348,13 @@ pub enum Note {
     Throttled {
         /// The backoff, in seconds.
         retry_after_s: u64,
+    },
+    /// The job's limits differ from its quota's, whose name is in `job` (S80). Since format 3.
+    DiffersFromQuota(Box<Difference>),
+    /// The job did not start in time (S88). Since format 3.
+    QueueTimeout {
+        /// The timeout, in seconds.
+        timeout_s: u64,
     },
 }
 

@@ -155,6 +155,7 @@ impl Rules {
                     rules.buckets.push(Bucket::of(rate));
                     queueable = true;
                 }
+                LimitKind::Quota(_) => queueable = true,
                 LimitKind::Time(time) => rules.time_s = Some(saturate(time.duration)),
                 LimitKind::Retry(retry) => {
                     rules.retry = Some(Retry {
@@ -164,6 +165,9 @@ impl Rules {
                     });
                 }
             }
+        }
+        if let Some(quota) = limits.iter().find_map(|it| it.limit.quota_name()) {
+            rules.cap_key = Some(quota.into());
         }
         rules.queue = queue.filter(|_| queueable).map(saturate);
         rules
@@ -189,7 +193,7 @@ impl Bucket {
 }
 
 /// Selects the first enabled limit of each type, or of each key for `rate` limits, preserving their
-/// order (S7).
+/// order (S7, S79).
 #[must_use]
 pub fn by_precedence(lists: &[(Source, &[Limit])]) -> Vec<SourcedLimit> {
     let mut found: Vec<SourcedLimit> = Vec::new();
@@ -197,7 +201,7 @@ pub fn by_precedence(lists: &[(Source, &[Limit])]) -> Vec<SourcedLimit> {
         for limit in limits.iter().filter(|limit| limit.enabled) {
             if !found
                 .iter()
-                .any(|it| it.limit.kind.is_same_type(&limit.kind))
+                .any(|it| it.limit.kind.is_same_type(&limit.kind) || it.limit.displaces(limit))
             {
                 found.push(SourcedLimit {
                     limit: limit.clone(),

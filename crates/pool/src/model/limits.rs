@@ -102,6 +102,49 @@ pub enum LimitKind {
     Time(TimeLimit),
     /// The retry policy (S49).
     Retry(RetryLimit),
+    /// The quota that the job runs under (S79). Since format 3.
+    Quota(QuotaLimit),
+}
+
+impl Limit {
+    /// The limit that names a quota.
+    #[must_use]
+    pub fn quota(name: &str) -> Limit {
+        Limit::of_quota(name, false)
+    }
+
+    pub(crate) fn of_quota(name: &str, is_take: bool) -> Limit {
+        let name = name.into();
+        Limit {
+            enabled: true,
+            kind: LimitKind::Quota(QuotaLimit { name, is_take }),
+        }
+    }
+
+    /// The quota that this limit names, if it is enabled.
+    #[must_use]
+    pub fn quota_name(&self) -> Option<&str> {
+        match &self.kind {
+            LimitKind::Quota(quota) if self.enabled => Some(&quota.name),
+            _ => None,
+        }
+    }
+
+    /// The capacity key of an enabled `job` limit.
+    pub(crate) fn cap_key(&self) -> Option<&str> {
+        match &self.kind {
+            LimitKind::Job(job) if self.enabled => {
+                job.cap_key.as_deref().filter(|it| !it.is_empty())
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether this limit has a capacity key other than the quota that `other` names (S79).
+    pub(crate) fn displaces(&self, other: &Limit) -> bool {
+        let keys = other.quota_name().zip(self.cap_key());
+        keys.is_some_and(|(quota, key)| quota != key)
+    }
 }
 
 impl LimitKind {
@@ -120,7 +163,7 @@ impl LimitKind {
         let (field, count, style, burst) = match self {
             LimitKind::Job(job) => ("rate", job.rate, job.style, job.burst),
             LimitKind::Rate(rate) => ("count", rate.count, rate.style, rate.burst),
-            LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => return None,
+            _ => return None,
         };
         let most = match style {
             Some(Style::Sliding) => SLIDING_RATE_MAX,
@@ -197,6 +240,16 @@ pub struct RetryLimit {
     pub duration: u64,
     /// The delay multiplier per retry, from 1 to 10. Defaults to 1.
     pub backoff: Option<u64>,
+}
+
+/// The `quota` of a launch, event or workflow node (S79).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QuotaLimit {
+    /// The quota.
+    pub name: Box<str>,
+    /// Set only in the spec of a take or charge that is kept like a job (S86).
+    pub(crate) is_take: bool,
 }
 
 /// A validation error (S6).
@@ -279,6 +332,11 @@ pub fn validate(path: &str, limits: &[Limit]) -> Result<(), InvalidField> {
             LimitKind::Rate(rate) => validate_rate(rate),
             LimitKind::Time(time) => within("duration", time.duration, 1, DURATION_S_MAX),
             LimitKind::Retry(retry) => validate_retry(retry),
+            // Requests give the quota beside the list.
+            LimitKind::Quota(quota) => {
+                validate_quota(quota, limit, limits)?;
+                Ok(())
+            }
         }
         .map_err(|error| error.under(&here))?;
         if limit.enabled {
@@ -304,6 +362,25 @@ fn reject_duplicates(
             format!("a duplicate of {path}[{first}]"),
             "one enabled limit per type (per key for rate limits)",
         )),
+    }
+}
+
+fn validate_quota(quota: &QuotaLimit, limit: &Limit, limits: &[Limit]) -> Result<(), InvalidField> {
+    check_key("quota", &quota.name)?;
+    if quota.is_take {
+        return Err(InvalidField::new("quota", "a take", "a name"));
+    }
+    let conflict = limits.iter().find(|other| other.displaces(limit));
+    match conflict.and_then(Limit::cap_key) {
+        Some(key) => {
+            let allowed = format!("{key:?}, the cap_key of the job limit");
+            Err(InvalidField::new(
+                "quota",
+                format!("{:?}", quota.name),
+                allowed,
+            ))
+        }
+        None => Ok(()),
     }
 }
 
@@ -351,7 +428,7 @@ pub(crate) fn validate_rate(rate: &RateLimit) -> Result<(), InvalidField> {
     )
 }
 
-fn validate_size(
+pub(crate) fn validate_size(
     rate_field: &str,
     rate: u64,
     least: u64,

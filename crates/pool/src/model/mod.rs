@@ -3,6 +3,7 @@
 pub mod access;
 pub mod attribute;
 pub mod audit;
+pub(crate) mod calendar;
 pub(crate) mod command;
 pub(crate) mod definitions;
 pub mod format;
@@ -13,6 +14,7 @@ pub(crate) mod legacy;
 pub mod limits;
 pub mod memory;
 pub(crate) mod mismatch;
+pub(crate) mod named_quota;
 pub mod outcome;
 pub mod queue;
 pub(crate) mod queue_order;

@@ -273,13 +273,18 @@ pub enum Refusal {
         /// The current revision, or 0 if the definition does not exist.
         revision: u64,
     },
-    /// The category or server is in use and cannot be deleted.
+    /// The category, server or quota is in use and cannot be deleted.
     InUse {
-        /// An event in the category, or an active job on the server.
+        /// An event or job that uses it.
         by: Box<str>,
     },
-    /// A take was denied (S72).
+    /// A take was denied (S72, S86).
     RateLimited,
+    /// No such quota (S79). Since format 3.
+    UnknownQuota {
+        /// The quota's name.
+        quota: Box<str>,
+    },
 }
 
 impl Refusal {
@@ -311,6 +316,7 @@ impl Refusal {
             Refusal::RevisionConflict { .. } => "revision_conflict",
             Refusal::InUse { .. } => "in_use",
             Refusal::RateLimited => "rate_limited",
+            Refusal::UnknownQuota { .. } => "unknown_quota",
         }
     }
 }

@@ -24,6 +24,8 @@ pub enum QueueOwner {
     /// Jobs with this spec that each have their own pool. Without a common queue, a tenant would
     /// have one head per job.
     Spec(TermsNumber),
+    /// The takes that wait in a quota's pool (S86). Since format 3.
+    Takes(ScopeNumber),
 }
 
 /// A non-empty queue whose head is managed.

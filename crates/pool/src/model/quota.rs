@@ -2,7 +2,7 @@
 //!
 //! These types are stored since format 2.
 
-use crate::model::id::{check_key, check_scope_name};
+use crate::model::id::{check_key, check_scope_name, is_unit};
 use crate::model::limits::{COUNT_MAX, InvalidField, RateLimit, validate_rate, within};
 use alloc::boxed::Box;
 use alloc::format;
@@ -15,8 +15,11 @@ pub use crate::model::rate::Rate;
 /// Maximum number of costs per launch or report.
 pub const COSTS_MAX: usize = 16;
 
-/// The longest backoff, in seconds (S66).
+/// The longest backoff in format 2, in seconds (S66).
 pub const BACKOFF_S_MAX: u64 = 86_400;
+
+/// The longest backoff from format 3, in seconds: any month, with a clock change (S83).
+pub const LONG_BACKOFF_S_MAX: u64 = 32 * 86_400;
 
 /// Maximum number of pools and buckets that back off at once (S66).
 pub const BACKOFFS_MAX: usize = 100_000;
@@ -36,7 +39,7 @@ pub const HISTORY_RUNS_MAX: usize = 10_000_000;
 /// The units that a start takes from one window (S62).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cost {
-    /// The pool or bucket.
+    /// The pool or bucket, or a unit of the job's quota (S81).
     pub window: Box<str>,
     /// The units.
     pub amount: u64,
@@ -112,6 +115,12 @@ impl LaunchOptions {
         cost.map_or(1, |cost| cost.amount)
     }
 
+    /// The units that a start takes from the window of a quota's rate (S81).
+    pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
+        let cost = self.costs.iter().find(|cost| *cost.window == *window);
+        cost.map_or_else(|| self.cost_of(unit), |cost| cost.amount)
+    }
+
     /// Validates everything that does not depend on the job's limits.
     ///
     /// # Errors
@@ -138,7 +147,7 @@ impl Report {
     pub fn check(&self) -> Result<(), InvalidField> {
         if let Some(throttle) = &self.throttle {
             let seconds = throttle.retry_after_s;
-            within("throttled.retry_after_s", seconds, 1, BACKOFF_S_MAX)?;
+            within("throttled.retry_after_s", seconds, 1, LONG_BACKOFF_S_MAX)?;
             if let Some(window) = &throttle.window {
                 check_scope_name("throttled.window", window)?;
             }
@@ -170,7 +179,7 @@ impl Take {
 /// Returns the first invalid field.
 pub fn check_backoff(scope: &str, for_s: u64) -> Result<(), InvalidField> {
     check_scope_name("id", scope)?;
-    within("for_s", for_s, 1, BACKOFF_S_MAX)
+    within("for_s", for_s, 1, LONG_BACKOFF_S_MAX)
 }
 
 fn check_costs(costs: &[Cost], least: u64) -> Result<(), InvalidField> {
@@ -183,7 +192,15 @@ fn check_costs(costs: &[Cost], least: u64) -> Result<(), InvalidField> {
         ));
     }
     for (position, Cost { window, amount }) in costs.iter().enumerate() {
-        check_scope_name("cost", window)?;
+        let least = if is_unit(window) {
+            0
+        } else {
+            check_scope_name("cost", window).map_err(|mut error| {
+                error.allowed.push_str(", or a unit such as tokens");
+                error
+            })?;
+            least
+        };
         within(window, *amount, least, COUNT_MAX).map_err(|error| error.under("cost"))?;
         if costs[..position].iter().any(|it| it.window == *window) {
             let given = format!("\"{window}\" twice");

@@ -44,6 +44,10 @@ impl RateOverride {
         })
     }
 
+    pub(crate) fn sets_length(self) -> bool {
+        self.window_s.is_some()
+    }
+
     /// Whether the override sets the count or window, not just the concurrency.
     pub(crate) fn is_set(self) -> bool {
         self.count.is_some() || self.window_s.is_some()

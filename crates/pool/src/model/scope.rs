@@ -1,7 +1,7 @@
 //! Scopes: pools and rate buckets.
 //!
 //! Both share one namespace, so windows, resets and overrides work the same way for each. A scope
-//! exists while it has a window, an override or an unfinished job.
+//! exists while it has a window, an override, an unfinished job or a quota.
 
 use crate::model::definitions::Override;
 use crate::model::job::{JobNumber, KindNumber, ScopeNumber};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// A pool or a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
-    /// `cap:KEY`, `event:ID`, `node:NODE@JOB`, `job:ID` or `rate:KEY`.
+    /// `cap:KEY`, `event:ID`, `node:NODE@JOB`, `job:ID`, `rate:KEY` or a `quota:` ID (S78).
     pub name: Box<str>,
     /// The current window. An expired one must be ignored (S30).
     pub window: Option<Window>,
@@ -55,13 +55,15 @@ pub enum Gate {
     Rate(ScopeNumber),
     /// A server with enough capacity.
     Server,
+    /// A slot of its tenant in a quota (S84). Since format 3.
+    TenantSlot,
 }
 
 impl Gate {
     /// Whether the gate is shared with other pools, as buckets and servers are.
     pub(crate) fn is_shared_by(self, pool: ScopeNumber) -> bool {
         match self {
-            Gate::Due | Gate::Slot => false,
+            Gate::Due | Gate::Slot | Gate::TenantSlot => false,
             Gate::Rate(scope) => scope != pool,
             Gate::Server => true,
         }

@@ -2,7 +2,7 @@
 
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Launch;
-use crate::model::limits::InvalidField;
+use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::LaunchOptions;
 
 /// A launch with its attributes.
@@ -45,6 +45,13 @@ impl<'a> Submission<'a> {
     /// # Errors
     /// Returns the first invalid field.
     pub fn check_attributes(&self) -> Result<(), InvalidField> {
+        let timeout_s = find_attribute!(self.attributes, QueueTimeout);
+        within(
+            "queue_timeout_s",
+            timeout_s.copied().unwrap_or(0),
+            0,
+            DURATION_S_MAX,
+        )?;
         self.options.check()
     }
 }

@@ -8,7 +8,8 @@ use crate::model::definitions::{
 };
 use crate::model::id::{check_id, check_scope_name, is_bucket_name};
 use crate::model::limits::{
-    AMOUNT_MAX, DURATION_S_MAX, InvalidField, RATE_MAX, WEIGHT_MAX, WINDOW_S_MAX, validate, within,
+    AMOUNT_MAX, DURATION_S_MAX, InvalidField, Limit, LimitKind, RATE_MAX, WEIGHT_MAX, WINDOW_S_MAX,
+    validate, within,
 };
 use alloc::boxed::Box;
 use alloc::format;
@@ -29,6 +30,17 @@ fn check_title(field: &str, title: &str) -> Result<(), InvalidField> {
         format!("{} bytes", title.len()),
         allowed,
     ))
+}
+
+/// Only launches, events and workflow nodes name quotas (S79).
+fn validate_inherited(path: &str, limits: &[Limit]) -> Result<(), InvalidField> {
+    if limits
+        .iter()
+        .any(|it| matches!(it.kind, LimitKind::Quota(_)))
+    {
+        return Err(InvalidField::new(path, "a quota", "no quota"));
+    }
+    validate(path, limits)
 }
 
 impl Event {
@@ -127,7 +139,7 @@ impl Category {
     pub fn check(&self) -> Result<(), InvalidField> {
         check_id("id", &self.id)?;
         check_title("title", &self.title)?;
-        validate("limits", &self.limits)
+        validate_inherited("limits", &self.limits)
     }
 }
 
@@ -164,8 +176,8 @@ impl Settings {
     /// # Errors
     /// Returns the first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
-        validate("universal_limits.default", &self.universal_event_limits)?;
-        validate("universal_limits.workflow", &self.universal_workflow_limits)?;
+        validate_inherited("universal_limits.default", &self.universal_event_limits)?;
+        validate_inherited("universal_limits.workflow", &self.universal_workflow_limits)?;
         for (field, seconds) in [
             ("start_timeout_s", self.start_timeout_s),
             ("server_timeout_s", self.server_timeout_s),

@@ -25,7 +25,7 @@ impl Pool {
         self.header.stamp
     }
 
-    /// When the leader must next propose an entry: for a delay, start timeout, override or server
+    /// When the leader must next propose an entry: for a delay, timeout, override or server
     /// expiry, awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
@@ -33,7 +33,12 @@ impl Pool {
             return Some(self.now());
         }
         let index = &self.index;
-        let jobs = [&index.delayed, &index.starting, &index.time_limits];
+        let jobs = [
+            &index.delayed,
+            &index.starting,
+            &index.time_limits,
+            &index.queue_deadlines,
+        ];
         let scopes = [&index.override_ends, &index.openings];
         let jobs = jobs
             .into_iter()

@@ -220,9 +220,11 @@ impl Pool {
         let asked = |asked: &Option<Box<str>>, is: Option<&str>| {
             asked.as_deref().is_none_or(|asked| Some(asked) == is)
         };
-        filter
-            .state
-            .is_none_or(|state| state == StateKind::of(&view.job.state))
+        // Finished takes are kept only for their idempotency (S86).
+        (view.job.pool.is_some() || !self.is_take(view))
+            && filter
+                .state
+                .is_none_or(|state| state == StateKind::of(&view.job.state))
             && asked(&filter.event, view.terms.event.as_deref())
             && asked(&filter.server, last_server)
             && (filter.pool.is_none() || asked(&filter.pool, self.pool_name(view).as_deref()))

@@ -26,11 +26,11 @@ pub struct PoolView<'a> {
     pub delayed: u64,
     /// The first of the pool's heads, and what it waits for.
     pub head: Option<(&'a str, Gate)>,
-    /// The effective concurrency limit of the head, or else the newest job. `None` means unlimited.
+    /// The effective concurrency limit of the quota, head or newest job. `None` means unlimited.
     pub amount: Option<u32>,
-    /// The queue limit of the same job, if it has one.
+    /// The queue limit of the same quota or job, if it has one.
     pub queue: Option<u32>,
-    /// The rate of the same job, if it has one.
+    /// The rate of the same quota or job, if it has one.
     pub rate: Option<RateSettings>,
     /// The active override, if any.
     pub sizes: Option<&'a Override>,
@@ -120,7 +120,14 @@ impl Pool {
         let head = head.and_then(|(job, gate)| Some((self.jobs.get(&job)?, gate)));
         let rules = self.shown_spec(number);
         let rules = rules.as_ref().map(|interned| &interned.rules);
-        let own = rules.map_or(0, |rules| rules.amount);
+        let (own, queue, rate) = match self.quota_at(number).map(|it| &it.quota) {
+            Some(quota) => (
+                quota.max.map_or(0, saturate),
+                Some(saturate(quota.queue)),
+                quota.rates.first().map(|rate| rate.settings().narrow()),
+            ),
+            None => rules.map_or((0, None, None), |it| (it.amount, it.queue, it.rate)),
+        };
         Some(PoolView {
             name: &scope.name,
             running: scope.running,
@@ -128,8 +135,8 @@ impl Pool {
             delayed: known.delayed,
             head: head.map(|(job, gate)| (&*job.id, gate)),
             amount: scope.amount_in_force(own),
-            queue: rules.and_then(|rules| rules.queue),
-            rate: rules.and_then(|rules| rules.rate),
+            queue,
+            rate,
             sizes: scope.sizes.as_ref(),
             window: self.window_view(number, at),
         })
@@ -161,7 +168,8 @@ impl Pool {
             settings: window.settings.under(sizes).narrow(),
             expires_at: shown.expires_at,
             sizes: scope.sizes.as_ref(),
-            settings_differ: self.index.members.rates_differ(number, window.settings),
+            settings_differ: self.quota_at(number).is_none()
+                && self.index.members.rates_differ(number, window.settings),
         })
     }
 

@@ -3,11 +3,14 @@
 use super::jobs::JobView;
 use super::pools::beyond;
 use crate::model::limits::Style;
+use crate::model::named_quota::{QuotaRate, QuotaUse, pool_of};
 use crate::model::rate::Rate;
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
+use crate::state::quotas::JobWindow;
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -42,6 +45,10 @@ pub struct JobRate {
     pub backoff_until: Option<Instant>,
     /// The id of an earlier job that holds the rate (S64).
     pub reserved_by: Option<Arc<str>>,
+    /// What the rate counts, if it is a quota's.
+    pub unit: Option<Box<str>>,
+    /// The units that the job must leave unused (S85).
+    pub reserve: u64,
 }
 
 impl Pool {
@@ -68,8 +75,13 @@ impl Pool {
     /// [`PoolView::rate`](super::PoolView::rate) in 64 bits.
     #[must_use]
     pub fn pool_rate(&self, name: &str) -> Option<Rate> {
-        self.shown_spec(*self.index.scope_names.get(name)?)?
-            .pool_rate
+        match self.quota_of_pool(name) {
+            Some(quota) => quota.rates.first().map(QuotaRate::settings),
+            None => {
+                self.shown_spec(*self.index.scope_names.get(name)?)?
+                    .pool_rate
+            }
+        }
     }
 
     /// Applies the override of a pool or bucket, if it has one (S33).
@@ -89,11 +101,16 @@ impl Pool {
     #[must_use]
     pub fn job_rates(&self, view: &JobView<'_>, at: Instant) -> Vec<JobRate> {
         let interned = self.interned(view.job);
-        if interned.pool_rate.is_none() && interned.rules.buckets.is_empty() {
+        let name = Pool::pool_name_of(view.job, &interned);
+        let quota = self
+            .quota_of_pool(&name)
+            .filter(|_| view.job.unresolved.is_none());
+        if interned.pool_rate.is_none() && interned.rules.buckets.is_empty() && quota.is_none() {
             return Vec::new();
         }
-        let name = Pool::pool_name_of(view.job, &interned);
-        let pool = view.job.pool.unwrap_or_default();
+        // A finished job has left its pool.
+        let governed = quota.and_then(|_| self.index.scope_names.get(&*name).copied());
+        let pool = view.job.pool.or(governed).unwrap_or_default();
         self.rates_of(&self.applicant_in(pool, view.number, view.job), &name, at)
     }
 
@@ -110,6 +127,16 @@ impl Pool {
         self.rates_of(&job, &resolved.pool_name, at)
     }
 
+    /// The windows of a take or charge. Empty if it would be rejected.
+    #[must_use]
+    pub fn quota_use_rates(&self, request: &QuotaUse, at: Instant) -> Vec<JobRate> {
+        let it = self.applicant_of_use(request);
+        it.map_or_else(
+            |_| Vec::new(),
+            |it| self.rates_of(&it, &pool_of(&request.quota), at),
+        )
+    }
+
     fn rates_of(&self, it: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let reserved_by = |name: &str| {
             let holder = self
@@ -119,18 +146,24 @@ impl Pool {
             let holder = holder.filter(|holder| holder.rank < self.rank_of(it))?;
             Some(Arc::clone(&self.jobs.get(&holder.rank.job)?.id))
         };
-        let describe = |(name, declared): (&str, Rate)| {
+        let describe = |window: JobWindow| {
+            let (name, declared) = (&*window.name, window.rate);
             let usage = self.window_usage(name, at);
             let rate = usage.map_or_else(|| self.rate_under_override(name, declared), |it| it.rate);
             JobRate {
                 window: name.into(),
-                cost: it.cost_of(name),
+                cost: window.cost,
                 rate,
                 remaining: usage.map_or(rate.capacity(), |it| it.remaining),
                 backoff_until: self.backoff_until(name, at),
                 reserved_by: reserved_by(name),
+                unit: window.unit,
+                reserve: window.reserve,
             }
         };
-        it.interned.windows(pool).map(describe).collect()
+        self.windows_of(it, pool)
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 }

@@ -64,7 +64,14 @@ impl Pool {
             return;
         };
         let spec = self.interned(job);
-        visit(&Pool::pool_name_of(job, &spec));
+        let pool = Pool::pool_name_of(job, &spec);
+        visit(&pool);
+        let quota = self
+            .quota_of_pool(&pool)
+            .and_then(|it| self.quota_named(&it.name).ok());
+        for (_, window) in quota.iter().flat_map(|(_, it)| it.windows.iter().skip(1)) {
+            visit(window);
+        }
         for bucket in &spec.rules.buckets {
             visit(&bucket.name);
         }
@@ -98,8 +105,10 @@ impl Pool {
             && let Some(spec) = self.index.interner.get(terms)
         {
             view.event = view.event.or(spec.terms.event.as_deref());
-            let differences = members.differences(number, terms, spec);
-            view.differences = differences.into_iter().map(|(_, it)| it).collect();
+            if self.quota_at(number).is_none() {
+                let differences = members.differences(number, terms, spec);
+                view.differences = differences.into_iter().map(|(_, it)| it).collect();
+            }
             view.allowance_after_reset = self.new_window_allowance(number).map(saturate);
         }
         Some(view)
@@ -117,7 +126,11 @@ impl Pool {
             return None;
         };
         let scope = self.scopes.get(&number)?;
-        let rate = self.interned(self.jobs.get(&head)?).rate_at(&scope.name)?;
+        let window = self
+            .windows_of_job(head)
+            .into_iter()
+            .find(|it| *it.name == *scope.name);
+        let rate = window?.rate;
         Some(rate.under(self.rate_override(number, scope)).capacity())
     }
 }

@@ -1,6 +1,7 @@
 //! Finds the events and jobs that use a pool or bucket.
 
 use crate::model::definitions::Event;
+use crate::model::id::parse_quota_bucket;
 use crate::model::job::{ScopeNumber, TermsNumber};
 use crate::model::job_spec::Rules;
 use crate::state::Pool;
@@ -25,8 +26,15 @@ impl Pool {
         let nodes = event.nodes.iter();
         let nodes = nodes.map(|node| Rules::of(&self.resolve(&[], None, &node.limits)));
         for rules in core::iter::once(own).chain(nodes) {
-            let has_rate = rules.rate.is_some();
+            let quota = rules
+                .cap_key
+                .as_deref()
+                .and_then(|key| self.quota_named(key).ok());
+            let windows = quota.map(|(_, it)| &it.windows);
+            let has_rate = windows.map_or(rules.rate.is_some(), |it| !it.is_empty());
             scopes.extend(rules.cap_key.map(|key| (format!("cap:{key}"), has_rate)));
+            let of_quota = windows.into_iter().flatten().skip(1);
+            scopes.extend(of_quota.map(|(_, window)| (String::from(&**window), true)));
             scopes.extend(rules.buckets.into_iter().map(|it| (it.name.into(), true)));
         }
         scopes
@@ -44,9 +52,11 @@ impl Pool {
         let from = from.map_or((ScopeNumber(0), TermsNumber(0)), |it| it.0);
         let mut groups = self.index.members.groups(from);
         let mut count = 0;
-        for ((_, terms), jobs) in groups.by_ref().take(groups_max) {
+        let quota = parse_quota_bucket(bucket).and_then(|(name, ..)| self.quota_named(&name).ok());
+        for ((pool, terms), jobs) in groups.by_ref().take(groups_max) {
             if let Some(spec) = self.index.interner.get(terms)
-                && spec.rules.buckets.iter().any(|it| &*it.name == bucket)
+                && (spec.rules.buckets.iter().any(|it| &*it.name == bucket)
+                    || quota.is_some_and(|(of, _)| of == pool))
             {
                 count += jobs as u64;
             }

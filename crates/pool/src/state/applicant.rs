@@ -1,6 +1,7 @@
 //! Everything that gates need to know about one job, and the queue that it belongs to.
 
 use crate::collections::ranked::Ranked;
+use crate::model::attribute::Attribute;
 use crate::model::job::{Job, JobNumber, ScopeNumber, TermsNumber};
 use crate::model::limits::Mode;
 use crate::model::queue::{QueueKey, QueueOwner, Rank};
@@ -9,6 +10,8 @@ use crate::model::quota::LaunchOptions;
 use crate::model::scope::Gate;
 use crate::state::Pool;
 use crate::state::index::interner::InternedSpec;
+use crate::state::index::lines::Resource;
+use crate::state::quotas::StoredQuota;
 use alloc::sync::Arc;
 
 /// A real or hypothetical job whose limits are resolved.
@@ -23,11 +26,53 @@ pub(crate) struct Applicant {
     pub(crate) order: u64,
     /// Whether the job was requeued (S15).
     pub(crate) put_back: bool,
+    /// The quota that governs the job (S80).
+    pub(crate) quota: Option<Arc<StoredQuota>>,
+    /// False if its queue timeout is 0 (S88).
+    pub(crate) may_wait: bool,
 }
 
 impl Applicant {
+    pub(crate) fn number(&self) -> JobNumber {
+        job_of(self.order)
+    }
+
+    pub(crate) fn is_take(&self) -> bool {
+        self.interned.is_take
+    }
+
+    /// Whether the job may be a managed head whatever else waits (S64, S80).
+    pub(crate) fn is_ranked(&self) -> bool {
+        self.options.is_some() || self.quota.is_some()
+    }
+
+    pub(crate) fn options(&self) -> &LaunchOptions {
+        static NONE: LaunchOptions = LaunchOptions::NONE;
+        self.options.as_deref().unwrap_or(&NONE)
+    }
+
+    /// The gates of its pool and quota that a head can hold (S64, S80).
+    pub(crate) fn pool_resources(&self) -> impl Iterator<Item = Resource> + use<> {
+        let (pool, is_governed) = (self.pool, self.quota.is_some());
+        let tenant = self.queue.tenant.as_ref().filter(|_| is_governed);
+        let resources = [
+            tenant.map(|it| Resource::QuotaRates(pool, Some(Arc::clone(it)))),
+            (!self.is_take()).then_some(Resource::Pool(pool)),
+            is_governed.then_some(Resource::QuotaRates(pool, None)),
+        ];
+        resources.into_iter().flatten()
+    }
+
+    /// The units that a start takes from a pool's or bucket's window, unless it is a quota's (S62).
+    pub(crate) fn cost_of(&self, window: &str) -> u64 {
+        self.options.as_ref().map_or(1, |it| it.cost_of(window))
+    }
+}
+
+impl Pool {
     /// Describes a job that was never requeued. `own_pool_spec` is set if its pool is `job:ID`.
-    pub(crate) fn new(
+    pub(crate) fn new_applicant(
+        &self,
         pool: ScopeNumber,
         interned: Arc<InternedSpec>,
         options: Option<Arc<LaunchOptions>>,
@@ -35,8 +80,11 @@ impl Applicant {
         order: u64,
     ) -> Applicant {
         let tenant = options.as_ref().and_then(|it| it.tenant.clone());
-        let shared = own_pool_spec.filter(|_| tenant.is_some());
-        let owner = shared.map_or(QueueOwner::Pool(pool), QueueOwner::Spec);
+        let owner = match own_pool_spec.filter(|_| tenant.is_some()) {
+            Some(spec) => QueueOwner::Spec(spec),
+            None if interned.is_take => QueueOwner::Takes(pool),
+            None => QueueOwner::Pool(pool),
+        };
         Applicant {
             pool,
             interned,
@@ -44,20 +92,11 @@ impl Applicant {
             queue: QueueKey { owner, tenant },
             order,
             put_back: false,
+            quota: self.quota_at(pool).cloned(),
+            may_wait: true,
         }
     }
 
-    pub(crate) fn number(&self) -> JobNumber {
-        job_of(self.order)
-    }
-
-    /// The units that a start takes from a pool's or bucket's window (S62).
-    pub(crate) fn cost_of(&self, window: &str) -> u64 {
-        self.options.as_ref().map_or(1, |it| it.cost_of(window))
-    }
-}
-
-impl Pool {
     /// Returns `None` for a job without a pool: it is unresolved or has ended.
     pub(crate) fn applicant(&self, number: JobNumber) -> Option<Applicant> {
         let job = self.jobs.get(&number)?;
@@ -77,7 +116,10 @@ impl Pool {
             .then_some(job.terms);
         Applicant {
             put_back: job.put_back,
-            ..Applicant::new(pool, interned, options, spec, order_of(number, job))
+            may_wait: !self
+                .job_attributes(number)
+                .contains(&Attribute::QueueTimeout(0)),
+            ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
         }
     }
 
@@ -123,13 +165,16 @@ impl Pool {
     pub(crate) fn mode_at(&self, it: &Applicant, gate: Gate) -> Option<Mode> {
         let rules = &it.interned.rules;
         match gate {
+            Gate::Rate(scope) if self.is_quota_window(it, scope) => {
+                rules.mode.filter(|_| !it.interned.names_quota)
+            }
             Gate::Rate(scope) if scope == it.pool => rules.rate.and(rules.mode),
             Gate::Rate(scope) => {
                 let name = &self.scopes.get(&scope)?.name;
                 let bucket = rules.buckets.iter().find(|bucket| bucket.name == *name);
                 bucket.map(|bucket| bucket.mode)
             }
-            Gate::Due | Gate::Slot | Gate::Server => None,
+            Gate::Due | Gate::Slot | Gate::TenantSlot | Gate::Server => None,
         }
     }
 }

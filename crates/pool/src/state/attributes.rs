@@ -5,7 +5,8 @@
 
 use crate::model::access::JobOrigin;
 use crate::model::attribute::{Attribute, DefinitionId, find_attribute};
-use crate::model::job::JobNumber;
+use crate::model::job::{JobNumber, Note};
+use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::state::Pool;
 use alloc::sync::Arc;
@@ -27,6 +28,15 @@ impl Pool {
         let job = self.number_of_job(job)?;
         let listed = find_attribute!(self.job_attributes(job), Trace).copied();
         listed.or_else(|| self.job_origins.get(&job)?.trace)
+    }
+
+    /// When the queue timeout of a job ends, unless the job has been active (S88).
+    pub(crate) fn queue_deadline(&self, number: JobNumber) -> Option<Instant> {
+        let deadline = *find_attribute!(self.job_attributes(number), QueueDeadline)?;
+        let mut meta = self.jobs.get(&number)?.meta.iter();
+        // The log drops lines only after many attempts.
+        let has_run = meta.any(|it| matches!(it.note, Note::Confirmed { .. } | Note::LinesLeftOut));
+        (!has_run).then_some(deadline)
     }
 
     pub(crate) fn store_job_attributes(

@@ -110,6 +110,15 @@ impl Pool {
         (!window.is_expired(sizes, at, &self.history)).then_some(window)
     }
 
+    /// The open window with this ID, and its scope.
+    pub(crate) fn named_window(&self, name: &str) -> Option<(ScopeNumber, Meter)> {
+        let number = *self.index.scope_names.get(name)?;
+        Some((
+            number,
+            self.live_window(number, self.scopes.get(&number)?, self.now())?,
+        ))
+    }
+
     /// The end of a scope's backoff, if that is after `at` (S66).
     pub(crate) fn backoff_of(&self, number: ScopeNumber, at: Instant) -> Option<Instant> {
         let until = self.backoffs.get(&number).copied();

@@ -6,9 +6,11 @@ mod declare;
 pub(crate) mod header;
 pub(crate) mod index;
 mod lookup;
+pub(crate) mod quotas;
 pub(crate) mod snapshot;
 pub(crate) mod tables;
 
 pub use crate::model::format::{FORMAT_FIRST, FORMAT_LATEST};
 pub use header::{Header, LastNumbers, StoredCategory, StoredEvent};
+pub use quotas::StoredQuota;
 pub use tables::Pool;

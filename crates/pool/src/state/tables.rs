@@ -7,9 +7,10 @@ use crate::collections::table::{PagedTable, Table};
 use crate::model::access::{JobOrigin, KeyHash, StoredKey};
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
+use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, Features, MEMORY_BUDGET, QUOTAS,
-    SHARED_PARAMS, WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, Features, MEMORY_BUDGET, NAMED_QUOTAS,
+    QUOTAS, SHARED_PARAMS, WORKER_CHURN,
 };
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
@@ -24,6 +25,7 @@ use crate::model::window::history::History;
 use crate::state::declare::tables;
 use crate::state::header::{Header, StoredCategory, StoredEvent};
 use crate::state::index::Index;
+use crate::state::quotas::StoredQuota;
 use crate::state::snapshot::WalkState;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -225,6 +227,18 @@ tables! {
     in server_expiries: Table<ServerNumber, Option<Instant>>,
         write |server, at| (*server, *at),
         read (server, at);
+
+    /// A quota, by its pool (S78).
+    Quota(pool: ScopeNumber, stored: Cow<'a, StoredQuota>) since NAMED_QUOTAS
+    in quotas: Table<ScopeNumber, Arc<StoredQuota>>,
+        write |pool, it| (*pool, Cow::Borrowed(it)),
+        read (pool, Arc::new(stored.into_owned()));
+
+    /// A calendar that a quota uses (S83).
+    Calendar(calendar: Cow<'a, ZoneCalendar>) since NAMED_QUOTAS
+    in calendars: Table<(Box<str>, Period), ZoneCalendar>,
+        write |_, it| (Cow::Borrowed(it)),
+        read (calendar.key(), calendar.into_owned());
 }
 
 impl Pool {

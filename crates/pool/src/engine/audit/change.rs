@@ -4,6 +4,7 @@ use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::named_quota::Quota;
 use crate::model::time::Instant;
 
 pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
@@ -13,6 +14,7 @@ pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 pub(super) enum Change<'a> {
     Event(Option<EventVersion<'a>>, Option<EventVersion<'a>>),
     Category(Option<&'a Category>, Option<&'a Category>),
+    Quota(Option<&'a Quota>, Option<&'a Quota>),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
     MemoryBudget(u64, u64),

@@ -2,11 +2,12 @@
 
 use super::change::{Change, CountedOverride, EventVersion};
 use crate::model::access::ApiKey;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Node, ServerDefinition, Settings};
 use crate::model::limits::{Limit, LimitKind};
+use crate::model::named_quota::{Quota, QuotaRate};
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -61,6 +62,7 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
     match *change {
         Change::Event(old, new) => (old.map(event), new.map(event)),
         Change::Category(old, new) => (old.map(category), new.map(category)),
+        Change::Quota(old, new) => (old.map(quota), new.map(quota)),
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new) => (old.map(override_fields), new.map(override_fields)),
@@ -97,12 +99,15 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
     let inherits_rates = attributes
         .contains(&Attribute::NoInheritedRates)
         .then_some(false);
+    let quota = event.limits.iter().find_map(Limit::quota_name);
+    let limits = event.limits.iter().filter(|it| it.quota_name().is_none());
+    let timeout_s = find_attribute!(attributes, QueueTimeout).copied();
     vec![
         (Field::Title, text(&event.title)),
         (Field::Kind, Value::Kind(event.kind)),
         (Field::Enabled, Value::Bool(event.enabled)),
         (Field::Category, optional(event.category.as_deref(), text)),
-        (Field::Limits, Value::Limits(event.limits.clone())),
+        (Field::Limits, Value::Limits(limits.cloned().collect())),
         (Field::Targets, Value::Texts(event.targets.clone())),
         (Field::Algo, Value::Algo(event.algo)),
         (Field::Priority, Value::Signed(event.priority.into())),
@@ -114,6 +119,25 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
             optional(event.on_start.clone(), Value::StartAction),
         ),
         (Field::InheritRates, optional(inherits_rates, Value::Bool)),
+        (Field::Quota, optional(quota, text)),
+        (Field::QueueTimeout, optional(timeout_s, number)),
+    ]
+}
+
+fn quota(quota: &Quota) -> Fields {
+    let rates = |rates: &[QuotaRate]| match rates {
+        [] => Value::Unset,
+        rates => Value::Rates(rates.into()),
+    };
+    let reserve_percent = Some(quota.reserve_percent).filter(|it| *it > 0);
+    vec![
+        (Field::Max, optional(quota.max, number)),
+        (Field::Queue, number(quota.queue)),
+        (Field::Rates, rates(&quota.rates)),
+        (Field::TenantMax, optional(quota.per_tenant.max, number)),
+        (Field::TenantQueue, optional(quota.per_tenant.queue, number)),
+        (Field::TenantRates, rates(&quota.per_tenant.rates)),
+        (Field::ReservePercent, optional(reserve_percent, number)),
     ]
 }
 
@@ -208,6 +232,7 @@ fn size(value: &Value) -> usize {
         Value::Texts(texts) => texts.iter().map(|text| text.len()).sum(),
         Value::Json(json) => json.len(),
         Value::Limits(limits) => limits.iter().map(limit_size).sum(),
+        Value::Rates(rates) => rates.len() * ITEM_BYTES,
         Value::Nodes(nodes) => nodes.iter().map(node_size).sum(),
         Value::StartAction(action) => {
             let names = action.headers.iter().map(|header| header.name.len());
@@ -230,6 +255,7 @@ fn limit_size(limit: &Limit) -> usize {
     let key = match &limit.kind {
         LimitKind::Job(job) => job.cap_key.as_deref().unwrap_or_default(),
         LimitKind::Rate(rate) => &rate.key,
+        LimitKind::Quota(quota) => &quota.name,
         LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => "",
     };
     ITEM_BYTES + key.len()

@@ -16,6 +16,7 @@ use crate::model::audit::{
 };
 use crate::model::command::{Command, MemberChange};
 use crate::model::legacy::commands::legacy_command;
+use crate::model::named_quota::Quota;
 use crate::model::outcome::Outcome;
 use crate::model::validation::truncate;
 use crate::state::Pool;
@@ -69,6 +70,12 @@ impl Pool {
         (action, scope.into(), Change::Override(old, new))
     }
 
+    fn quota_change<'a>(&'a self, name: &str, new: Option<&'a Quota>) -> Audited<'a> {
+        let old = self.quota_named(name).ok().map(|(_, stored)| &stored.quota);
+        let action = new.map_or(Action::DeleteQuota, |_| Action::PutQuota);
+        (action, name.into(), Change::Quota(old, new))
+    }
+
     fn backoff_change(&self, scope: &str) -> Audited<'_> {
         let change = Change::ClearBackoff(self.backoff_until(scope, self.now()));
         (Action::ClearBackoff, scope.into(), change)
@@ -99,6 +106,8 @@ impl Pool {
                 let change = Change::Category(category_of(category), None);
                 (Action::DeleteCategory, category.clone(), change)
             }
+            Command::PutQuota { quota, .. } => self.quota_change(&quota.name, Some(quota)),
+            Command::DeleteQuota { quota, .. } => self.quota_change(quota, None),
             Command::PutSettings { settings, .. } => {
                 let change = Change::Settings(&self.header.settings, settings);
                 (Action::PutSettings, "".into(), change)
@@ -151,6 +160,8 @@ impl Pool {
             | Command::Launch(_)
             | Command::BackOff { .. }
             | Command::Take(_)
+            | Command::UseQuota(_)
+            | Command::SetCalendar(_)
             | Command::CreateKey(_)
             | Command::RequireKeys(_)
             | Command::ClaimServer { .. }

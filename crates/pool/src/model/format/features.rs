@@ -1,9 +1,10 @@
 //! Every rule that differs by format, as a named predicate (S52).
 
 use super::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, QUOTAS,
-    SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS,
+    QUOTAS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, WORKER_CHURN,
 };
+use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,31 @@ impl Features {
     #[must_use]
     pub fn has_quotas(self) -> bool {
         self.format >= QUOTAS
+    }
+
+    /// There are named quotas, confirmed launches and queue timeouts (S78–S88).
+    #[must_use]
+    pub fn has_named_quotas(self) -> bool {
+        self.format >= NAMED_QUOTAS
+    }
+
+    /// The longest backoff, in seconds (S66, S83).
+    #[must_use]
+    pub fn backoff_s_max(self) -> u64 {
+        match self.has_named_quotas() {
+            true => LONG_BACKOFF_S_MAX,
+            false => BACKOFF_S_MAX,
+        }
+    }
+
+    /// The settings of jobs prevail over those of takes (S89).
+    pub(crate) fn jobs_own_their_windows(self) -> bool {
+        self.format >= NAMED_QUOTAS
+    }
+
+    /// A sliding window that adopts a shorter length retains its history (S89).
+    pub(crate) fn retains_longer_history(self) -> bool {
+        self.format >= NAMED_QUOTAS
     }
 
     /// The state holds API keys, and jobs and servers have owners (S58, S59).

@@ -5,6 +5,7 @@
 //! `docs/formats.md` explains how to extend a format.
 
 mod features;
+mod named_quotas;
 
 use crate::model::attribute::Attribute;
 use crate::model::command::Command;
@@ -54,6 +55,9 @@ pub const ATTRIBUTES: u32 = 3;
 /// expire (S75–S77).
 pub const WORKER_CHURN: u32 = 3;
 
+/// From this format on, there are named quotas and the rules that came with them (S78–S89).
+pub const NAMED_QUOTAS: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -70,6 +74,7 @@ impl Command {
                 let formats = attributes.iter().map(Attribute::format);
                 formats.fold(command.format().max(ATTRIBUTES), u32::max)
             }
+            _ if self.has_named_quota_values() => NAMED_QUOTAS,
             _ if self.large_count().is_some() => QUOTAS,
             Command::PutEvent { event, .. } => match &event.on_start {
                 Some(action) if action.url.starts_with("https://") => HTTPS_START_ACTIONS,
@@ -116,6 +121,10 @@ impl Command {
             | Command::Take(_)
             | Command::PutEventWith { .. }
             | Command::PutLargeOverride { .. } => QUOTAS,
+            Command::PutQuota { .. }
+            | Command::DeleteQuota { .. }
+            | Command::SetCalendar(_)
+            | Command::UseQuota(_) => NAMED_QUOTAS,
         }
     }
 

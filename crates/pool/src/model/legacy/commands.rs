@@ -29,6 +29,7 @@ impl Command {
     pub fn format_min(&self) -> u32 {
         match self {
             Command::By { command, .. } => command.format_min(),
+            command if command.has_named_quota_values() => command.format(),
             Command::With {
                 command,
                 attributes,
@@ -47,6 +48,7 @@ impl Command {
                 command: Box::new(command.for_format(format)),
             },
             command if Features::of(format).has_attributes() => upgrade(command),
+            command if command.has_named_quota_values() => command,
             Command::With {
                 command,
                 attributes,

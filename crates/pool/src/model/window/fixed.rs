@@ -68,7 +68,8 @@ fn boundary(effective: &Rate, stamp: &Stamp) -> Instant {
         (Align::Local, 1) => stamp.boundaries.second,
         (Align::Local, 60) => stamp.boundaries.minute,
         (Align::Local, 3_600) => stamp.boundaries.hour,
-        (Align::Local, 86_400) => stamp.boundaries.day,
+        // For a calendar period, the caller puts the period's end in place of the day's (S83).
+        (Align::Local, 86_400..) => stamp.boundaries.day,
         (_, window_s) => next_multiple(stamp.at, window_s),
     }
 }

@@ -1,12 +1,14 @@
 //! The working copy of a window, with the operations that all three styles share.
 
-use super::Opening;
 use super::fixed::FixedCounter;
 use super::history::History;
 use super::sliding::SlidingCounter;
 use super::token_bucket::TokenCounter;
+use super::{Opening, Retention};
+use crate::model::format::Features;
 use crate::model::job::JobNumber;
 use crate::model::limits::Style;
+use crate::model::quota::HISTORY_RUNS_MAX;
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Instant, Stamp};
 use serde::{Deserialize, Serialize};
@@ -16,8 +18,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Meter {
     pub(crate) number: u64,
     pub(crate) settings: Rate,
-    pub(super) newest: JobNumber,
+    /// 0 while only takes use the window.
+    pub(crate) newest: JobNumber,
     pub(super) counter: Counter,
+    pub(super) retention: Option<Retention>,
 }
 
 /// Stored in large windows.
@@ -59,12 +63,14 @@ impl Meter {
             settings: first.settings,
             newest: first.job.unwrap_or(JobNumber(0)),
             counter,
+            retention: None,
         }
     }
 
-    /// How long a sliding window retains its history (S33).
+    /// How long a sliding window retains its history (S33, S89).
     fn kept_us(&self, effective: &Rate) -> i64 {
-        effective.length_us().max(self.settings.length_us())
+        let own = effective.length_us().max(self.settings.length_us());
+        own.max(self.retention.map_or(0, |it| it.length_us))
     }
 
     /// When the window expires without further starts: at its boundary, when its history ages out,
@@ -140,22 +146,33 @@ impl Meter {
     }
 
     /// Applies a charge. A busy sliding window or token bucket may never expire, so it adopts the
-    /// settings of a take or its newest job if the style matches (S26, S72).
+    /// settings of a take or its newest job if the style matches (S26, S72, S89).
     pub(crate) fn charge(
         &mut self,
         charge: &Charge,
         sizes: RateOverride,
-        stamp: &Stamp,
+        (stamp, features): (&Stamp, Features),
         history: &mut History,
     ) {
         let Charge { settings, cost, .. } = *charge;
-        let adopts_settings = charge.job.is_none_or(|job| job > self.newest)
+        let is_newer = match charge.job {
+            Some(job) => job > self.newest,
+            None => self.has_only_takes() || !features.jobs_own_their_windows(),
+        };
+        let adopts_settings = is_newer
             && settings.style == self.settings.style
             && settings.style != Style::Fixed
             && settings != self.settings;
         if adopts_settings {
+            let length_us = self.settings.length_us();
             self.reconfigure(settings, sizes, sizes, stamp, history);
+            if features.retains_longer_history() {
+                self.retain(length_us, stamp.at);
+            }
         }
+        let has_room = history.runs.len() < HISTORY_RUNS_MAX;
+        self.retention
+            .take_if(|it| it.until <= stamp.at || !has_room);
         self.newest = self.newest.max(charge.job.unwrap_or(self.newest));
         let effective = self.settings.under(sizes);
         let kept_us = self.kept_us(&effective);
@@ -166,6 +183,19 @@ impl Meter {
                 sliding.charge(self.number, cost, &effective, stamp.at, history);
             }
             Counter::TokenBucket(bucket) => bucket.add(-i128::from(cost), &effective, stamp.at),
+        }
+    }
+
+    pub(crate) fn has_only_takes(&self) -> bool {
+        self.newest == JobNumber(0)
+    }
+
+    /// Retains the history of a sliding window that just had this length, if that was longer (S89).
+    pub(super) fn retain(&mut self, length_us: i64, now: Instant) {
+        if self.settings.style == Style::Sliding && length_us > self.settings.length_us() {
+            let length_us = length_us.max(self.retention.map_or(0, |it| it.length_us));
+            let until = now.plus_us(length_us);
+            self.retention = Some(Retention { length_us, until });
         }
     }
 

@@ -10,6 +10,7 @@
 //! it. Sliding window history is in a separate table, so that a start changes one small row and a
 //! closed window can be swept incrementally.
 
+mod conversion;
 pub mod fixed;
 pub(crate) mod history;
 pub(crate) mod meter;
@@ -51,6 +52,17 @@ pub enum Shape {
     TokenBucket(TokenBucket),
     /// A window of any style whose numbers do not fit the other variants. Since format 2.
     Large(Box<Large>),
+    /// A sliding window that retains its history for a longer length (S89). Since format 3.
+    Retaining(Box<Large>, Retention),
+}
+
+/// The longer length that a sliding window had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Retention {
+    length_us: i64,
+    /// The first charge from this time on ends the retention.
+    until: Instant,
 }
 
 /// The full settings and counter of a large window.
@@ -99,7 +111,7 @@ impl From<&Window> for Meter {
             Shape::Fixed(fixed) => Counter::Fixed((*fixed).into()),
             Shape::Sliding(sliding) => Counter::Sliding((*sliding).into()),
             Shape::TokenBucket(bucket) => Counter::TokenBucket((*bucket).into()),
-            Shape::Large(large) => {
+            Shape::Large(large) | Shape::Retaining(large, _) => {
                 (settings.count, settings.burst) = (large.count, large.burst);
                 large.counter
             }
@@ -109,6 +121,10 @@ impl From<&Window> for Meter {
             settings,
             newest: window.newest,
             counter,
+            retention: match window.shape {
+                Shape::Retaining(_, retention) => Some(retention),
+                _ => None,
+            },
         }
     }
 }
@@ -131,7 +147,10 @@ impl From<Meter> for Window {
             number: meter.number,
             settings,
             newest: meter.newest,
-            shape: narrow.unwrap_or_else(|| Shape::Large(Box::new(large()))),
+            shape: match meter.retention {
+                Some(retention) => Shape::Retaining(Box::new(large()), retention),
+                None => narrow.unwrap_or_else(|| Shape::Large(Box::new(large()))),
+            },
         }
     }
 }

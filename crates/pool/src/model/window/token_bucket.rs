@@ -121,6 +121,21 @@ impl TokenCounter {
         };
     }
 
+    /// The tokens missing from a full bucket, rounded up.
+    pub(super) fn missing_at(&self, effective: &Rate, now: Instant) -> u64 {
+        let missing = capacity(effective).abs_diff(self.units_at(effective, now));
+        u64::try_from(missing.div_ceil(token(effective).unsigned_abs())).unwrap_or(u64::MAX)
+    }
+
+    /// Like [`TokenCounter::reconfigure`], but keeps the missing tokens instead of those left (S82).
+    pub(super) fn resize(&mut self, before: &Rate, after: &Rate, now: Instant) {
+        let deficit = self.units_at(before, now) - capacity(before);
+        *self = TokenCounter {
+            units: capacity(after) + (deficit * token(after)).div_euclid(token(before)),
+            at: now,
+        };
+    }
+
     pub(super) fn reconfigure(&mut self, before: &Rate, after: &Rate, now: Instant) {
         let rescaled = (self.units_at(before, now) * token(after)).div_euclid(token(before));
         *self = TokenCounter {

@@ -29,6 +29,10 @@ pub(crate) struct InternedSpec {
     pub(crate) pool_name: Option<Box<str>>,
     /// The size that counts toward the memory budget.
     pub(crate) bytes: u64,
+    /// Whether the job names its quota, and so always waits for it (S80).
+    pub(crate) names_quota: bool,
+    /// Whether this is the spec of a take or charge (S86).
+    pub(crate) is_take: bool,
 }
 
 impl InternedSpec {
@@ -40,10 +44,12 @@ impl InternedSpec {
             (None, None) => None,
         };
         let (mut pool_rate, mut bucket_rates) = (None, Vec::new());
+        let (mut names_quota, mut is_take) = (false, false);
         for sourced in &terms.limits {
             match &sourced.limit.kind {
                 LimitKind::Job(job) => pool_rate = Rate::of_pool(job),
                 LimitKind::Rate(rate) => bucket_rates.push(Rate::of_bucket(rate)),
+                LimitKind::Quota(quota) => (names_quota, is_take) = (true, quota.is_take),
                 LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => {}
             }
         }
@@ -59,6 +65,8 @@ impl InternedSpec {
             pool_rate,
             bucket_rates,
             pool_name,
+            names_quota,
+            is_take,
         }
     }
 
@@ -71,12 +79,6 @@ impl InternedSpec {
     pub(crate) fn buckets(&self) -> impl Iterator<Item = (&str, Rate)> {
         let names = self.rules.buckets.iter().map(|bucket| &*bucket.name);
         names.zip(self.bucket_rates.iter().copied())
-    }
-
-    /// The name and rate of each window of a job in this pool, in S12 order.
-    pub(crate) fn windows<'a>(&'a self, pool: &'a str) -> impl Iterator<Item = (&'a str, Rate)> {
-        let own = self.pool_rate.map(|rate| (pool, rate));
-        own.into_iter().chain(self.buckets())
     }
 
     /// The declared rate of a bucket that the job uses, or else of its pool.

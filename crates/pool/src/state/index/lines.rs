@@ -24,12 +24,16 @@ const FEW_HEADS: u32 = 16;
 /// A gate that at most one head holds at a time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Resource {
-    /// A pool's slot and window.
+    /// A pool's slot and, unless it has a quota, its window.
     Pool(ScopeNumber),
     /// A bucket by name, since it may have no scope yet.
     Bucket(Arc<str>),
     /// The servers of these targets that have this much free capacity.
     Servers(Arc<[Box<str>]>, u32),
+    /// The rates of the quota of a pool, or those of one of its tenants (S80).
+    QuotaRates(ScopeNumber, Option<Arc<str>>),
+    /// A tenant's slots in the quota of a pool.
+    TenantSlots(ScopeNumber, Arc<str>),
 }
 
 /// Sorted resources.

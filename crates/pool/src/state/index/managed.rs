@@ -57,7 +57,7 @@ pub(crate) struct Contended {
 impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
         match resource {
-            Resource::Pool(_) => {}
+            Resource::Pool(_) | Resource::QuotaRates(..) | Resource::TenantSlots(..) => {}
             Resource::Bucket(name) => {
                 self.buckets.insert(name);
             }
@@ -67,7 +67,7 @@ impl Contended {
 
     pub(crate) fn contains(&self, resource: &Resource) -> bool {
         match resource {
-            Resource::Pool(_) => false,
+            Resource::Pool(_) | Resource::QuotaRates(..) | Resource::TenantSlots(..) => false,
             Resource::Bucket(name) => self.buckets.contains(name),
             Resource::Servers(..) => self.servers,
         }
@@ -92,7 +92,7 @@ impl ManagedHeads {
     pub(crate) fn insert(&mut self, head: ManagedHead) {
         let ManagedHead { job, rank, .. } = &head;
         let shared = job.interned.shared.iter().cloned();
-        let needs = core::iter::once(Resource::Pool(job.pool)).chain(shared);
+        let needs = job.pool_resources().chain(shared);
         self.lines.add(rank.job, needs.collect());
         self.by_pool.insert((job.pool, *rank));
         let tenant = job.queue.tenant.clone();

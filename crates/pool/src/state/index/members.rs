@@ -37,6 +37,11 @@ impl Members {
         jobs.first().map(JobNumber)
     }
 
+    /// Any unfinished job of the pool.
+    pub(crate) fn any_in(&self, pool: ScopeNumber) -> Option<JobNumber> {
+        self.any(pool, self.newest_spec(pool)?)
+    }
+
     /// The number of jobs of each pool and spec, starting at `from`.
     pub(crate) fn groups(
         &self,

@@ -81,7 +81,15 @@ pub(crate) struct Index {
     /// Backoffs by end time.
     pub(crate) backoff_ends: SortedSet<(Instant, ScopeNumber)>,
     pub(crate) backoff_names: SortedMap<Box<str>, ScopeNumber>,
-    /// The orders of queued jobs that have a tenant.
+    /// The pool of each quota.
+    pub(crate) quota_names: SortedMap<Box<str>, ScopeNumber>,
+    /// The pools and buckets of quotas, which exist even while they are idle.
+    pub(crate) quota_scopes: SortedSet<ScopeNumber>,
+    /// The number of starting and active jobs, by pool and tenant.
+    pub(crate) tenants_running: SortedMap<(ScopeNumber, Arc<str>), u64>,
+    /// Queued jobs by the end of their queue timeout (S88).
+    pub(crate) queue_deadlines: SortedSet<(Instant, JobNumber)>,
+    /// The orders of queued jobs that have a tenant, and of takes.
     pub(crate) tenant_queues: SortedMap<QueueKey, Ranked>,
     pub(crate) managed: ManagedHeads,
     pub(crate) queue_ages: QueueAges,
@@ -102,7 +110,7 @@ pub(crate) struct Index {
 pub(crate) struct ScopeIndex {
     /// The orders of queued jobs without a tenant.
     pub(crate) queue: Ranked,
-    /// The orders of queued jobs with a tenant.
+    /// The orders of queued jobs with a tenant, and of takes.
     pub(crate) tenant_jobs: Ranked,
     /// The number of tenant queues that the pool owns.
     pub(crate) tenants: u64,

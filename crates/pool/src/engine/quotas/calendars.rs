@@ -1,0 +1,81 @@
+//! Stores the period boundaries that the leader supplies (S83).
+
+use crate::model::calendar::ZoneCalendar;
+use crate::model::job::ScopeNumber;
+use crate::model::limits::InvalidField;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::state::Pool;
+use alloc::format;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// Checks that each period of a quota has a valid calendar.
+    pub(super) fn check_calendars(
+        &self,
+        quota: &Quota,
+        calendars: &[ZoneCalendar],
+    ) -> Result<(), InvalidField> {
+        calendars.iter().try_for_each(|it| it.check(self.now()))?;
+        let is_given = |period| {
+            calendars
+                .iter()
+                .any(|it| (&*it.time_zone, it.period) == period)
+        };
+        match quota.periods().find(|period| !is_given(*period)) {
+            Some((zone, period)) => {
+                let given = format!("none for a {} in {zone:?}", period.word());
+                Err(InvalidField::new("calendars", given, "one for each period"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn set_calendar(&mut self, calendar: &ZoneCalendar) -> Result<Outcome, Refusal> {
+        calendar.check(self.now()).map_err(Refusal::Invalid)?;
+        if self.calendars.get(&calendar.key()).is_some() {
+            self.store_calendar(calendar);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Stores a calendar. If that moves the next boundary, open windows move with it.
+    pub(super) fn store_calendar(&mut self, calendar: &ZoneCalendar) {
+        let (now, period) = (self.now(), (&*calendar.time_zone, calendar.period));
+        let is_known = self.calendars.get(&calendar.key()).is_some();
+        let before = self.period_end(period, now);
+        self.calendars.insert(calendar.key(), calendar.clone());
+        let ends_at = self.period_end(period, now);
+        if !is_known || ends_at == before {
+            return;
+        }
+        let has_period = |rate: &QuotaRate| rate.period() == Some(period);
+        let mut scopes: Vec<ScopeNumber> = Vec::new();
+        for (_, stored) in self.quotas.iter() {
+            let rates = stored.quota.rates.iter().zip(&stored.windows);
+            scopes.extend(
+                rates
+                    .filter(|(rate, _)| has_period(rate))
+                    .map(|(_, it)| it.0),
+            );
+            for rate in stored
+                .quota
+                .per_tenant
+                .rates
+                .iter()
+                .filter(|it| has_period(it))
+            {
+                let tenants = self.tenants_with_window(&stored.quota.name, rate, "");
+                scopes.extend(tenants.map(|(_, scope)| scope));
+            }
+        }
+        for number in scopes {
+            let scope = self.scopes.get(&number);
+            let scope = scope.filter(|it| !self.rate_override(number, it).sets_length());
+            if let Some(mut window) = scope.and_then(|it| self.live_window(number, it, now)) {
+                window.end_at(ends_at);
+                self.store_window(number, window);
+            }
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Named quotas (S78–S86).
+//!
+//! A quota is a pool whose limits come from its row instead of its jobs. Its rates are ordinary
+//! windows and its heads are managed heads, so the scheduler has no other code for it.
+
+mod calendars;
+mod costs;
+mod definitions;
+mod gates;
+mod uses;
+mod windows;

@@ -1,0 +1,121 @@
+//! Takes from a quota and charges it (S86).
+//!
+//! A take or charge with an id is stored as a job that ends when it starts. That gives it a job's
+//! queue, timeout and idempotency.
+
+use crate::collections::digest::hash_of;
+use crate::engine::admission::Decision;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::definitions::check_count;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Executor, Launch};
+use crate::model::job::{JobNumber, State};
+use crate::model::job_spec::{Source, SourcedLimit, Terms};
+use crate::model::limits::{Limit, Style};
+use crate::model::named_quota::{QuotaUse, pool_of};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::queue_order::order;
+use crate::model::quota::{HISTORY_RUNS_MAX, OPEN_WINDOWS_MAX};
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::index::interner::InternedSpec;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// Validates a take or charge, and describes it as the next job.
+    pub(crate) fn applicant_of_use(&self, request: &QuotaUse) -> Result<Applicant, Refusal> {
+        request.check().map_err(Refusal::Invalid)?;
+        let (pool, _) = self.quota_named(&request.quota)?;
+        let limit = SourcedLimit {
+            limit: Limit::of_quota(&request.quota, true),
+            source: Source::Launch,
+        };
+        let spec = InternedSpec::of(Arc::new(Terms {
+            limits: Vec::from([limit]),
+            executor: Executor::Caller,
+            ..Terms::default()
+        }));
+        let options = Some(Arc::new(request.options()));
+        let order = order(request.priority, JobNumber(self.header.last.job + 1));
+        let it = Applicant {
+            may_wait: request.timeout_s > 0,
+            ..self.new_applicant(pool, Arc::new(spec), options, None, order)
+        };
+        self.check_cost_names(&it, &pool_of(&request.quota))
+            .map_err(Refusal::Invalid)?;
+        if !request.is_charge {
+            self.check_quota_capacities(&it).map_err(Refusal::Invalid)?;
+        }
+        Ok(it)
+    }
+
+    pub(crate) fn use_quota(
+        &mut self,
+        request: &QuotaUse,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let owner = self.authorize_use(request, find_attribute!(attributes, Key))?;
+        let fingerprint = hash_of(&QuotaUse {
+            timeout_s: 0,
+            ..request.clone()
+        });
+        let earlier = request.id.as_ref().and_then(|id| self.number_of_job(id));
+        if let Some((number, job)) = earlier.and_then(|it| Some((it, self.jobs.get(&it)?))) {
+            if job.fingerprint != fingerprint {
+                return Err(Refusal::IdConflict);
+            }
+            if !matches!(&job.state, State::Ended(end) if end.result.is_err()) {
+                return Ok(PendingOutcome::repeated(number));
+            }
+        }
+        let it = self.applicant_of_use(request)?;
+        self.check_window_room(&it)?;
+        if !request.is_charge
+            && let Decision::Abort(_) | Decision::TimeOut(_) = self.decide_now(&it, context)
+        {
+            return Err(Refusal::RateLimited);
+        }
+        let Some(id) = &request.id else {
+            self.charge_start(&it, context);
+            return Ok(PendingOutcome::Plain(Outcome::Done));
+        };
+        self.check_cluster_room()?;
+        if let Some(aborted) = earlier {
+            self.evict(aborted);
+        }
+        let launch = Launch {
+            id: id.clone(),
+            ..Launch::default()
+        };
+        let terms = self.spec_number(Terms::clone(&it.interned.terms));
+        let interned = self.acquire_spec(terms);
+        let mut job = self.new_job(&launch, fingerprint, terms, &interned);
+        job.priority = request.priority;
+        self.header.last.job += 1;
+        let number = it.number();
+        self.create(number, job, &interned);
+        self.job_options.insert(number, Arc::new(request.options()));
+        let timeout = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
+        self.store_job_attributes(number, owner, &timeout);
+        self.add_usage(number);
+        if request.is_charge {
+            self.start(&it, None, context);
+        } else {
+            self.consider_now(&it, context);
+        }
+        Ok(PendingOutcome::first(number))
+    }
+
+    /// Takes open windows without being jobs, so they have the bounds of S72.
+    fn check_window_room(&self, it: &Applicant) -> Result<(), Refusal> {
+        self.needs_of(it).try_for_each(|need| {
+            let scope = need.scope.and_then(|scope| self.scopes.get(&scope));
+            let is_open = scope.is_some_and(|scope| scope.window.is_some());
+            check_count(is_open, self.index.expiries.len(), OPEN_WINDOWS_MAX)?;
+            let is_sliding = need.rate.settings().style == Style::Sliding;
+            check_count(!is_sliding, self.history.runs.len(), HISTORY_RUNS_MAX)
+        })
+    }
+}

@@ -1,0 +1,329 @@
+//! Named quotas and the requests that use them, with their validation (S78, S86).
+//!
+//! These types are stored since format 3.
+
+use crate::model::calendar::Period;
+use crate::model::id::{check_id, check_key, check_unit};
+use crate::model::limits::{
+    AMOUNT_MAX, Align, DURATION_S_MAX, InvalidField, Style, validate_size, within,
+};
+use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::rate::{Rate, saturate};
+use crate::model::validation::check_priority;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of quotas.
+pub const QUOTAS_MAX: usize = 100_000;
+
+/// Maximum number of rates of a quota, and of its per-tenant limits.
+pub const RATES_MAX: usize = 8;
+
+/// The queue length of a quota that sets none.
+pub const QUEUE_DEFAULT: u64 = 10_000;
+
+/// The unit of a rate that names none.
+pub const UNIT_DEFAULT: &str = "requests";
+
+/// A set of limits that governs the pool `cap:NAME` (S78).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Quota {
+    /// Its name, which is also its capacity key.
+    pub name: Box<str>,
+    /// Maximum starting and active jobs. `None` means unlimited.
+    pub max: Option<u64>,
+    /// Maximum waiting jobs and takes.
+    pub queue: u64,
+    /// The rates. The first is the pool's window.
+    pub rates: Vec<QuotaRate>,
+    /// The limits of each tenant (S84).
+    pub per_tenant: TenantLimits,
+    /// The share of `max` and of each rate that negative priorities leave unused (S85).
+    pub reserve_percent: u64,
+}
+
+/// The limits of each tenant of a quota (S84).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TenantLimits {
+    /// Maximum starting and active jobs.
+    pub max: Option<u64>,
+    /// Maximum waiting jobs and takes.
+    pub queue: Option<u64>,
+    /// The rates.
+    pub rates: Vec<QuotaRate>,
+}
+
+/// One rate of a quota.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QuotaRate {
+    /// What it counts.
+    pub unit: Box<str>,
+    /// Maximum units per window.
+    pub count: u64,
+    /// The window.
+    pub length: Length,
+}
+
+/// The window of a [`QuotaRate`]. Stored by position: only append variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Length {
+    /// A duration. A fixed window is aligned to UTC.
+    Seconds {
+        /// The duration.
+        per_seconds: u64,
+        /// The algorithm.
+        style: Style,
+        /// For `token_bucket` only. Defaults to the count.
+        burst: Option<u64>,
+    },
+    /// A calendar period (S83).
+    Period {
+        /// The period.
+        period: Period,
+        /// An IANA zone. Only the leader can tell whether it exists.
+        time_zone: Box<str>,
+    },
+}
+
+/// A take from a quota, or a charge to it (S86).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QuotaUse {
+    /// The quota.
+    pub quota: Box<str>,
+    /// A job id, under which the result is kept. Required with a timeout.
+    pub id: Option<Box<str>>,
+    /// The costs, by unit or window ID.
+    pub costs: Vec<Cost>,
+    /// The tenant.
+    pub tenant: Option<Arc<str>>,
+    /// The priority.
+    pub priority: i8,
+    /// How long a take may wait, in seconds.
+    pub timeout_s: u64,
+    /// Whether the usage has already happened, and so is not checked.
+    pub is_charge: bool,
+}
+
+impl Quota {
+    /// A quota that limits only its queue.
+    #[must_use]
+    pub fn new(name: &str) -> Quota {
+        Quota {
+            name: name.into(),
+            max: None,
+            queue: QUEUE_DEFAULT,
+            rates: Vec::new(),
+            per_tenant: TenantLimits::default(),
+            reserve_percent: 0,
+        }
+    }
+
+    /// The quota's rates, then those of its tenants.
+    pub fn all_rates(&self) -> impl Iterator<Item = &QuotaRate> {
+        self.rates.iter().chain(&self.per_tenant.rates)
+    }
+
+    /// The zone and period of each rate that has them.
+    pub fn periods(&self) -> impl Iterator<Item = (&str, Period)> {
+        self.all_rates().filter_map(QuotaRate::period)
+    }
+
+    /// The window ID of one of the quota's rates, or of that rate for a tenant.
+    #[must_use]
+    pub fn window_id(&self, rate: &QuotaRate, tenant: Option<&str>) -> String {
+        match self.rates.first() {
+            Some(first) if tenant.is_none() && first.has_window_of(rate) => pool_of(&self.name),
+            _ => rate.bucket_id(&self.name, tenant),
+        }
+    }
+
+    /// The part of a limit that work of this priority leaves unused (S85).
+    #[must_use]
+    pub fn reserve(&self, size: u64, priority: i8) -> u64 {
+        let percent = if priority < 0 {
+            self.reserve_percent
+        } else {
+            0
+        };
+        let share = size.saturating_mul(percent).div_ceil(100);
+        share.min(size.saturating_sub(1))
+    }
+
+    /// Validates the definition (S78).
+    ///
+    /// # Errors
+    /// Returns the first invalid field.
+    pub fn check(&self) -> Result<(), InvalidField> {
+        check_key("name", &self.name)?;
+        check_limits(self.max, Some(self.queue), &self.rates)?;
+        let TenantLimits { max, queue, rates } = &self.per_tenant;
+        check_limits(*max, *queue, rates).map_err(|error| error.under("per_tenant"))?;
+        within("reserve_percent", self.reserve_percent, 0, 99)
+    }
+}
+
+fn check_limits(
+    max: Option<u64>,
+    queue: Option<u64>,
+    rates: &[QuotaRate],
+) -> Result<(), InvalidField> {
+    within("max", max.unwrap_or(1), 1, AMOUNT_MAX)?;
+    within("queue", queue.unwrap_or(0), 0, AMOUNT_MAX)?;
+    if rates.len() > RATES_MAX {
+        let (given, allowed) = (
+            format!("{} rates", rates.len()),
+            format!("at most {RATES_MAX}"),
+        );
+        return Err(InvalidField::new("rates", given, allowed));
+    }
+    for (position, rate) in rates.iter().enumerate() {
+        let here = format!("rates[{position}]");
+        rate.check().map_err(|error| error.under(&here))?;
+        if let Some(first) = rates[..position]
+            .iter()
+            .position(|it| it.has_window_of(rate))
+        {
+            let given = format!("a duplicate of rates[{first}]");
+            return Err(InvalidField::new(
+                here,
+                given,
+                "one rate per unit and length",
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl QuotaRate {
+    /// Creates a rate.
+    #[must_use]
+    pub fn new(unit: &str, count: u64, length: Length) -> QuotaRate {
+        let unit = unit.into();
+        QuotaRate {
+            unit,
+            count,
+            length,
+        }
+    }
+
+    /// The zone and period, if the rate has them.
+    #[must_use]
+    pub fn period(&self) -> Option<(&str, Period)> {
+        match &self.length {
+            Length::Seconds { .. } => None,
+            Length::Period { period, time_zone } => Some((time_zone, *period)),
+        }
+    }
+
+    /// The settings of its window. A period is a local window of its nominal length.
+    #[must_use]
+    pub fn settings(&self) -> Rate {
+        let (window_s, style, align, burst) = match self.length {
+            Length::Seconds {
+                per_seconds,
+                style,
+                burst,
+            } => (saturate(per_seconds), style, Align::Utc, burst),
+            Length::Period { period, .. } => (period.nominal_s(), Style::Fixed, Align::Local, None),
+        };
+        Rate {
+            count: self.count,
+            window_s,
+            style,
+            align,
+            burst: burst.unwrap_or(self.count),
+        }
+    }
+
+    /// Whether the rates have the same unit and length.
+    pub(crate) fn has_window_of(&self, other: &QuotaRate) -> bool {
+        let length = |rate: &QuotaRate| (rate.period().is_some(), rate.settings().window_s);
+        self.unit == other.unit && length(self) == length(other)
+    }
+
+    /// The ID of the rate's window, unless that is the pool's.
+    pub(crate) fn bucket_id(&self, quota: &str, tenant: Option<&str>) -> String {
+        let length = match &self.length {
+            Length::Seconds { per_seconds, .. } => format!("{per_seconds}s"),
+            Length::Period { period, .. } => period.word().into(),
+        };
+        let id = format!("{}{}/{length}", bucket_prefix(quota), self.unit);
+        match tenant {
+            Some(tenant) => format!("{id}/{tenant}"),
+            None => id,
+        }
+    }
+
+    fn check(&self) -> Result<(), InvalidField> {
+        check_unit("unit", &self.unit)?;
+        let (seconds, style, burst) = match &self.length {
+            Length::Seconds {
+                per_seconds,
+                style,
+                burst,
+            } => (Some(*per_seconds), *style, *burst),
+            Length::Period { time_zone, .. } => {
+                check_key("time_zone", time_zone)?;
+                (None, Style::Fixed, None)
+            }
+        };
+        validate_size("count", self.count, 1, "per_seconds", seconds, style, burst)
+    }
+}
+
+/// The name of a quota's pool.
+#[must_use]
+pub fn pool_of(quota: &str) -> String {
+    format!("cap:{quota}")
+}
+
+/// What the IDs of all buckets of a quota begin with.
+pub(crate) fn bucket_prefix(quota: &str) -> String {
+    format!("quota:{}/", quota.replace('%', "%25").replace('/', "%2F"))
+}
+
+impl QuotaUse {
+    /// A take of the default costs that does not wait.
+    #[must_use]
+    pub fn new(quota: &str) -> QuotaUse {
+        QuotaUse {
+            quota: quota.into(),
+            ..QuotaUse::default()
+        }
+    }
+
+    pub(crate) fn options(&self) -> LaunchOptions {
+        LaunchOptions {
+            costs: self.costs.clone(),
+            tenant: self.tenant.clone(),
+            drops_inherited_rates: false,
+        }
+    }
+
+    /// Validates everything that does not depend on the quota.
+    ///
+    /// # Errors
+    /// Returns the first invalid field.
+    pub fn check(&self) -> Result<(), InvalidField> {
+        check_key("name", &self.quota)?;
+        check_priority(self.priority)?;
+        within("timeout_s", self.timeout_s, 0, DURATION_S_MAX)?;
+        match &self.id {
+            Some(id) => check_id("id", id)?,
+            None if self.timeout_s > 0 => {
+                return Err(InvalidField::new("id", "no value", "an id, to wait under"));
+            }
+            None => {}
+        }
+        self.options().check()
+    }
+}

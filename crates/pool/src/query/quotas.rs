@@ -1,0 +1,212 @@
+//! Views of quotas and their usage.
+
+use super::definitions::Stored;
+use super::jobs::JobView;
+use super::pools::beyond;
+use crate::model::calendar::ZoneCalendar;
+use crate::model::job::ScopeNumber;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::quotas::{StoredQuota, queues_of};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+/// What a quota, or one of its tenants, uses now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QuotaUsage {
+    /// Starting and active jobs.
+    pub running: u64,
+    /// Waiting jobs and takes.
+    pub queued: u64,
+    /// The rates, in the order of the definition.
+    pub rates: Vec<RateUsage>,
+}
+
+/// The usage of one rate of a quota.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RateUsage {
+    /// The window ID.
+    pub window: String,
+    /// The units counted, or the tokens missing from a bucket. Charges can exceed the limit.
+    pub used: u64,
+    /// The count in effect, or the burst of a token bucket.
+    pub limit: u64,
+    /// The units left.
+    pub remaining: u64,
+    /// When all units are available again. `None` if they are, unless the rate has a period.
+    pub resets_at: Option<Instant>,
+    /// The end of the backoff of the rate or its pool, if there is one (S66).
+    pub backoff_until: Option<Instant>,
+}
+
+/// What prevents the deletion of a quota (S78).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QuotaUsers<'a> {
+    /// The events that name it.
+    pub events: Vec<&'a str>,
+    /// The unfinished jobs and takes of its pool.
+    pub jobs: u64,
+}
+
+fn stored(it: &StoredQuota) -> Stored<'_, Quota> {
+    Stored {
+        definition: &it.quota,
+        revision: it.revision,
+    }
+}
+
+impl Pool {
+    /// A quota by its name.
+    #[must_use]
+    pub fn quota(&self, name: &str) -> Option<Stored<'_, Quota>> {
+        self.quota_named(name).ok().map(|(_, it)| stored(it))
+    }
+
+    /// Lists quotas after the cursor, in name order.
+    pub fn quotas(&self, after: &str) -> impl Iterator<Item = Stored<'_, Quota>> {
+        let names = self.index.quota_names.range::<str, _>(beyond(after));
+        names.filter_map(|(_, pool)| Some(stored(self.quotas.get(pool)?)))
+    }
+
+    /// The quota that governs a pool.
+    #[must_use]
+    pub fn quota_of_pool(&self, pool: &str) -> Option<&Quota> {
+        let pool = self.index.quota_names.get(pool.strip_prefix("cap:")?)?;
+        Some(&self.quotas.get(pool)?.quota)
+    }
+
+    /// The usage of a quota, or that of a tenant's limits in it.
+    #[must_use]
+    pub fn quota_usage(&self, name: &str, tenant: Option<&str>, at: Instant) -> Option<QuotaUsage> {
+        let (pool, stored) = self.quota_named(name).ok()?;
+        let (quota, at) = (&stored.quota, at.max(self.now()));
+        let (running, queued, rates) = match tenant.map(Arc::from) {
+            Some(it) => (
+                self.running_of(pool, &it),
+                self.waiting_of(pool, &it),
+                &quota.per_tenant.rates,
+            ),
+            None => (
+                self.scopes.get(&pool)?.running.into(),
+                self.waiting_in(pool) as u64,
+                &quota.rates,
+            ),
+        };
+        let usage = |rate| self.rate_usage(pool, rate, quota.window_id(rate, tenant), at);
+        Some(QuotaUsage {
+            running,
+            queued,
+            rates: rates.iter().map(usage).collect(),
+        })
+    }
+
+    fn rate_usage(
+        &self,
+        pool: ScopeNumber,
+        rate: &QuotaRate,
+        window: String,
+        at: Instant,
+    ) -> RateUsage {
+        let sizes = self.named_rate_override(&window);
+        let number = self
+            .index
+            .scope_names
+            .get(&*window)
+            .copied()
+            .unwrap_or_default();
+        let meter = self
+            .scopes
+            .get(&number)
+            .and_then(|it| self.live_window(number, it, at));
+        let used = meter.map_or(0, |it| it.used(sizes, at, &self.history));
+        let limit = rate.settings().under(sizes).capacity();
+        let replenished = meter.and_then(|it| it.replenished_at(sizes, &self.history));
+        let period_end = || Some(self.period_end(rate.period()?, at));
+        RateUsage {
+            window,
+            used,
+            limit,
+            remaining: limit.saturating_sub(used),
+            resets_at: replenished.filter(|it| *it > at).or_else(period_end),
+            backoff_until: self.backoff_of(number, at).max(self.backoff_of(pool, at)),
+        }
+    }
+
+    /// Lists the tenants of a quota that have work or a window after the cursor, in name order.
+    pub fn quota_tenants<'a>(
+        &'a self,
+        name: &str,
+        after: &str,
+    ) -> impl Iterator<Item = Arc<str>> + use<'a> {
+        let quota = self.quota_named(name).ok();
+        let next = move |after: &Arc<str>| {
+            let (pool, stored) = quota?;
+            self.next_tenant(pool, &stored.quota, after)
+        };
+        core::iter::successors(next(&after.into()), next)
+    }
+
+    fn next_tenant(&self, pool: ScopeNumber, quota: &Quota, after: &Arc<str>) -> Option<Arc<str>> {
+        let from = (Bound::Excluded((pool, Arc::clone(after))), Bound::Unbounded);
+        let running = self.index.tenants_running.range(from).next();
+        let running = running
+            .filter(|((of, _), _)| *of == pool)
+            .map(|((_, it), _)| Arc::clone(it));
+        let waiting = queues_of(pool, Some(after)).into_iter().filter_map(|from| {
+            let owner = from.owner;
+            let (key, _) = self
+                .queues
+                .range((Bound::Excluded(from), Bound::Unbounded))
+                .next()?;
+            key.tenant.clone().filter(|_| key.owner == owner)
+        });
+        let rates = quota.per_tenant.rates.iter();
+        let charged =
+            rates.filter_map(|rate| self.tenants_with_window(&quota.name, rate, after).next());
+        waiting
+            .chain(running)
+            .chain(charged.map(|(it, _)| it.into()))
+            .min()
+    }
+
+    /// The events and jobs that use a quota.
+    #[must_use]
+    pub fn quota_users(&self, name: &str) -> QuotaUsers<'_> {
+        let pool = self
+            .index
+            .quota_names
+            .get(name)
+            .and_then(|it| self.scopes.get(it));
+        QuotaUsers {
+            events: self.events_naming(name).collect(),
+            jobs: pool.map_or(0, |pool| pool.members.into()),
+        }
+    }
+
+    /// A tenant's running jobs and their limit, if the pool's quota sets one (S84).
+    #[must_use]
+    pub fn tenant_slots(&self, pool: &str, tenant: &str) -> Option<(u64, u64)> {
+        let max = self.quota_of_pool(pool)?.per_tenant.max?;
+        Some((
+            self.running_of(*self.index.scope_names.get(pool)?, &tenant.into()),
+            max,
+        ))
+    }
+
+    /// Whether a job stands for a take or charge (S86).
+    #[must_use]
+    pub fn is_take(&self, view: &JobView<'_>) -> bool {
+        self.interned(view.job).is_take
+    }
+
+    /// The calendars that quotas use (S83).
+    pub fn calendars(&self) -> impl Iterator<Item = &ZoneCalendar> {
+        self.calendars.iter().map(|(_, calendar)| calendar)
+    }
+}
