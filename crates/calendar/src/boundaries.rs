@@ -3,7 +3,9 @@
 //! Offsets are whole seconds, so boundaries are too. "After t" therefore means "at or after the
 //! next whole second".
 
-use crate::offsets::Offsets;
+use chrono::{DateTime, Datelike};
+
+use crate::offsets::{CYCLE_S, Offsets};
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
 const MINUTE_S: i64 = 60;
@@ -32,8 +34,29 @@ pub(crate) fn after(offsets: &Offsets, at_us: i64) -> Boundaries {
         second_us: to_us(at_s + 1),
         minute_us: to_us(next_reading(offsets, at_s, MINUTE_S)),
         hour_us: to_us(next_reading(offsets, at_s, HOUR_S)),
-        day_us: to_us(next_day(offsets, at_s)),
+        day_us: to_us(next_date(offsets, at_s, |today| today + 1)),
     }
+}
+
+pub(crate) fn week_after(offsets: &Offsets, at_us: i64) -> i64 {
+    // Day 0 was a Thursday.
+    date_after(offsets, at_us, |today| {
+        today + 7 - (today + 3).rem_euclid(7)
+    })
+}
+
+pub(crate) fn month_after(offsets: &Offsets, at_us: i64) -> i64 {
+    date_after(offsets, at_us, |today| {
+        // DateTime covers one cycle of the calendar, but not every instant.
+        let in_cycle_s = (today * DAY_S).rem_euclid(CYCLE_S);
+        let date = DateTime::from_timestamp(in_cycle_s, 0).unwrap_or_default();
+        today + i64::from(date.num_days_in_month()) - i64::from(date.day0())
+    })
+}
+
+fn date_after(offsets: &Offsets, at_us: i64, target: fn(i64) -> i64) -> i64 {
+    let (at_s, cycles_s) = offsets.within_list(at_us.div_euclid(MICROS_PER_SECOND));
+    (next_date(offsets, at_s, target) + cycles_s).saturating_mul(MICROS_PER_SECOND)
 }
 
 /// The first second after `at_s` at which local time is a multiple of `unit_s` or jumps forward
@@ -59,12 +82,12 @@ fn next_reading(offsets: &Offsets, at_s: i64, unit_s: i64) -> i64 {
     }
 }
 
-/// The first second after `at_s` with a later local date. Setting the clock back across midnight
-/// does not start a new day.
-fn next_day(offsets: &Offsets, at_s: i64) -> i64 {
+/// The first second after `at_s` whose local date is `target(today)` or later, in days since 1970.
+/// Setting the clock back across midnight does not start a new day.
+fn next_date(offsets: &Offsets, at_s: i64, target: fn(i64) -> i64) -> i64 {
     let mut from_s = at_s + 1;
     let mut span = offsets.span_at(at_s);
-    let midnight_s = ((at_s + span.offset_s).div_euclid(DAY_S) + 1) * DAY_S;
+    let midnight_s = target((at_s + span.offset_s).div_euclid(DAY_S)) * DAY_S;
     loop {
         let begins_s = from_s.max(midnight_s - span.offset_s);
         match offsets.span_after(&span) {

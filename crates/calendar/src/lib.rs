@@ -1,4 +1,4 @@
-//! Computes when the next local second, minute, hour and day begin (S24).
+//! Computes when the next local second, minute, hour, day, week and month begin (S24, S83).
 //!
 //! Opening a zone, from system files ([`Zone::named`]) or the built-in database
 //! ([`Zone::built_in`]), converts it to a list of UTC offset transitions. A lookup is then a binary
@@ -158,6 +158,17 @@ impl Zone {
     /// 294247.
     pub fn boundaries_after(&self, at_us: i64) -> Boundaries {
         boundaries::after(&self.rules.offsets, at_us)
+    }
+
+    /// The start of the next local Monday after an instant (S83), in Unix microseconds. It
+    /// saturates like [`Zone::boundaries_after`].
+    pub fn week_after(&self, at_us: i64) -> i64 {
+        boundaries::week_after(&self.rules.offsets, at_us)
+    }
+
+    /// As [`Zone::week_after`], for the first day of the next month.
+    pub fn month_after(&self, at_us: i64) -> i64 {
+        boundaries::month_after(&self.rules.offsets, at_us)
     }
 
     fn new(name: &str, source: TzdbSource, offsets: Offsets) -> Zone {

@@ -4,7 +4,7 @@
 //! well before 2100. Later instants are therefore mapped into the cycle from 2100 to 2500.
 
 /// The length of the calendar's cycle: 400 years, 146,097 days, 20,871 weeks.
-const CYCLE_S: i64 = 146_097 * 86_400;
+pub(crate) const CYCLE_S: i64 = 146_097 * 86_400;
 
 /// 2500-01-01T00:00:00Z. Later instants map to an earlier cycle.
 const CYCLE_END_S: i64 = 16_725_225_600;

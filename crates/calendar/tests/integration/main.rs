@@ -6,6 +6,7 @@
 #![expect(clippy::expect_used, reason = "a panic fails the test")]
 
 mod brute_force;
+mod periods;
 mod reference_values;
 mod sources;
 

@@ -32,6 +32,8 @@ pub(super) const REQUIREMENTS: &[(Group, &[&str])] = &[
         &[
             // strace
             "crates/replica/integration store::fsync::writes_are_synced",
+            // tzdata
+            "crates/calendar/integration periods::periods_agree_with_jiff_in_every_zone",
             // faketime
             "tests/end_to_end clocks::",
             "tests/end_to_end chaos::clock_steps",
@@ -101,7 +103,7 @@ impl Group {
             Self::Cases => ("cases", "JSON scenarios of the pool, on every format"),
             Self::Tools => (
                 "tools",
-                "tests that need strace, faketime, script, openssl, nginx or curl",
+                "tests that need strace, faketime, script, openssl, nginx, curl or tzdata",
             ),
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
             Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
