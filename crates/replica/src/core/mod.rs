@@ -3,6 +3,7 @@
 //! [`Core`] holds the Raft handle, membership, leadership, clock, leases and queues. The submodules
 //! are its data structures and do not depend on it. The tasks that use it are in the layers above.
 
+pub(crate) mod calendars;
 pub(crate) mod clock;
 pub(crate) mod leases;
 pub(crate) mod proposal_queue;
@@ -53,6 +54,8 @@ pub(crate) struct Core {
     /// This node's advertised addresses.
     pub(crate) own: Member,
     pub(crate) zone: Zone,
+    /// The zones of quotas.
+    pub(crate) zones: calendars::Zones,
     pub(crate) timers: Timers,
     /// The newest state format that this node supports.
     pub(crate) format_max: u32,
@@ -134,6 +137,7 @@ impl Core {
             cluster: parts.cluster,
             own: parts.own,
             zone: parts.zone,
+            zones: calendars::Zones::default(),
             timers: parts.timers,
             format_max: parts.format_max,
             upgrade: parts.upgrade,

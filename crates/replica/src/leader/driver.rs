@@ -15,7 +15,7 @@
 //! `state == Leader` can be stale. The pool's claim check decides whether an entry takes effect.
 
 use super::lease_expiry::{self, Renewals};
-use super::{quorum_loss, sweep};
+use super::{calendars, quorum_loss, sweep};
 use crate::cluster::{membership, peer_status, upgrade};
 use crate::core::proposal_queue::{Batcher, Pending, Proposed};
 use crate::core::{Core, TransferRequest};
@@ -169,6 +169,7 @@ impl Driver {
             () = lease_expiry::expire_leases(&core) => {}
             () = peer_status::poll_periodically(&core) => {}
             () = membership::finish_changes(&core) => {}
+            () = calendars::keep_fresh(&core) => {}
         }
         self.publish_other_leader();
         state.abandon();

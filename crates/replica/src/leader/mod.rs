@@ -1,5 +1,6 @@
 //! Leader tasks: proposing entries, expiring leases and confirming leadership.
 
+mod calendars;
 pub(crate) mod driver;
 mod lease_expiry;
 mod quorum_loss;

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 /// The system clock plus an offset.
 #[derive(Debug)]
-struct OffsetClock {
-    machine: Arc<dyn WallClock>,
-    ahead_us: AtomicI64,
+pub(super) struct OffsetClock {
+    pub(super) machine: Arc<dyn WallClock>,
+    pub(super) ahead_us: AtomicI64,
 }
 
 impl WallClock for OffsetClock {

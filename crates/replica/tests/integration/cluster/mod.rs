@@ -12,6 +12,7 @@ mod health;
 mod leases;
 mod membership;
 mod peer_status;
+mod periods;
 mod proposals;
 mod slow_network;
 mod snapshot_resume;

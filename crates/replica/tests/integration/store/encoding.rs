@@ -160,6 +160,10 @@ fn ordinal(command: &Command) -> usize {
         Command::PutEventWith { .. } => 41,
         Command::PutLargeOverride { .. } => 42,
         Command::With { .. } => 43,
+        Command::PutQuota { .. } => 44,
+        Command::DeleteQuota { .. } => 45,
+        Command::SetCalendar(_) => 46,
+        Command::UseQuota(_) => 47,
     }
 }
 

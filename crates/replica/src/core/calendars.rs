@@ -1,0 +1,58 @@
+//! Computes the period boundaries that the leader puts into the log (S83).
+
+use fermata_calendar::{CalendarError, Zone};
+use fermata_pool::named_quota::{BOUNDARIES_MAX, Period, ZoneCalendar};
+use fermata_pool::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// How far a calendar reaches into the past at most. An idle state can be much older.
+const PAST_US_MAX: i64 = 30 * 86_400 * 1_000_000;
+
+/// The zones opened so far. Only existing ones are kept, so the zone database bounds their number.
+#[derive(Debug, Default)]
+pub(crate) struct Zones(Mutex<BTreeMap<Box<str>, Zone>>);
+
+impl Zones {
+    /// A calendar for the time `now`. It also covers the time since `last_stamp`, because the
+    /// timestamp of its entry may be earlier than `now`.
+    pub(crate) fn calendar(
+        &self,
+        (name, period): (&str, Period),
+        last_stamp: Instant,
+        now: Instant,
+    ) -> Result<ZoneCalendar, CalendarError> {
+        let zone = self.open(name)?;
+        let next = |at: &Instant| {
+            let next = Instant::from_us(match period {
+                Period::Day => zone.boundaries_after(at.us()).day_us,
+                Period::Week => zone.week_after(at.us()),
+                Period::Month => zone.month_after(at.us()),
+                _ => return None,
+            });
+            // Instants saturate.
+            (next > *at).then_some(next)
+        };
+        let from = last_stamp.max(now.plus_us(-PAST_US_MAX));
+        let boundaries = std::iter::successors(next(&from), next).take(BOUNDARIES_MAX);
+        Ok(ZoneCalendar::new(name, period, boundaries.collect()))
+    }
+
+    fn open(&self, name: &str) -> Result<Zone, CalendarError> {
+        if let Some(zone) = self.lock().get(name) {
+            return Ok(zone.clone());
+        }
+        // These files are no IANA zones, and each host has its own or none.
+        if matches!(name, "localtime" | "posixrules") || name.starts_with("posix/") {
+            let name = name.to_owned();
+            return Err(CalendarError::BadName { name });
+        }
+        let zone = Zone::named(name)?;
+        self.lock().insert(name.into(), zone.clone());
+        Ok(zone)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Box<str>, Zone>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,64 @@
+//! Replaces stored calendars that are running out, or that differ from the leader's zone rules
+//! (S83).
+
+use crate::core::Core;
+use fermata_pool::command::Command;
+use fermata_pool::named_quota::ZoneCalendar;
+use fermata_pool::time::Instant;
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// A calendar with fewer upcoming boundaries is replaced. A cluster can be down for this many days
+/// before one runs out.
+const UPCOMING_MIN: usize = 64;
+
+/// Runs from a takeover until it is dropped.
+pub(super) async fn keep_fresh(core: &Core) {
+    loop {
+        let is_done = propose(core, replacements(core).await).await;
+        tokio::time::sleep(if is_done {
+            CHECK_INTERVAL
+        } else {
+            RETRY_INTERVAL
+        })
+        .await;
+    }
+}
+
+/// Calendars exist only on formats that have the command.
+async fn replacements(core: &Core) -> Vec<Command> {
+    let (stored, last_stamp): (Vec<ZoneCalendar>, _) = core
+        .state
+        .read(|pool| (pool.calendars().cloned().collect(), pool.stamp().at));
+    let mut commands = Vec::new();
+    for stored in stored {
+        let (period, now) = ((&*stored.time_zone, stored.period), core.now());
+        match core.zones.calendar(period, last_stamp, now) {
+            Ok(own) if is_outdated(&stored, &own, now) => commands.push(Command::SetCalendar(own)),
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "cannot extend the calendar of a quota"),
+        }
+        // Opening a zone takes milliseconds, and the driver shares this task.
+        tokio::task::yield_now().await;
+    }
+    commands
+}
+
+fn is_outdated(stored: &ZoneCalendar, own: &ZoneCalendar, now: Instant) -> bool {
+    let (stored, own) = (stored.after(now), own.after(now));
+    stored.len() < UPCOMING_MIN || stored.iter().zip(own).any(|(stored, own)| stored != own)
+}
+
+/// Returns whether all commands were applied.
+async fn propose(core: &Core, commands: Vec<Command>) -> bool {
+    let Ok(parts) = core.queue.enqueue(commands) else {
+        return false;
+    };
+    for part in parts {
+        if !matches!(part.await, Ok(Ok(_))) {
+            return false;
+        }
+    }
+    true
+}
