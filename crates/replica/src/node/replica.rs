@@ -123,7 +123,7 @@ impl Replica {
         environment: Environment,
         disk: impl Disk,
     ) -> Result<Replica, ReplicaError> {
-        let opened = open(config, options, environment, disk).await?;
+        let opened = Box::pin(open(config, options, environment, disk)).await?;
         Ok(Replica::of(opened, runtime::Handle::current(), None))
     }
 
