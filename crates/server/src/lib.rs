@@ -74,8 +74,8 @@ pub use waiting::serve_waiting;
 pub mod normalize {
     pub use crate::compat::{category, event, settings};
     pub use crate::convert::normalize::{
-        BUDGET_BYTES_DEFAULT, HTTPS_START_ACTIONS, QUOTAS, category_definition, cluster_settings,
-        event_definition, large_count,
+        BUDGET_BYTES_DEFAULT, HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, category_definition,
+        cluster_settings, event_definition, large_count, quota_definition,
     };
 }
 

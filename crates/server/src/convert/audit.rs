@@ -4,8 +4,8 @@ use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::keys;
 use super::to_api::{self, text, time};
+use super::{keys, named_quotas};
 
 /// Shown in place of start-action header values.
 pub(crate) const REDACTED: &str = "<redacted>";
@@ -43,11 +43,14 @@ pub(crate) fn record(
             Action::RemoveMember => AuditAction::RemoveMember,
             Action::Transfer => AuditAction::Transfer,
             // Released clients cannot parse a new action.
-            Action::CreateKey | Action::RevokeKey => AuditAction::PutSettings,
+            Action::CreateKey | Action::RevokeKey | Action::PutQuota | Action::DeleteQuota => {
+                AuditAction::PutSettings
+            }
             Action::ClearBackoff => AuditAction::DeleteOverride,
         },
         target: match record.action {
             Action::CreateKey | Action::RevokeKey => Some(format!("key:{}", record.target)),
+            Action::PutQuota | Action::DeleteQuota => Some(format!("quota:{}", record.target)),
             _ => text(&record.target),
         },
         revision: record.revision,
@@ -75,6 +78,8 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::CreateKey => Some("create_key".to_owned()),
         Action::RevokeKey => Some("revoke_key".to_owned()),
         Action::ClearBackoff => Some("clear_backoff".to_owned()),
+        Action::PutQuota => Some("put_quota".to_owned()),
+        Action::DeleteQuota => Some("delete_quota".to_owned()),
         _ => None,
     }
 }
@@ -83,12 +88,18 @@ pub(crate) fn operation(action: Action) -> Option<String> {
 fn summary(action: Action, values: &AuditValues) -> Option<String> {
     let first = values.fields.first().map(|it| (&it.before, &it.after));
     Some(match (action, first) {
-        (Action::PutEvent | Action::PutCategory | Action::PutServer | Action::PutSettings, _) => {
-            edit_summary(action, values)
-        }
+        (
+            Action::PutEvent
+            | Action::PutCategory
+            | Action::PutServer
+            | Action::PutSettings
+            | Action::PutQuota,
+            _,
+        ) => edit_summary(action, values),
         (Action::CreateKey, Some((_, Value::Role(role)))) => {
             format!("key created: {}", keys::role(*role))
         }
+        (Action::DeleteQuota, _) => "quota deleted".to_owned(),
         (Action::RevokeKey, _) => "key revoked".to_owned(),
         (Action::ClearBackoff, Some((Value::Instant(until), _))) => {
             format!("backoff cleared; it was set until {until}")
@@ -107,7 +118,7 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
 
 fn edit_summary(action: Action, values: &AuditValues) -> String {
     let describe = |change: &FieldChange| match (action, &change.before, &change.after) {
-        (Action::PutSettings, Value::Unsigned(old), Value::Unsigned(new)) => {
+        (Action::PutSettings | Action::PutQuota, Value::Unsigned(old), Value::Unsigned(new)) => {
             format!("{} from {old} to {new}", name(change.field))
         }
         (Action::PutServer, _, Value::Bool(false)) => "disabled".to_owned(),
@@ -160,8 +171,13 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
         Value::Role(role) => to_raw_value(&keys::role(*role)),
         Value::Algo(algo) => to_raw_value(&to_api::algorithm(*algo)),
         Value::ResolveLimits(resolve) => to_raw_value(&to_api::resolve_limits(*resolve)),
-        Value::Limits(limits) => to_raw_value(&Vec::from_iter(limits.iter().map(to_api::limit))),
+        Value::Limits(limits) => {
+            to_raw_value(&Vec::from_iter(limits.iter().filter_map(to_api::limit)))
+        }
         Value::Nodes(nodes) => to_raw_value(&Vec::from_iter(nodes.iter().map(to_api::node))),
+        Value::Rates(rates) => {
+            to_raw_value(&Vec::from_iter(rates.iter().filter_map(named_quotas::rate)))
+        }
         Value::StartAction(action) => {
             let mut action = to_api::start_action(action);
             for value in action.headers.values_mut() {
@@ -217,5 +233,14 @@ fn name(field: Field) -> &'static str {
         Field::Server => "server",
         Field::KeysRequired => "required",
         Field::InheritRates => "inherit_rates",
+        Field::Quota => "quota",
+        Field::QueueTimeout => "queue_timeout_s",
+        Field::Max => "max",
+        Field::Queue => "queue",
+        Field::Rates => "rates",
+        Field::TenantMax => "per_tenant.max",
+        Field::TenantQueue => "per_tenant.queue",
+        Field::TenantRates => "per_tenant.rates",
+        Field::ReservePercent => "reserve_percent",
     }
 }

@@ -74,7 +74,7 @@ pub(crate) fn launch(
         priority: request.priority.map(jobs::Priority::get),
         params: request.params.map(|json| params(&json)),
         request_hash: Some(request_hash),
-        limits: limits(request.limits),
+        limits: limits_with_quota(request.limits, request.quota),
         targets: Some(names(request.targets)).filter(|targets| !targets.is_empty()),
         delay_s: request.delay_s,
         parent: request.workflow.map(|parent| Parent {
@@ -89,7 +89,9 @@ pub(crate) fn launch(
 }
 
 pub(crate) fn event_attributes(body: &events::EventDefinition) -> Vec<Attribute> {
-    Vec::from_iter((body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates))
+    let rates = (body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates);
+    let timeout = body.queue_timeout_s.map(Attribute::QueueTimeout);
+    rates.into_iter().chain(timeout).collect()
 }
 
 pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, ProblemDetails> {
@@ -103,7 +105,7 @@ pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, Pr
         },
         enabled: body.enabled,
         category: body.category.map(Into::into),
-        limits: limits(body.limits),
+        limits: limits_with_quota(body.limits, body.quota),
         targets: names(body.targets),
         algo: match body.algo {
             Algorithm::FewestJobs => Algo::FewestJobs,
@@ -189,7 +191,7 @@ fn node(node: events::NodeDefinition) -> Node {
         id: node.id.into(),
         title: node.title.unwrap_or_default().into(),
         event: node.event.map(Into::into),
-        limits: limits(node.limits),
+        limits: limits_with_quota(node.limits, node.quota),
     }
 }
 
@@ -286,6 +288,12 @@ pub(crate) fn state(state: JobState) -> StateKind {
 
 fn limits(given: Vec<api_limits::Limit>) -> Vec<Limit> {
     given.into_iter().map(limit).collect()
+}
+
+/// The quota is stored as a limit. It comes last, so that errors have the indexes of the request.
+fn limits_with_quota(given: Vec<api_limits::Limit>, quota: Option<String>) -> Vec<Limit> {
+    let quota = quota.map(|name| Limit::quota(&name));
+    given.into_iter().map(limit).chain(quota).collect()
 }
 
 pub(super) fn limit(given: api_limits::Limit) -> Limit {

@@ -6,6 +6,8 @@
 pub(crate) mod audit;
 pub(crate) mod from_api;
 pub(crate) mod keys;
+mod meta_log;
+pub(crate) mod named_quotas;
 pub(crate) mod normalize;
 pub(crate) mod quotas;
 pub(crate) mod rates;

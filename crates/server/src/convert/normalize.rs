@@ -2,13 +2,14 @@
 
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::limits::Limit;
+use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
-pub use fermata_pool::format::{HTTPS_START_ACTIONS, QUOTAS};
+pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 use fermata_pool::query::Stored;
 
-use crate::convert::{from_api, to_api};
+use crate::convert::{from_api, named_quotas, to_api};
 
 /// Normalizes an event, which must have an id.
 ///
@@ -17,10 +18,23 @@ use crate::convert::{from_api, to_api};
 pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, ProblemDetails> {
     let (id, revision) = (event.id.clone().unwrap_or_default(), event.revision);
     let inherit_rates = event.inherit_rates.filter(|inherits| !inherits);
+    let queue_timeout_s = event.queue_timeout_s;
     let mut event = to_api::event_fields(&stored(&from_api::event(event, &id)?));
     event.inherit_rates = inherit_rates;
+    event.queue_timeout_s = queue_timeout_s;
     event.revision = revision;
     Ok(event)
+}
+
+/// Normalizes a quota, which must have a name. Only the leader can tell whether a time zone exists.
+///
+/// # Errors
+/// The problem with which a node would reject it.
+pub fn quota_definition(quota: Quota) -> Result<Quota, ProblemDetails> {
+    let (name, revision) = (quota.name.clone().unwrap_or_default(), quota.revision);
+    let mut quota = named_quotas::definition(&named_quotas::stored(quota, &name)?);
+    quota.revision = revision;
+    Ok(quota)
 }
 
 /// Normalizes a category, which must have an id.

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::{BackoffView, TakeRequest, TenantView, Throttled};
 use fermata_pool::Pool;
+use fermata_pool::format::Features;
 use fermata_pool::limits::RateLimit;
 use fermata_pool::query;
 use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
+use fermata_pool::scope::Gate;
 use fermata_pool::time::Instant;
 
 use super::from_api::{self, invalid};
@@ -30,12 +32,17 @@ pub(crate) fn costs_by_window(options: &LaunchOptions) -> BTreeMap<String, u64> 
     costs.map(|it| (it.window.to_string(), it.amount)).collect()
 }
 
-/// Builds a report without validating its window ids.
-pub(crate) fn report(cost: BTreeMap<String, u64>, throttled: Option<Throttled>) -> Report {
+/// Builds a report without validating its window ids. A vendor can ask for any backoff, so a long
+/// one is shortened to what the format allows.
+pub(crate) fn report(
+    cost: BTreeMap<String, u64>,
+    throttled: Option<Throttled>,
+    features: Features,
+) -> Report {
     Report {
         costs: costs(cost),
         throttle: throttled.map(|it| Throttle {
-            retry_after_s: it.retry_after_s,
+            retry_after_s: it.retry_after_s.min(features.backoff_s_max()),
             window: it.window.map(Into::into),
         }),
     }
@@ -63,5 +70,7 @@ pub(crate) fn backoff(id: &str, until: Instant, at: Instant) -> BackoffView {
 
 pub(crate) fn tenant(state: &Pool, pool: &str, view: &query::TenantView<'_>) -> TenantView {
     let (tenant, head) = (view.tenant.to_owned(), view.head.to_owned());
-    TenantView::new(tenant, view.waiting, head, gate(state, view.gate, pool))
+    let mut shown = TenantView::new(tenant, view.waiting, head, gate(state, view.gate, pool));
+    shown.waits_for_tenant_slot = view.gate == Gate::TenantSlot;
+    shown
 }

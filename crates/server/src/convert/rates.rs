@@ -9,6 +9,7 @@ use fermata_pool::quota::Rate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::{Pool, command, query, scope};
 
+use super::named_quotas::WindowLabel;
 use super::rejections::reason;
 use super::to_api::{align, millis_until, style, text, time};
 
@@ -42,6 +43,9 @@ pub(crate) fn pool(
         .map(|it| nested_window(state, it, seen));
     shown.backoff_until = state.backoff_until(name, at).map(time);
     shown.tenants = state.tenant_count(name);
+    shown.waits_for_tenant_slot = matches!(view.head, Some((_, scope::Gate::TenantSlot)));
+    let label = WindowLabel::of(state, name);
+    (shown.quota, shown.unit, shown.period) = (label.quota, label.unit, label.period);
     shown
 }
 
@@ -49,7 +53,8 @@ pub(crate) fn pool(
 pub(super) fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
     match gate {
         scope::Gate::Due => None,
-        scope::Gate::Slot => Some(Gate::Slot),
+        // Released clients cannot parse a new gate.
+        scope::Gate::Slot | scope::Gate::TenantSlot => Some(Gate::Slot),
         scope::Gate::Server => Some(Gate::Server),
         scope::Gate::Rate(number) => {
             let name = state.scope_name(number)?;
@@ -116,6 +121,9 @@ pub(super) fn nested_window(
     shown.next_at = pool.rate_opens_at(name, at, calendar).map(time);
     shown.r#override = view.sizes.map(|sizes| overridden(pool, name, sizes));
     shown.settings_differ = view.settings_differ;
+    let label = WindowLabel::of(pool, name);
+    (shown.quota, shown.unit) = (label.quota, label.unit);
+    (shown.period, shown.tenant) = (label.period, label.tenant);
     shown
 }
 

@@ -3,7 +3,7 @@
 use fermata_api::jobs::{AbortReason, Job, MetaLine};
 use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::job::State;
+use fermata_pool::job::{self, Note, State};
 use fermata_pool::limits::Mode;
 use fermata_pool::outcome::{Reason, Refusal};
 use fermata_pool::query;
@@ -47,6 +47,8 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::RevisionConflict { .. } => ErrorCode::RevisionConflict,
         Refusal::InUse { .. } => ErrorCode::InUse,
         Refusal::RateLimited => ErrorCode::RateLimited,
+        // Released clients cannot parse a new code, and a quota is a pool.
+        Refusal::UnknownQuota { .. } => ErrorCode::UnknownPool,
     }
 }
 
@@ -81,6 +83,7 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             Some("category"),
             format!("category \"{category}\" not found"),
         ),
+        Refusal::UnknownQuota { quota } => (Some("quota"), format!("quota \"{quota}\" not found")),
         Refusal::UnknownServer { server } => (None, format!("server \"{server}\" not found")),
         Refusal::RevisionConflict { revision: 0 } => (
             None,
@@ -121,11 +124,21 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
     if !matches!(&view.job.state, State::Ended(end) if end.result == Err(Reason::RateLimited)) {
         return;
     }
+    let has_timed_out = |line: &job::MetaLine| matches!(line.note, Note::QueueTimeout { .. });
+    if view.job.meta.iter().any(has_timed_out) {
+        return;
+    }
     let rules = Rules::of(&view.terms.limits);
     let own_skips = rules
         .mode
         .map_or(rules.queue.is_none(), |it| it == Mode::Skip);
-    let own = shown.pool.as_deref().zip(rules.rate).filter(|_| own_skips);
+    // A quota replaces the job's own rate (S80).
+    let quota = shown.quota.as_ref().map(|name| format!("quota \"{name}\""));
+    let own = shown
+        .pool
+        .as_deref()
+        .zip(rules.rate)
+        .filter(|_| own_skips && quota.is_none());
     let buckets = rules.buckets.iter().filter(|it| it.mode == Mode::Skip);
     let rates: Vec<_> = own
         .into_iter()
@@ -134,6 +147,7 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
             let count = declared_count(shown, name).unwrap_or(it.rate.into());
             format!("{name} ({count} per {} s)", it.window_s)
         })
+        .chain(quota)
         .collect();
     let text = if rates.is_empty() {
         "skipped: a rate blocks the jobs ahead, and this job cannot queue".to_owned()

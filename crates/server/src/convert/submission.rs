@@ -53,5 +53,9 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
     if request.inherit_rates == Some(false) {
         attributes.push(Attribute::NoInheritedRates);
     }
+    if request.confirm == Some(true) {
+        attributes.push(Attribute::Confirm);
+    }
+    attributes.extend(request.queue_timeout_s.map(Attribute::QueueTimeout));
     attributes
 }

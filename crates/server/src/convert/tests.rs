@@ -179,6 +179,22 @@ fn api_bounds_match_the_pool() {
         i32::from(fermata_api::quotas::CODE_THROTTLED),
         fermata_pool::quota::CODE_THROTTLED
     );
+    assert_eq!(
+        bounds::LONG_BACKOFF_S_MAX,
+        fermata_pool::quota::LONG_BACKOFF_S_MAX
+    );
+    assert_eq!(
+        bounds::QUOTA_RATES_MAX,
+        fermata_pool::named_quota::RATES_MAX
+    );
+    assert_eq!(
+        fermata_api::named_quotas::QUEUE_DEFAULT,
+        fermata_pool::named_quota::QUEUE_DEFAULT
+    );
+    assert_eq!(
+        fermata_api::named_quotas::UNIT_DEFAULT,
+        fermata_pool::named_quota::UNIT_DEFAULT
+    );
     assert_eq!(bounds::WINDOW_S_MAX, rules::WINDOW_S_MAX);
     assert_eq!(bounds::WEIGHT_MAX, rules::WEIGHT_MAX);
     assert_eq!(bounds::DURATION_S_MAX, rules::DURATION_S_MAX);

@@ -7,11 +7,12 @@ use fermata_api::servers::{JobOffer, ServerView, StopReason};
 use fermata_api::time::Timestamp;
 use fermata_api::{limits as api_limits, settings};
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Category, Event, EventKind, Executor, Node, OnFailure, ResolveLimits, Settings,
     StartAction,
 };
-use fermata_pool::job::{Attempt, Difference, Failure, MetaLine, Note, PutBackCause, State};
+use fermata_pool::job::{Attempt, State};
 use fermata_pool::limits::{Align, Limit, LimitKind, Mode, Style};
 use fermata_pool::outcome::{Reason, Standing};
 use fermata_pool::query::{JobView, Stored};
@@ -58,7 +59,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
     shown.launched_at = time(job.launched_at);
     shown.launch_number = view.number.0;
     shown.lease_s = job.lease.as_deref().map(|lease| u64::from(lease.lease_s));
-    shown.limits = view.terms.limits.iter().map(sourced).collect();
+    shown.limits = view.terms.limits.iter().filter_map(sourced).collect();
     shown.throttles = pool.throttles(view.number);
     let options = pool.launch_options(view.number);
     if !options.is_default() {
@@ -66,9 +67,10 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
         shown.tenant = options.tenant.as_deref().map(Into::into);
         shown.inherit_rates = options.drops_inherited_rates.then_some(false);
     }
+    show_quota(pool, view, &mut shown);
     if detail == Detail::Full {
         shown.params = view.params.and_then(params);
-        shown.meta = job.meta.iter().map(meta_line).collect();
+        shown.meta = job.meta.iter().map(super::meta_log::line).collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
         shown.position = pool.position_of(view);
@@ -91,6 +93,24 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
         }
     }
     shown
+}
+
+fn show_quota(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
+    let governing = || Some(pool.quota_of_pool(shown.pool.as_deref()?)?.name.to_string());
+    let unresolved = view.job.unresolved.iter().flat_map(|it| &it.launch);
+    let limits = view.terms.limits.iter().map(|it| &it.limit);
+    shown.quota = quota(limits.chain(unresolved)).or_else(governing);
+    shown.take = pool.is_take(view);
+    let attributes = pool.job_attributes(view.number);
+    shown.confirm = attributes.contains(&Attribute::Confirm);
+    shown.queue_timeout_s = queue_timeout_s(attributes);
+}
+
+pub(super) fn queue_timeout_s(attributes: &[Attribute]) -> Option<u64> {
+    attributes.iter().find_map(|attribute| match attribute {
+        Attribute::QueueTimeout(seconds) => Some(*seconds),
+        _ => None,
+    })
 }
 
 fn show_attempt(shown: &mut Job, attempt: &Attempt) {
@@ -163,6 +183,7 @@ pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition 
     let mut shown = event_fields(stored);
     // Released clients reject the field, so it appears only while it is in use.
     shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
+    shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
     shown
 }
 
@@ -175,7 +196,8 @@ pub(super) fn event_fields(stored: &Stored<'_, Event>) -> EventDefinition {
     shown.r#type = event_type(event.kind);
     shown.enabled = event.enabled;
     shown.category = event.category.as_deref().map(Into::into);
-    shown.limits = event.limits.iter().map(limit).collect();
+    shown.limits = event.limits.iter().filter_map(limit).collect();
+    shown.quota = quota(&event.limits);
     shown.targets = event.targets.iter().map(ToString::to_string).collect();
     shown.algo = algorithm(event.algo);
     shown.priority = priority(event.priority);
@@ -230,7 +252,8 @@ pub(super) fn node(node: &Node) -> events::NodeDefinition {
     let mut shown = events::NodeDefinition::new(&*node.id);
     shown.title = text(&node.title);
     shown.event = node.event.as_deref().map(Into::into);
-    shown.limits = node.limits.iter().map(limit).collect();
+    shown.limits = node.limits.iter().filter_map(limit).collect();
+    shown.quota = quota(&node.limits);
     shown
 }
 
@@ -239,7 +262,7 @@ pub(crate) fn category(stored: &Stored<'_, Category>) -> events::Category {
     events::Category {
         id: Some(category.id.to_string()),
         title: text(&category.title),
-        limits: category.limits.iter().map(limit).collect(),
+        limits: category.limits.iter().filter_map(limit).collect(),
         revision: Some(stored.revision),
     }
 }
@@ -248,11 +271,15 @@ pub(crate) fn settings(stored: &Stored<'_, Settings>) -> settings::Settings {
     let settings = stored.definition;
     settings::Settings {
         universal_limits: settings::UniversalLimits {
-            default: settings.universal_event_limits.iter().map(limit).collect(),
+            default: settings
+                .universal_event_limits
+                .iter()
+                .filter_map(limit)
+                .collect(),
             workflow: settings
                 .universal_workflow_limits
                 .iter()
-                .map(limit)
+                .filter_map(limit)
                 .collect(),
         },
         start_timeout_s: settings.start_timeout_s.into(),
@@ -300,8 +327,8 @@ pub(crate) fn server(pool: &Pool, server: &Server) -> ServerView {
     }
 }
 
-fn sourced(sourced: &SourcedLimit) -> api_limits::SourcedLimit {
-    api_limits::SourcedLimit {
+fn sourced(sourced: &SourcedLimit) -> Option<api_limits::SourcedLimit> {
+    Some(api_limits::SourcedLimit {
         source: match sourced.source {
             Source::Launch => api_limits::LimitSource::Launch,
             Source::Event => api_limits::LimitSource::Event,
@@ -309,13 +336,14 @@ fn sourced(sourced: &SourcedLimit) -> api_limits::SourcedLimit {
             Source::Category => api_limits::LimitSource::Category,
             Source::Universal => api_limits::LimitSource::Universal,
         },
-        limit: limit(&sourced.limit),
-    }
+        limit: limit(&sourced.limit)?,
+    })
 }
 
-pub(super) fn limit(limit: &Limit) -> api_limits::Limit {
+/// Returns `None` for a quota, which the API shows beside the limits.
+pub(super) fn limit(limit: &Limit) -> Option<api_limits::Limit> {
     let enabled = limit.enabled;
-    match &limit.kind {
+    Some(match &limit.kind {
         LimitKind::Job(job) => api_limits::Limit::Job(api_limits::JobLimit {
             enabled,
             amount: job.amount,
@@ -351,7 +379,15 @@ pub(super) fn limit(limit: &Limit) -> api_limits::Limit {
             duration: retry.duration,
             backoff: retry.backoff,
         }),
-    }
+        LimitKind::Quota(_) => return None,
+    })
+}
+
+fn quota<'a>(limits: impl IntoIterator<Item = &'a Limit>) -> Option<String> {
+    limits
+        .into_iter()
+        .find_map(Limit::quota_name)
+        .map(Into::into)
 }
 
 pub(crate) fn style(style: Style) -> api_limits::Style {
@@ -403,75 +439,4 @@ pub(crate) fn params(json: &[u8]) -> Option<Params> {
 /// Maps an empty string to `None`.
 pub(crate) fn text(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
-}
-
-fn meta_line(line: &MetaLine) -> jobs::MetaLine {
-    jobs::MetaLine {
-        at: time(line.at),
-        text: note(&line.note),
-    }
-}
-
-fn note(note: &Note) -> String {
-    match note {
-        Note::Delayed => "launched with a delay".to_owned(),
-        Note::Queued(why) => format!("queued: {}", why.code()),
-        Note::QueuedBehind => "queued behind others".to_owned(),
-        Note::Started { attempt, server } => match server {
-            Some(server) => format!("attempt {attempt} started on {server}"),
-            None => format!("attempt {attempt} started on the caller"),
-        },
-        Note::Confirmed { attempt } => format!("attempt {attempt} confirmed"),
-        Note::PutBack { attempt, cause } => {
-            let cause = match cause {
-                PutBackCause::StartTimeout => "it was not confirmed in time",
-                PutBackCause::Takeover => "a new leader took over",
-                PutBackCause::ServerOffline => "its server went offline",
-                PutBackCause::ServerDraining => "its server is draining",
-                PutBackCause::Throttled => "it was throttled",
-                PutBackCause::Interrupted => "its worker interrupted it",
-            };
-            format!("attempt {attempt} requeued: {cause}")
-        }
-        Note::Stopping(why) => format!("stop requested: {}", why.code()),
-        Note::Retry { retry, due } => format!("retry {retry} is due at {due}"),
-        Note::Differs(difference) => differs(difference),
-        Note::Exited { code } => format!("exited with code {code}"),
-        Note::Ended => "ended".to_owned(),
-        Note::LinesLeftOut => "lines omitted".to_owned(),
-        Note::Failed(failure) => failed(failure),
-        Note::Settled(it) => format!(
-            "settled {}: charged {}, used {}",
-            it.window, it.charged, it.actual
-        ),
-        Note::UnknownWindow(window) => {
-            format!("warning: the completion names {window}, which this job does not use")
-        }
-        Note::Throttled { retry_after_s } => format!("throttled: retry after {retry_after_s} s"),
-    }
-}
-
-fn failed(failure: &Failure) -> String {
-    let what = match failure.attempt {
-        Some(attempt) => format!("attempt {attempt} failed"),
-        None => "not started".to_owned(),
-    };
-    let why = match failure.result {
-        Ok(code) => format!("code {code}"),
-        Err(reason) => reason.code().to_owned(),
-    };
-    match failure.description.trim() {
-        "" => format!("{what}: {why}"),
-        said => format!("{what}: {why}: {said}"),
-    }
-}
-
-fn differs(difference: &Difference) -> String {
-    let Difference {
-        what,
-        ours,
-        theirs,
-        job,
-    } = difference;
-    format!("warning: {what} is {ours} here and {theirs} in job {job} of the same pool")
 }

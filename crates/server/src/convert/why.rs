@@ -3,6 +3,7 @@
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Submission;
 use fermata_pool::outcome::Standing;
 use fermata_pool::query::{JobRate, JobView};
@@ -11,9 +12,19 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
+use super::named_quotas::WindowLabel;
 use super::rates::{nested_window, overridden};
 use super::rejections::reason;
-use super::to_api::{mode, standing, time};
+use super::to_api::{mode, queue_timeout_s, standing, time};
+
+/// What an explanation needs from a job or a launch.
+struct Subject<'a> {
+    id: &'a str,
+    options: &'a LaunchOptions,
+    rates: Vec<JobRate>,
+    priority: i8,
+    times_out_at: Option<Instant>,
+}
 
 pub(crate) fn of_job(
     pool: &Pool,
@@ -21,11 +32,18 @@ pub(crate) fn of_job(
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
 ) -> Explanation {
-    let (options, rates) = (
-        pool.launch_options(view.number),
-        pool.job_rates(view, seen.0),
-    );
-    explain(pool, &view.job.id, options, &rates, why, seen)
+    let mut attributes = pool.job_attributes(view.number).iter();
+    let subject = Subject {
+        id: &view.job.id,
+        options: pool.launch_options(view.number),
+        rates: pool.job_rates(view, seen.0),
+        priority: view.job.priority,
+        times_out_at: attributes.find_map(|attribute| match attribute {
+            Attribute::QueueDeadline(at) => Some(*at),
+            _ => None,
+        }),
+    };
+    explain(pool, &subject, why, seen)
 }
 
 pub(crate) fn of_dry_run(
@@ -34,35 +52,101 @@ pub(crate) fn of_dry_run(
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
 ) -> Explanation {
-    let rates = pool.submission_rates(job, seen.0);
-    explain(pool, &job.launch.id, job.options(), &rates, why, seen)
+    let launch = job.launch;
+    if let Some(known) = pool.job(&launch.id) {
+        return of_job(pool, &known, why, seen);
+    }
+    let event = launch
+        .event
+        .as_deref()
+        .and_then(|id| pool.event(id))
+        .map(|it| it.definition);
+    let timeout_s = queue_timeout_s(job.attributes)
+        .or_else(|| queue_timeout_s(pool.event_attributes(&event?.id)));
+    let subject = Subject {
+        id: &launch.id,
+        options: job.options(),
+        rates: pool.submission_rates(job, seen.0),
+        priority: launch.priority.or(event.map(|it| it.priority)).unwrap_or(0),
+        times_out_at: timeout_s.and_then(|timeout_s| {
+            let seconds = i64::try_from(launch.delay_s.unwrap_or(0) + timeout_s).ok()?;
+            Some(seen.0.plus_us(seconds * 1_000_000))
+        }),
+    };
+    explain(pool, &subject, why, seen)
 }
 
 fn explain(
     pool: &Pool,
-    id: &str,
-    options: &LaunchOptions,
-    rates: &[JobRate],
+    subject: &Subject<'_>,
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
 ) -> Explanation {
+    let quota = why
+        .pool
+        .as_deref()
+        .and_then(|name| pool.quota_of_pool(name));
     let gates = why.gates.iter().map(|view| {
         let mut shown = gate(pool, why, view, seen);
-        if let GateDetail::Rate { id, max, .. } = &mut shown.what {
-            shown.cost = Some(options.cost_of(id)).filter(|cost| *cost != 1);
-            shown.backoff_until = pool.backoff_until(id, seen.0).map(time);
-            if let Some(rate) = rates.iter().find(|rate| rate.window == *id) {
-                // The gate's own maximum saturates at 32 bits.
-                *max = rate.rate.capacity();
-                shown.reserved_by = rate.reserved_by.as_deref().map(Into::into);
-            }
+        if let (
+            GateDetail::Slot {
+                amount: Some(amount),
+                ..
+            },
+            Some(quota),
+        ) = (&shown.what, quota)
+        {
+            shown.reserve = Some(quota.reserve(*amount, subject.priority)).filter(|it| *it > 0);
         }
+        add_rate(pool, subject, seen.0, &mut shown);
         shown
     });
-    let mut shown = outcome(id, why);
-    shown.tenant = options.tenant.as_deref().map(Into::into);
-    shown.gates = gates.collect();
+    let tenant = subject.options.tenant.as_deref();
+    let tenant_slot = tenant.and_then(|tenant| tenant_slot(pool, why, tenant));
+    let is_waiting = matches!(why.standing, Standing::Delayed | Standing::Queued);
+    let mut shown = outcome(subject.id, why);
+    shown.tenant = tenant.map(Into::into);
+    shown.quota = quota.map(|it| it.name.to_string());
+    shown.times_out_at = subject.times_out_at.filter(|_| is_waiting).map(time);
+    shown.gates = tenant_slot.into_iter().chain(gates).collect();
     shown
+}
+
+/// Adds what the job needs from a rate gate.
+fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateStatus) {
+    let GateDetail::Rate { id, max, .. } = &mut shown.what else {
+        return;
+    };
+    let label = WindowLabel::of(pool, id);
+    (shown.unit, shown.period, shown.tenant) = (label.unit, label.period, label.tenant);
+    shown.backoff_until = pool.backoff_until(id, at).map(time);
+    let rate = subject.rates.iter().find(|rate| rate.window == *id);
+    let cost = rate.map_or_else(|| subject.options.cost_of(id), |rate| rate.cost);
+    shown.cost = Some(cost).filter(|cost| *cost != 1);
+    if let Some(rate) = rate {
+        // The gate's own maximum saturates at 32 bits.
+        *max = rate.rate.capacity();
+        shown.reserved_by = rate.reserved_by.as_deref().map(Into::into);
+        shown.reserve = Some(rate.reserve).filter(|reserve| *reserve > 0);
+        // A capacity of 0 is a hold, which blocks every cost alike.
+        shown.oversized = *max > 0 && cost + rate.reserve > *max;
+    }
+}
+
+/// The first gate of a job whose quota has a per-tenant `max` (S80).
+fn tenant_slot(pool: &Pool, why: &Why<'_>, tenant: &str) -> Option<GateStatus> {
+    let name = why.pool.as_deref().filter(|_| !why.gates.is_empty())?;
+    let (running, max) = pool.tenant_slots(name, tenant)?;
+    let mut shown = GateStatus::new(GateDetail::Slot {
+        running,
+        amount: Some(max),
+        holders: Vec::new(),
+        r#override: None,
+    });
+    shown.tenant = Some(tenant.to_owned());
+    shown.open = running < max;
+    shown.waited_for = why.waits_for == Some(Gate::TenantSlot);
+    Some(shown)
 }
 
 /// Converts everything but the gates.
@@ -100,7 +184,10 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
             pool.scope_name(number) == Some(name)
         }
         // A job that is due is not blocked by any gate.
-        (Some(Gate::Due | Gate::Slot | Gate::Server | Gate::Rate(_)) | None, _) => false,
+        (
+            Some(Gate::Due | Gate::Slot | Gate::TenantSlot | Gate::Server | Gate::Rate(_)) | None,
+            _,
+        ) => false,
     }
 }
 

@@ -88,7 +88,7 @@ pub(crate) async fn completed(
     app.authorize_attempt(&principal, deadline, &job, Some(attempt))
         .await?;
     let description = description("description", body.description)?;
-    let report = quotas::report(body.cost, body.throttled);
+    let report = quotas::report(body.cost, body.throttled, app.replica.read(Pool::features));
     if !report.is_empty() {
         report.check().map_err(invalid)?;
         app.require_format(QUOTAS).await?;

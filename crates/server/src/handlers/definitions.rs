@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::headers::ETAG;
+use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::settings::Settings;
 use fermata_pool::Pool;
@@ -37,13 +38,43 @@ pub(crate) async fn put_event(
     let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
     let attributes = from_api::event_attributes(&body);
+    let quotas = named_quotas(&body);
     let event = Box::new(from_api::event(body, &id)?);
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
     let command = Command::PutEvent { event, if_revision }.with(attributes);
-    app.edit(actor, deadline, expected, command).await?;
+    let edited = app.edit(actor, deadline, expected, command).await;
+    edited.map_err(|error| locate_unknown_quota(&app, quotas, error))?;
     event_response(&app, &principal, &id)
+}
+
+/// The path and value of each `quota` field of an event.
+fn named_quotas(event: &EventDefinition) -> Vec<(String, String)> {
+    let own = event.quota.clone().map(|name| ("quota".to_owned(), name));
+    let nodes = event.nodes.iter().enumerate();
+    let of_nodes =
+        nodes.filter_map(|(at, node)| Some((format!("nodes[{at}].quota"), node.quota.clone()?)));
+    own.into_iter().chain(of_nodes).collect()
+}
+
+/// The pool reports only the name of an unknown quota, so this adds its field.
+fn locate_unknown_quota(
+    app: &AppState,
+    quotas: Vec<(String, String)>,
+    error: ApiError,
+) -> ApiError {
+    if error.problem.code != ErrorCode::UnknownPool {
+        return error;
+    }
+    let mut quotas = quotas.into_iter();
+    match app
+        .replica
+        .read(|pool| quotas.find(|(_, name)| pool.quota(name).is_none()))
+    {
+        Some((field, name)) => app.unknown_quota(&name).with_field(field).into(),
+        None => error,
+    }
 }
 
 pub(crate) async fn get_event(

@@ -9,7 +9,7 @@ use http::StatusCode;
 
 use super::launch::in_batch;
 use crate::convert::submission::NewJob;
-use crate::convert::{rejections, why};
+use crate::convert::why;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
@@ -23,7 +23,10 @@ impl AppState {
             pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, (at, &calendar)))
         });
-        Ok(json(StatusCode::OK, &found.map_err(rejections::refusal)?))
+        Ok(json(
+            StatusCode::OK,
+            &found.map_err(|it| self.rejection(it))?,
+        ))
     }
 
     /// Predicts a batch. Each item sees the capacity that earlier items would use.
@@ -44,11 +47,12 @@ impl AppState {
             let detail = format!("{error}; send one job or a smaller batch");
             ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("dry_run")
         })?;
+        let mut reject = self.batch_rejections();
         let results = jobs.into_iter().enumerate().map(|(place, job)| {
             let job = job?;
             let job = job.submission();
             let found = rehearsal.predict(&job);
-            let found = found.map_err(|refusal| in_batch(rejections::refusal(refusal), place))?;
+            let found = found.map_err(|refusal| in_batch(reject(refusal), place))?;
             let view = why::of_dry_run(rehearsal.pool(), &job, &found, (at, &calendar));
             rehearsal.submit(&job);
             Ok(view)

@@ -5,12 +5,16 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::incidents::ImpactView;
 use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
 use fermata_pool::id::is_bucket_name;
+use fermata_pool::named_quota::pool_of;
 use fermata_pool::query::PoolView;
+use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 use http::StatusCode;
 use tokio::task::yield_now;
 
+use crate::convert::named_quotas::WindowLabel;
 use crate::convert::rates;
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::json;
@@ -27,7 +31,7 @@ pub(crate) async fn get(
 ) -> Response {
     let replica = &app.replica;
     let mut impact = current_use(replica, &id);
-    if is_bucket_name(&id) {
+    if is_bucket_name(&id) && impact.quota.is_none() {
         impact.jobs = bucket_jobs(replica, &id).await;
         impact.running = None;
         impact.in_use |= impact.jobs > 0;
@@ -57,12 +61,43 @@ fn current_use(replica: &Replica, id: &str) -> ImpactView {
             impact.in_use = is_in_use(&view.pool);
             impact.has_rate = view.pool.rate.is_some() || view.pool.window.is_some();
         }
+        add_quota(pool, id, at, &mut impact);
         if let Some(event) = id.strip_prefix("event:").and_then(|it| pool.event(it)) {
             let own = pool.scopes_of_event(event.definition).into_iter().next();
             impact.suggestion = own.map(|(name, _)| name).filter(|name| name != id);
         }
     });
     impact
+}
+
+/// A quota uses its pool and windows even while they are idle.
+fn add_quota(pool: &Pool, id: &str, at: Instant, impact: &mut ImpactView) {
+    let WindowLabel {
+        quota,
+        unit,
+        tenant,
+        ..
+    } = WindowLabel::of(pool, id);
+    let Some(quota) = quota.and_then(|name| pool.quota(&name)) else {
+        return;
+    };
+    let (quota, tenant) = (quota.definition, tenant.as_deref());
+    (impact.quota, impact.unit) = (Some(quota.name.to_string()), unit);
+    let Some(usage) = pool.quota_usage(&quota.name, tenant, at) else {
+        return;
+    };
+    let has_rate = usage.rates.iter().any(|rate| rate.window == id);
+    impact.has_rate |= has_rate;
+    if !is_bucket_name(id) {
+        impact.in_use = true;
+        return;
+    }
+    impact.running = None;
+    impact.in_use |= has_rate;
+    match has_rate {
+        true => impact.jobs = usage.running + usage.queued,
+        false => impact.suggestion = Some(pool_of(&quota.name)),
+    }
 }
 
 fn jobs(view: &PoolView<'_>) -> u64 {
@@ -121,7 +156,7 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
     }
 }
 
-/// Considers the keys that launches brought with them.
+/// Considers quotas, and the keys that launches brought with them.
 async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
     let at = replica.now();
     for prefix in ["cap:", "rate:"] {
@@ -130,8 +165,10 @@ async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
             let names: Vec<_> = replica.read(|pool| {
                 let views = pool.scope_views(&after, at).take(NAMES_PER_STEP);
                 let views = views.take_while(|it| it.pool.name.starts_with(prefix));
+                let is_used =
+                    |it: &PoolView<'_>| is_in_use(it) || pool.quota_of_pool(it.name).is_some();
                 views
-                    .map(|it| (it.pool.name.to_owned(), is_in_use(&it.pool)))
+                    .map(|it| (it.pool.name.to_owned(), is_used(&it.pool)))
                     .collect()
             });
             if names.is_empty() {

@@ -8,6 +8,7 @@ use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::command::{Command, Executor, Holder};
 use fermata_pool::job::State;
+use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::Refusal;
 
 use crate::convert::rejections::{self, unknown_job};
@@ -81,6 +82,29 @@ impl AppState {
                 .map_err(|(at, fault)| {
                     ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))
                 })
+        };
+        self.authorize(principal, deadline, check).await
+    }
+
+    /// Checks that the sender may take from a quota or charge it, and repeats only its own request.
+    pub(crate) async fn authorize_use(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        request: &QuotaUse,
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            key.authorize_quota(&request.quota)
+                .map_err(|fault| ApiError::forbidden_field(key, fault))?;
+            let earlier = request.id.as_deref().and_then(|id| pool.job(id));
+            earlier.map_or(Ok(()), |it| {
+                require(
+                    pool.owns_job(key, it.number),
+                    key,
+                    "does not own job",
+                    &it.job.id,
+                )
+            })
         };
         self.authorize(principal, deadline, check).await
     }

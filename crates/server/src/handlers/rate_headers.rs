@@ -17,6 +17,7 @@ use fermata_pool::quota;
 use fermata_pool::time::{Calendar, Instant};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use crate::convert::named_quotas::WindowLabel;
 use crate::convert::to_api::{millis_until, time};
 
 const POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -28,6 +29,9 @@ const INTEGER_MAX: u64 = 999_999_999_999_999;
 pub(crate) struct Rate {
     name: String,
     settings: quota::Rate,
+    label: WindowLabel,
+    /// For a quota's rate: the cost of the request, and the units that it must leave unused (S85).
+    need: (u64, u64),
     /// Units that are left; 0 during a backoff.
     remaining: u64,
     backoff_until: Option<Instant>,
@@ -49,21 +53,34 @@ pub(crate) fn tightest<'a>(
         let key = view.job.pool.map(|pool| (pool, view.job.terms));
         std::mem::replace(&mut previous, key) != key || key.is_none()
     };
-    jobs.filter(is_new)
+    let rates = jobs
+        .filter(is_new)
         .flat_map(|view| pool.job_rates(&view, at))
-        .filter(|rate| seen.insert((rate.window.clone(), rate.remaining)))
+        .filter(|rate| seen.insert((rate.window.clone(), rate.remaining)));
+    tightest_of(pool, rates, at, calendar)
+}
+
+/// Like [`tightest`], for the rates of one request.
+pub(crate) fn tightest_of(
+    pool: &Pool,
+    rates: impl IntoIterator<Item = JobRate>,
+    at: Instant,
+    calendar: Calendar<'_>,
+) -> Option<Rate> {
+    rates
+        .into_iter()
         .map(|rate| Rate::of_job(pool, rate, at, calendar))
         .min_by_key(Rate::slack)
 }
 
-/// Describes the rate limit, backoff or reservation that blocks a job.
+/// Describes the rate limit, backoff or reservation that blocks a job or take in this pool.
 pub(crate) fn blocking(
     pool: &Pool,
-    view: &JobView<'_>,
+    rates: Vec<JobRate>,
+    pool_name: Option<&str>,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<String> {
-    let rates = pool.job_rates(view, at);
     let reserved = rates.iter().find_map(|rate| {
         let holder = rate.reserved_by.as_ref()?;
         Some(format!("{} is reserved for job \"{holder}\"", rate.window))
@@ -75,8 +92,8 @@ pub(crate) fn blocking(
     });
     // A pool can back off without having a rate.
     let pool_backoff = || {
-        let name = pool.pool_name(view)?;
-        Some(backing_off(&name, pool.backoff_until(&name, at)?))
+        let name = pool_name?;
+        Some(backing_off(name, pool.backoff_until(name, at)?))
     };
     let short = short.min_by_key(|(slack, _)| *slack).map(|(_, text)| text);
     short.or_else(pool_backoff).or(reserved)
@@ -88,7 +105,12 @@ fn backing_off(name: &str, until: Instant) -> String {
 
 impl Rate {
     fn of_job(pool: &Pool, rate: JobRate, at: Instant, calendar: Calendar<'_>) -> Self {
-        Self::new(pool, rate.window, rate.rate, rate.remaining, at, calendar)
+        let mut shown = Self::new(pool, rate.window, rate.rate, rate.remaining, at, calendar);
+        if rate.unit.is_some() {
+            shown.label = WindowLabel::of(pool, &shown.name);
+            shown.need = (rate.cost, rate.reserve);
+        }
+        shown
     }
 
     /// The state of a bucket, which has the `declared` settings unless a window is open.
@@ -126,6 +148,8 @@ impl Rate {
         Self {
             name,
             settings,
+            label: WindowLabel::default(),
+            need: (1, 0),
             remaining,
             backoff_until,
             resets_in_s: resets_at.map(|end| millis_until(end, at).div_ceil(1_000)),
@@ -136,10 +160,13 @@ impl Rate {
         self.remaining
     }
 
-    /// Sorts the tightest rate limit first.
+    /// Sorts the tightest rate limit first. A quota's rates have different units, so they compare by
+    /// how many more such requests they allow.
     fn slack(&self) -> (u64, Reverse<u64>) {
         let resets_in_s = self.resets_in_s.unwrap_or(u64::MAX);
-        (self.remaining, Reverse(resets_in_s))
+        let (cost, reserve) = self.need;
+        let requests = self.remaining.saturating_sub(reserve).checked_div(cost);
+        (requests.unwrap_or(u64::MAX), Reverse(resets_in_s))
     }
 
     /// Returns the quota and its period in seconds. For a token bucket the period is the refill
@@ -169,13 +196,25 @@ impl Rate {
             style,
             ..
         } = self.settings;
-        let per = match style {
-            Style::Fixed | Style::Sliding => format!("per {window_s} s"),
-            Style::TokenBucket => format!("per {window_s} s, burst {burst}"),
+        let per = match (self.label.period, style) {
+            (Some(period), _) => format!("per {}", period.as_str()),
+            (None, Style::Fixed | Style::Sliding) => format!("per {window_s} s"),
+            (None, Style::TokenBucket) => format!("per {window_s} s, burst {burst}"),
         };
-        (remaining < cost).then(|| match cost {
-            1 => format!("{name} has used all {count} starts {per}"),
-            _ => format!("the cost is {cost}, but {name} has {remaining} left of {count} {per}"),
+        let ((_, reserve), unit) = (self.need, self.label.unit.as_deref());
+        if cost == 0 || remaining >= cost + reserve {
+            return None;
+        }
+        if (cost, remaining) == (1, 0) {
+            let unit = unit.unwrap_or("starts");
+            return Some(format!("{name} has used all {count} {unit} {per}"));
+        }
+        let unit = unit.map_or_else(String::new, |unit| format!(" {unit}"));
+        let short =
+            format!("the cost is {cost}, but {name} has {remaining} left of {count}{unit} {per}");
+        Some(match reserve {
+            0 => short,
+            _ => format!("{short}, and a negative priority must leave {reserve}"),
         })
     }
 

@@ -18,6 +18,7 @@ pub(crate) enum Resource<'a> {
     Event(&'a str),
     Category(&'a str),
     Server(&'a str),
+    Quota(&'a str),
     Settings,
 }
 
@@ -33,6 +34,7 @@ impl AppState {
             Resource::Event(id) => pool.event(id).map(|it| it.revision),
             Resource::Category(id) => pool.category(id).map(|it| it.revision),
             Resource::Server(id) => pool.server(id).map(|it| it.revision),
+            Resource::Quota(name) => pool.quota(name).map(|it| it.revision),
             Resource::Settings => Some(pool.stored_settings().revision),
         });
         extract::expected(headers, body, current)

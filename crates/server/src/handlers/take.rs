@@ -17,19 +17,19 @@ use http::StatusCode;
 use super::rate_headers::Rate;
 use crate::convert::{quotas, to_api};
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Json, Query, RateKey};
+use crate::protocol::extract::{Json, Key, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 
 /// The suggested delay if a take was denied in the log and time alone does not explain it.
-const CONTENDED_RETRY_MS: u64 = 50;
+pub(super) const CONTENDED_RETRY_MS: u64 = 50;
 
 pub(crate) async fn take(
     State(app): State<AppState>,
     principal: Principal,
     Extension(deadline): Extension<Deadline>,
-    RateKey(key): RateKey,
+    Key(key): Key,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(body): Json<TakeRequest>,
 ) -> Result<Response, ApiError> {

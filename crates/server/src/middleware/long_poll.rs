@@ -38,13 +38,13 @@ const WAIT_S_DEFAULT: u64 = 30;
 
 /// The state to wait for, and the timeout.
 #[derive(Clone, Copy)]
-struct JobWait {
-    wait: Wait,
-    until: Instant,
+pub(super) struct JobWait {
+    pub(super) wait: Wait,
+    pub(super) until: Instant,
 }
 
 /// The result of a wait, with the last known state of the job.
-enum WaitOutcome {
+pub(super) enum WaitOutcome {
     /// The job reached the requested state.
     Reached(Job),
     /// The wait ended first.
@@ -94,13 +94,17 @@ pub(crate) async fn long_poll(
         (false, StatusCode::OK) => app.wait_after_batch(hold, &parts.headers, &body).await,
         _ => return Response::from_parts(parts, body.into()),
     };
-    // Keep the cluster headers. The job's own headers have been rebuilt.
-    for (name, value) in &parts.headers {
+    keep_cluster_headers(&parts.headers, &mut held);
+    held
+}
+
+/// Copies the cluster headers of the leader's response. The job's own headers have been rebuilt.
+pub(super) fn keep_cluster_headers(leaders: &HeaderMap, response: &mut Response) {
+    for (name, value) in leaders {
         if name.as_str().starts_with("fermata-") {
-            held.headers_mut().insert(name.clone(), value.clone());
+            response.headers_mut().insert(name.clone(), value.clone());
         }
     }
-    held
 }
 
 /// Parses the requested wait and limits the request's deadline to it.
@@ -183,7 +187,12 @@ impl AppState {
     }
 
     /// Waits until the job reaches the requested state or the wait ends.
-    async fn watch(&self, hold: JobWait, headers: &HeaderMap, known: Job) -> WaitOutcome {
+    pub(super) async fn watch(
+        &self,
+        hold: JobWait,
+        headers: &HeaderMap,
+        known: Job,
+    ) -> WaitOutcome {
         if known.state.has_come(hold.wait) {
             return WaitOutcome::Reached(known);
         }
@@ -238,7 +247,7 @@ impl AppState {
 }
 
 /// Parses the leader's response.
-fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+pub(super) fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
         tracing::error!(%error, "malformed leader response");
         ApiError::unknown()

@@ -64,7 +64,8 @@ impl Observation {
         let is_forwarded = request.extensions().get::<Forwarded>().is_some();
         let is_background = rule.is_some_and(|rule| rule.is_background);
         let query = request.uri().query().unwrap_or_default();
-        let waits = form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name == "wait");
+        let waits = form_urlencoded::parse(query.as_bytes())
+            .any(|(name, _)| matches!(&*name, "wait" | "timeout_s"));
         let span = if is_background {
             Span::none()
         } else {

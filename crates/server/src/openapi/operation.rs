@@ -56,7 +56,7 @@ impl Operation {
 
     /// The id is that of a pool or window.
     pub(crate) fn scope_id(self) -> Self {
-        self.id_pattern("^(cap|event|node|job|rate):.+$", "cap:salesforce")
+        self.id_pattern("^(cap|event|node|job|rate|quota):.+$", "cap:salesforce")
     }
 
     /// Omits the parameters that other routes under `/v1` share.

@@ -37,8 +37,22 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ("Override", "amount", 0, bounds::AMOUNT_MAX),
     ("Override", "count", 0, bounds::COUNT_MAX),
     ("Override", "window_s", 1, bounds::WINDOW_S_MAX),
-    ("BackoffRequest", "for_s", 1, bounds::BACKOFF_S_MAX),
-    ("Throttled", "retry_after_s", 1, bounds::BACKOFF_S_MAX),
+    ("BackoffRequest", "for_s", 1, bounds::LONG_BACKOFF_S_MAX),
+    (
+        "LaunchRequest",
+        "queue_timeout_s",
+        0,
+        bounds::DURATION_S_MAX,
+    ),
+    ("Event", "queue_timeout_s", 0, bounds::DURATION_S_MAX),
+    ("Quota", "max", 1, bounds::AMOUNT_MAX),
+    ("Quota", "queue", 0, bounds::AMOUNT_MAX),
+    ("Quota", "reserve_percent", 0, bounds::RESERVE_PERCENT_MAX),
+    ("QuotaRate", "burst", 1, bounds::COUNT_MAX),
+    ("QuotaRate", "count", 1, bounds::COUNT_MAX),
+    ("QuotaRate", "per_seconds", 1, bounds::WINDOW_S_MAX),
+    ("TenantLimits", "max", 1, bounds::AMOUNT_MAX),
+    ("TenantLimits", "queue", 0, bounds::AMOUNT_MAX),
     ("TakeRequest", "burst", 1, bounds::COUNT_MAX),
     ("TakeRequest", "cost", 1, bounds::COUNT_MAX),
     ("TakeRequest", "count", 1, bounds::COUNT_MAX),
@@ -52,11 +66,13 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ),
 ];
 
-/// Requests with a `cost`, and its minimum.
-const COSTS: [(&str, u64); 3] = [
-    ("LaunchRequest", 1),
-    ("CompletedRequest", 0),
-    ("Completion", 0),
+/// Requests with a `cost`.
+const COSTS: [&str; 5] = [
+    "LaunchRequest",
+    "CompletedRequest",
+    "Completion",
+    "QuotaTake",
+    "QuotaCharge",
 ];
 
 #[derive(Default)]
@@ -119,14 +135,10 @@ impl Schemas {
         let gates = gates["oneOf"].as_array().into_iter().flatten();
         let gates = Vec::from_iter(gates.map(|gate| json!({"allOf": [gate, common]})));
         all["GateView"] = json!({"oneOf": gates});
-        for (name, minimum) in COSTS {
+        for name in COSTS {
             let cost = &mut all[name]["properties"]["cost"];
             cost["maxProperties"] = json!(bounds::COSTS_MAX);
-            set_range(
-                &mut cost["additionalProperties"],
-                minimum,
-                bounds::COUNT_MAX,
-            );
+            set_range(&mut cost["additionalProperties"], 0, bounds::COUNT_MAX);
         }
         for (name, tag, required) in LIMITS {
             all[name]["properties"]["type"] = json!({"type": "string", "enum": [tag]});

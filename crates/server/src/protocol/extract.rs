@@ -25,8 +25,8 @@ pub(crate) struct Id(pub(crate) Box<str>);
 /// The name of a pool or bucket in the path, percent-decoded and checked.
 pub(crate) struct Scope(pub(crate) Box<str>);
 
-/// The key of a bucket in the path, percent-decoded and checked.
-pub(crate) struct RateKey(pub(crate) Box<str>);
+/// The key of a bucket or the name of a quota in the path, percent-decoded and checked.
+pub(crate) struct Key(pub(crate) Box<str>);
 
 pub(crate) struct Query<T>(pub(crate) T);
 
@@ -54,7 +54,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Scope {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for RateKey {
+impl<S: Send + Sync> FromRequestParts<S> for Key {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
@@ -256,7 +256,7 @@ pub(crate) fn expected(
     }
 }
 
-/// The idempotency key of a launch, if it has one.
+/// The idempotency key of a launch, take or charge, if it has one.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, ProblemDetails> {
     let Some(given) = headers.get(headers::IDEMPOTENCY_KEY) else {
         return Ok(None);

@@ -7,6 +7,7 @@ use super::route::{Endpoint, ResponseFuture, Routing};
 use crate::middleware::format_gate::reject_if_unsupported;
 use crate::middleware::leader_forwarding::{ResponseMode, route_to_leader};
 use crate::middleware::long_poll::long_poll;
+use crate::middleware::take_wait::wait_for_take;
 use crate::state::AppState;
 
 // Each step is boxed separately, so that a request allocates only for the steps of its route.
@@ -31,6 +32,10 @@ fn route(endpoint: &'static Endpoint, request: Request, app: AppState) -> Respon
         Routing::LeaderThenWait => Box::pin(async move {
             let next = |request| on_leader(endpoint, ResponseMode::Immediate, request, app.clone());
             long_poll(&app, request, next).await
+        }),
+        Routing::LeaderThenTake => Box::pin(async move {
+            let next = |request| on_leader(endpoint, ResponseMode::Immediate, request, app.clone());
+            wait_for_take(&app, request, next).await
         }),
     }
 }

@@ -4,13 +4,14 @@
 //! here. `route.rs` has the options.
 //!
 //! A request passes, from the outside in: metrics, access control, load shedding, the format check,
-//! the long poll for a job, leader forwarding, and the handler.
+//! the long poll for a job or take, leader forwarding, and the handler.
 
 mod access;
 mod cluster;
 mod definitions;
 mod dispatch;
 mod jobs;
+mod named_quotas;
 mod node;
 mod pools;
 mod quotas;
@@ -42,6 +43,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let resources = [
         jobs::routes(),
         servers::routes(),
+        named_quotas::routes(),
         quotas::routes(),
         definitions::routes(),
         pools::routes(),

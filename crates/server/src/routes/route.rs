@@ -50,6 +50,8 @@ pub(super) enum Routing {
     Leader(ResponseMode),
     /// The leader responds, and then the receiving node waits for the job.
     LeaderThenWait,
+    /// The leader responds, and then the receiving node waits for a queued take.
+    LeaderThenTake,
 }
 
 /// Any `async fn` whose arguments are extractors.
@@ -141,6 +143,12 @@ impl Endpoint {
     /// Accepts `wait=start` and `wait=end`.
     pub(super) fn waits_for_job(mut self) -> Self {
         self.routing = Routing::LeaderThenWait;
+        self
+    }
+
+    /// Waits for a take that the leader has queued.
+    pub(super) fn waits_for_take(mut self) -> Self {
+        self.routing = Routing::LeaderThenTake;
         self
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod format;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
 pub(crate) mod polls;
+mod rejections;
 pub(crate) mod start_actions;
 
 use std::ops::Deref;
@@ -25,7 +26,6 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use crate::config::{Config, Options};
-use crate::convert::rejections;
 use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
 use crate::protocol::actor::Actor;
@@ -132,7 +132,7 @@ impl AppState {
         let proposal = self.metrics.time_commit(self.replica.propose(command));
         let proposal = timeout_at(deadline.at, proposal);
         match proposal.await.map_err(|_| ApiError::unknown())?? {
-            Outcome::Refused(refusal) => Err(rejections::refusal(refusal).into()),
+            Outcome::Refused(refusal) => Err(self.rejection(refusal).into()),
             outcome => Ok(outcome),
         }
     }

@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use fermata_api::limits::Style;
+use fermata_api::named_quotas::Period;
 use fermata_api::pools::{Gate, LimitsInForce, Override};
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
@@ -28,6 +29,14 @@ pub(super) struct Row {
     pub(super) backoff_until: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tenants: Option<NonZeroU64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quota: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unit: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    period: Option<Period>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    waits_for_tenant_slot: bool,
     mismatches: Vec<String>,
     /// Assumes that servers have room, and that queued jobs cost 1 and have the limits of the head.
     pub(super) starts_after_reset: u64,
@@ -88,6 +97,10 @@ impl Row {
             r#override: pool.r#override,
             backoff_until,
             tenants: NonZeroU64::new(pool.tenants),
+            quota: pool.quota,
+            unit: pool.unit,
+            period: pool.period,
+            waits_for_tenant_slot: pool.waits_for_tenant_slot,
             mismatches,
             starts_after_reset: 0,
             allowance_after_reset: state.allowance_after_reset(name).unwrap_or(0),

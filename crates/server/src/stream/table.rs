@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::yield_now;
 
 use super::row::Row;
+use crate::convert::named_quotas::further_windows;
 
 pub(super) const ROWS_MAX: usize = 50_000;
 const ROWS_PER_STEP: usize = 250;
@@ -111,6 +112,12 @@ impl Table {
                 *budget = budget.checked_sub(1)?;
                 last = view.pool.name;
                 self.rows.extend(Row::new(pool, view, at));
+                // Scanning `quota:` instead would visit the windows of every tenant.
+                for id in further_windows(pool, last) {
+                    *budget = budget.saturating_sub(1);
+                    let view = pool.scope_view(&id, at);
+                    self.rows.extend(view.and_then(|it| Row::new(pool, it, at)));
+                }
             }
             Some(last.to_owned())
         })

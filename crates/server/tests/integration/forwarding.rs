@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 /// Transfers leadership to the node at this index, and waits until all nodes know.
-async fn transfer_leadership(nodes: &[Node; 3], new_leader: usize) {
+pub(crate) async fn transfer_leadership(nodes: &[Node; 3], new_leader: usize) {
     let new_leader = json!(new_leader + 1);
     harness::until("the new leader", || async {
         nodes[0]

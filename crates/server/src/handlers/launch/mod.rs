@@ -1,5 +1,6 @@
 //! Validates and proposes single launches and batches.
 
+mod lease;
 pub(crate) mod response;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use fermata_api::jobs::{LaunchBody, LaunchQuery, ParsedLaunch};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::outcome::{Outcome, Refusal};
+use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
 use self::response::Form;
@@ -64,7 +66,12 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
                 return Box::pin(app.dry_run_one(&launch)).await;
             }
             match app.propose(deadline, launch.into_command(&sender)).await? {
-                Outcome::Job(outcome) => Ok(app.respond_to_launch(&outcome, form)?),
+                Outcome::Job(mut outcome) => {
+                    if app.needs_renewal(&outcome) {
+                        Box::pin(app.renew_repeated(deadline, &mut outcome)).await?;
+                    }
+                    Ok(app.respond_to_launch(&outcome, form)?)
+                }
                 outcome => Err(unexpected(&outcome)),
             }
         }
@@ -151,17 +158,23 @@ impl AppState {
         let checked = Vec::from_iter(launches.into_iter().map(|launch| launch.map(&mut add)));
         let mut outcomes = self.propose_all(deadline, commands).await?.into_iter();
         let mut items = Vec::with_capacity(checked.len());
+        let mut reject = self.batch_rejections();
         for (index, item) in checked.into_iter().enumerate() {
             items.push(match item.map(|()| outcomes.next()) {
                 Err(problem) => Err(problem),
                 Ok(Some(Outcome::Job(outcome))) => Ok(outcome),
-                Ok(Some(Outcome::Refused(refusal))) => {
-                    Err(in_batch(rejections::refusal(refusal), index))
-                }
+                Ok(Some(Outcome::Refused(refusal))) => Err(in_batch(reject(refusal), index)),
                 Ok(Some(outcome)) => return Err(unexpected(&outcome)),
                 Ok(None) => return Err(ApiError::unknown()),
             });
         }
+        let mut renewals = Vec::new();
+        for outcome in items.iter_mut().flatten() {
+            if self.needs_renewal(outcome) {
+                renewals.push(self.renew_repeated(deadline, outcome));
+            }
+        }
+        try_join_all(renewals).await?;
         reservation.attach(self.respond_to_batch(items, form)).await
     }
 }

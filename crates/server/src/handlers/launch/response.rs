@@ -144,13 +144,18 @@ impl AppState {
 
     fn blocking_rate(&self, job: &str) -> Option<String> {
         self.replica.read(|pool| {
-            rate_headers::blocking(pool, &pool.job(job)?, pool.stamp().at, &self.calendar())
+            let (view, at) = (pool.job(job)?, pool.stamp().at);
+            let (rates, name) = (pool.job_rates(&view, at), pool.pool_name(&view));
+            rate_headers::blocking(pool, rates, name.as_deref(), at, &self.calendar())
         })
     }
 
     /// Describes the non-rate limit that rejected the job.
     fn blocking_limit(&self, job: &Job) -> Option<String> {
         let pool = job.pool.as_deref()?;
+        if let Some(cause) = self.blocking_tenant_limit(job) {
+            return Some(cause);
+        }
         match job.reason? {
             AbortReason::ConcurrencyLimited => Some(format!("; {pool} has no free slot")),
             AbortReason::QueueFull => Some(format!("; the queue of {pool} is full")),
@@ -166,6 +171,25 @@ impl AppState {
             }),
             _ => None,
         }
+    }
+
+    /// Describes the per-tenant limit that rejected the job (S84).
+    fn blocking_tenant_limit(&self, job: &Job) -> Option<String> {
+        let (quota, tenant) = (job.quota.as_deref()?, job.tenant.as_deref()?);
+        self.replica.read(|pool| {
+            let limits = &pool.quota(quota)?.definition.per_tenant;
+            let usage = pool.quota_usage(quota, Some(tenant), pool.stamp().at)?;
+            let (field, used, limit) = match job.reason? {
+                AbortReason::ConcurrencyLimited => ("max", usage.running, limits.max?),
+                AbortReason::QueueFull => ("queue", usage.queued, limits.queue?),
+                _ => return None,
+            };
+            (used >= limit).then(|| {
+                format!(
+                    "; tenant \"{tenant}\" is at per_tenant.{field} {limit} of quota \"{quota}\""
+                )
+            })
+        })
     }
 
     /// Describes the pool's override, if any, since an operator may have blocked the pool.

@@ -9,7 +9,7 @@ use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::Features;
-use fermata_pool::id::check_scope_name;
+use fermata_pool::id::{check_scope_name, is_unit, parse_quota_bucket};
 use fermata_pool::job::CODE_INTERRUPTED;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::quota::{CODE_THROTTLED, Report};
@@ -74,7 +74,7 @@ impl Reports {
         for (position, ended) in completed.into_iter().enumerate() {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
-            let report = quotas::report(ended.cost, ended.throttled);
+            let report = quotas::report(ended.cost, ended.throttled, features);
             let (report, mut code) = storable(report, ended.code, features);
             let mut attributes = report.into_attributes();
             if ended.requeue && features.requeues_interrupted_jobs() {
@@ -196,8 +196,15 @@ fn storable(mut report: Report, code: i32, features: Features) -> (Report, i32) 
         );
     }
     // No job uses a malformed window id, so dropping it has the same effect (S65, S67).
-    let is_valid = |window: &str| check_scope_name("window", window).is_ok();
-    report.costs.retain(|cost| is_valid(&cost.window));
+    let is_valid = |window: &str| {
+        let needs_named_quotas = parse_quota_bucket(window).is_some();
+        check_scope_name("window", window).is_ok()
+            && (features.has_named_quotas() || !needs_named_quotas)
+    };
+    let is_valid_unit = |unit: &str| features.has_named_quotas() && is_unit(unit);
+    report
+        .costs
+        .retain(|cost| is_valid(&cost.window) || is_valid_unit(&cost.window));
     if let Some(throttle) = &mut report.throttle {
         throttle.window.take_if(|window| !is_valid(window));
     }

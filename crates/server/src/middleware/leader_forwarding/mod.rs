@@ -312,8 +312,8 @@ fn unsupported_precondition(parts: &Parts) -> Option<ProblemDetails> {
     let mut names = [headers::IF_MATCH, headers::IF_NONE_MATCH].into_iter();
     let (name, value) = names.find_map(|name| Some((name, parts.headers.get(name)?)))?;
     let detail = format!(
-        "invalid {name}: got {}, but {} has no revision; only events, categories, servers and \
-                settings do",
+        "invalid {name}: got {}, but {} has no revision; only quotas, events, categories, \
+                servers and settings do",
         excerpt(&header_text(value)),
         excerpt(parts.uri.path())
     );

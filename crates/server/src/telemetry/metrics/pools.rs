@@ -1,10 +1,13 @@
 //! Usage of single pools and rate buckets. It is opt-in, because keys may be personal data.
 
+use std::iter::once;
+
 use fermata_pool::Pool;
 use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 
 use super::scrape::Scrape;
+use crate::convert::named_quotas::further_windows;
 use crate::convert::rates;
 
 /// A value is `None` where it does not apply, such as the queue of a bucket.
@@ -40,9 +43,14 @@ pub(super) fn collect(replica: &Replica, pools_max: usize, scrape: &Scrape) {
     }
     let now = replica.now();
     let (pools, is_truncated) = replica.read(|state| {
-        let mut names = state.shared_scopes();
+        // The windows of tenants are left out, because their number has no useful bound.
+        let mut names = state
+            .shared_scopes()
+            .flat_map(|name| once(name.to_owned()).chain(further_windows(state, name)));
         let reported = names.by_ref().take(pools_max);
-        let pools: Vec<_> = reported.map(|name| Usage::read(state, name, now)).collect();
+        let pools: Vec<_> = reported
+            .map(|name| Usage::read(state, &name, now))
+            .collect();
         (pools, names.next().is_some())
     });
     scrape.gauge(
@@ -63,14 +71,12 @@ pub(super) fn collect(replica: &Replica, pools_max: usize, scrape: &Scrape) {
         "Slots available in total.",
         |pool| pool.concurrency_limit,
     );
-    gauges(
-        "pool_rate_used",
-        "Starts used in the open window.",
-        |pool| pool.rate_used,
-    );
+    gauges("pool_rate_used", "Units used in the open window.", |pool| {
+        pool.rate_used
+    });
     gauges(
         "pool_rate_limit",
-        "Starts allowed in the open window.",
+        "Units allowed in the open window.",
         |pool| pool.rate_limit,
     );
 }

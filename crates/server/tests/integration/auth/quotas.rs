@@ -1,4 +1,4 @@
-//! Rights to takes, backoffs and launch options (S58, S71, S73).
+//! Rights to takes, backoffs and launch options (S58, S71, S73, S79, S86).
 
 use super::*;
 
@@ -50,4 +50,46 @@ async fn of_the_launch_options_only_inherit_rates_needs_a_right() {
     node.expect(403, &plain, "POST /v1/jobs?dry_run=true", job.clone())
         .await;
     node.expect(201, &trusted, "POST /v1/jobs", job).await;
+}
+
+#[tokio::test]
+async fn using_a_quota_needs_a_binding_but_no_right() {
+    let node = secured().await;
+    let plain = node.create_key("p", json!({"role": "submitter"})).await;
+    let bound = json!({"role": "submitter", "capacity_keys": ["mine"]});
+    let bound = node.create_key("b", bound).await;
+    for (key, name, is_allowed) in [
+        (&plain, "other", true),
+        (&bound, "other", false),
+        (&bound, "mine", true),
+    ] {
+        node.expect(200, ROOT, &format!("PUT /v1/quotas/{name}"), json!({}))
+            .await;
+        for (status, request, body) in [
+            (200, format!("POST /v1/quotas/{name}/take"), json!({})),
+            (200, format!("POST /v1/quotas/{name}/charge"), json!({})),
+            (
+                201,
+                "POST /v1/jobs".to_owned(),
+                json!({"quota": name, "executor": "caller"}),
+            ),
+        ] {
+            node.expect(if is_allowed { status } else { 403 }, key, &request, body)
+                .await;
+        }
+    }
+
+    for (key, status) in [(&plain, 200), (&bound, 403), (&plain, 200)] {
+        let bearer = format!("Bearer {key}");
+        let headers = [("authorization", &*bearer), ("idempotency-key", "k")];
+        let response = node
+            .json(
+                http::Method::POST,
+                "/v1/quotas/mine/take",
+                &headers,
+                json!({}),
+            )
+            .await;
+        assert_eq!(response.status, status, "only the owner repeats a take");
+    }
 }

@@ -92,7 +92,7 @@ async fn backoffs_are_listed_streamed_and_counted() {
 async fn an_invalid_backoff_is_rejected() {
     let node = node().await;
     assert_invalid(&back_off(&node, "rate:k", 0).await, "for_s");
-    assert_invalid(&back_off(&node, "rate:k", 86_401).await, "for_s");
+    assert_invalid(&back_off(&node, "rate:k", 32 * 86_400 + 1).await, "for_s");
     assert_invalid(&back_off(&node, "k", 1).await, "id");
     assert_eq!(get(&node, "backoffs").await["items"], json!([]));
 }

@@ -1,4 +1,4 @@
-//! Costs, settlement, backoff, takes, tenants and inherited rates (S62-S73).
+//! Costs, settlement, backoff, takes, tenants and inherited rates (S62-S73), and named quotas.
 
 mod backoff;
 mod costs;
@@ -6,6 +6,7 @@ mod format;
 mod inheritance;
 mod job_fields;
 mod large_counts;
+mod named;
 mod reports;
 mod takes;
 mod tenants;

@@ -28,11 +28,7 @@ async fn an_invalid_report_changes_nothing() {
         (json!({"throttled": [30]}), "throttled"),
         (json!({"throttled": {}}), "throttled.retry_after_s"),
         (
-            json!({"throttled": {"retry_after_s": 0}}),
-            "throttled.retry_after_s",
-        ),
-        (
-            json!({"throttled": {"retry_after_s": 86_401}}),
+            json!({"throttled": {"retry_after_s": "soon"}}),
             "throttled.retry_after_s",
         ),
         (
@@ -52,6 +48,30 @@ async fn an_invalid_report_changes_nothing() {
     assert_eq!(get(&node, "jobs/j").await["state"], "active");
     let unknown = complete(&node, "none", 1, json!({"cost": {"rate:k": 1}})).await;
     assert_eq!(unknown.json()["code"], "unknown_job");
+}
+
+#[tokio::test]
+async fn any_retry_after_is_rounded_up_and_clamped() {
+    for (format, most) in [(2, 86_400), (FORMAT_LATEST, 32 * 86_400)] {
+        let node = node_on(format).await;
+        let cases = [
+            (json!(0.35), 1),
+            (json!(2.01), 3),
+            (json!(0), 1),
+            (json!(-7), 1),
+            (json!(-0.5), 1),
+            (json!(u64::MAX), most),
+            (json!(1e300), most),
+        ];
+        for (number, (given, seconds)) in cases.into_iter().enumerate() {
+            let id = format!("j{number}");
+            ok(launch(&node, &id, json!({"limits": [rate(&id, 9, "wait")]})).await);
+            activate(&node, &id, 1).await;
+            let report = json!({"throttled": {"retry_after_s": given}});
+            let job = ok(complete(&node, &id, 1, report).await);
+            assert_says(&job["meta"], &format!("retry after {seconds} s"));
+        }
+    }
 }
 
 #[tokio::test]
@@ -109,14 +129,10 @@ async fn check_poll_reports(node: Node) {
     let held = json!([{"job": "j", "attempt": 1}]);
     node.poll(json!({"holds": held, "started": held})).await;
 
-    let mut ended = json!({"job": "j", "attempt": 1, "code": 1, "throttled": {"retry_after_s": 0}});
-    let poll = json!({"incarnation": 1, "completed": [ended]});
-    let rejected = node.post("/v1/servers/s1/poll", poll).await;
-    assert_invalid(&rejected, "completed[0].throttled.retry_after_s");
-
-    // Neither an unused nor a malformed window id may block the worker.
-    ended["cost"] = json!({"rate:k": 5, "rate:other": 1, "k": 1});
-    ended["throttled"] = json!({"retry_after_s": 600, "window": "k"});
+    // No window id, unit or backoff may block the worker, whatever the format.
+    let cost = json!({"rate:k": 5, "rate:other": 1, "K": 1, "tokens": 1, "quota:q/tokens/day": 1});
+    let ended = json!({"job": "j", "attempt": 1, "code": 1, "cost": cost,
+                       "throttled": {"retry_after_s": 1e18, "window": "k"}});
     let response = node
         .poll(json!({"holds": held, "completed": [ended]}))
         .await;

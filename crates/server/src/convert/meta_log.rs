@@ -1,0 +1,84 @@
+//! Renders the lines of a job's meta log.
+
+use fermata_api::jobs;
+use fermata_pool::job::{Difference, Failure, MetaLine, Note, PutBackCause};
+
+use super::to_api::time;
+
+pub(super) fn line(line: &MetaLine) -> jobs::MetaLine {
+    jobs::MetaLine {
+        at: time(line.at),
+        text: note(&line.note),
+    }
+}
+
+fn note(note: &Note) -> String {
+    match note {
+        Note::Delayed => "launched with a delay".to_owned(),
+        Note::Queued(why) => format!("queued: {}", why.code()),
+        Note::QueuedBehind => "queued behind others".to_owned(),
+        Note::Started { attempt, server } => match server {
+            Some(server) => format!("attempt {attempt} started on {server}"),
+            None => format!("attempt {attempt} started on the caller"),
+        },
+        Note::Confirmed { attempt } => format!("attempt {attempt} confirmed"),
+        Note::PutBack { attempt, cause } => {
+            let cause = match cause {
+                PutBackCause::StartTimeout => "it was not confirmed in time",
+                PutBackCause::Takeover => "a new leader took over",
+                PutBackCause::ServerOffline => "its server went offline",
+                PutBackCause::ServerDraining => "its server is draining",
+                PutBackCause::Throttled => "it was throttled",
+                PutBackCause::Interrupted => "its worker interrupted it",
+            };
+            format!("attempt {attempt} requeued: {cause}")
+        }
+        Note::Stopping(why) => format!("stop requested: {}", why.code()),
+        Note::Retry { retry, due } => format!("retry {retry} is due at {due}"),
+        Note::Differs(difference) => differs(difference),
+        Note::DiffersFromQuota(it) => format!(
+            "warning: {} is {} here, but quota \"{}\" applies with {}",
+            it.what, it.ours, it.job, it.theirs
+        ),
+        Note::QueueTimeout { timeout_s } => {
+            format!("not started within the queue timeout of {timeout_s} s")
+        }
+        Note::Exited { code } => format!("exited with code {code}"),
+        Note::Ended => "ended".to_owned(),
+        Note::LinesLeftOut => "lines omitted".to_owned(),
+        Note::Failed(failure) => failed(failure),
+        Note::Settled(it) => format!(
+            "settled {}: charged {}, used {}",
+            it.window, it.charged, it.actual
+        ),
+        Note::UnknownWindow(window) => {
+            format!("warning: the completion names {window}, which this job does not use")
+        }
+        Note::Throttled { retry_after_s } => format!("throttled: retry after {retry_after_s} s"),
+    }
+}
+
+fn failed(failure: &Failure) -> String {
+    let what = match failure.attempt {
+        Some(attempt) => format!("attempt {attempt} failed"),
+        None => "not started".to_owned(),
+    };
+    let why = match failure.result {
+        Ok(code) => format!("code {code}"),
+        Err(reason) => reason.code().to_owned(),
+    };
+    match failure.description.trim() {
+        "" => format!("{what}: {why}"),
+        said => format!("{what}: {why}: {said}"),
+    }
+}
+
+fn differs(difference: &Difference) -> String {
+    let Difference {
+        what,
+        ours,
+        theirs,
+        job,
+    } = difference;
+    format!("warning: {what} is {ours} here and {theirs} in job {job} of the same pool")
+}

@@ -1,0 +1,250 @@
+//! Converts named quotas, their usage, and takes and charges (S78-S86).
+
+use std::collections::BTreeMap;
+
+use fermata_api::jobs::Job;
+use fermata_api::named_quotas::{
+    self as api, QuotaUsage, RateUsage, TIME_ZONE_DEFAULT, TenantUsage,
+};
+use fermata_api::problem::ProblemDetails;
+use fermata_pool::Pool;
+use fermata_pool::id::parse_quota_bucket;
+use fermata_pool::limits::{InvalidField, Style};
+use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, pool_of};
+use fermata_pool::query::{self, Stored};
+use fermata_pool::time::Instant;
+
+use super::from_api::{self, invalid};
+use super::quotas::costs;
+use super::to_api::{self, time};
+
+/// Validates everything but the time zones, which only the leader can check.
+pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetails> {
+    if let Some(given) = body.name.filter(|given| given != name) {
+        let allowed = format!("{name:?} as in the path, or no name");
+        return Err(invalid(InvalidField::new(
+            "name",
+            format!("{given:?}"),
+            allowed,
+        )));
+    }
+    let mut quota = Quota::new(name);
+    quota.max = body.max;
+    quota.queue = body.queue;
+    quota.rates = stored_rates("rates", body.rates)?;
+    quota.reserve_percent = body.reserve_percent;
+    if let Some(limits) = body.per_tenant {
+        quota.per_tenant.max = limits.max;
+        quota.per_tenant.queue = limits.queue;
+        quota.per_tenant.rates = stored_rates("per_tenant.rates", limits.rates)?;
+    }
+    quota.check().map_err(invalid)?;
+    Ok(quota)
+}
+
+fn stored_rates(path: &str, rates: Vec<api::QuotaRate>) -> Result<Vec<QuotaRate>, ProblemDetails> {
+    let rates = rates.into_iter().enumerate().map(|(position, rate)| {
+        let located = |fault: InvalidField| invalid(fault.under(&format!("{path}[{position}]")));
+        let length = length(&rate).map_err(located)?;
+        Ok(QuotaRate::new(&rate.unit, rate.count, length))
+    });
+    rates.collect()
+}
+
+fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
+    let Some(period) = rate.period else {
+        if rate.time_zone.is_some() && rate.per_seconds.is_some() {
+            return Err(InvalidField::new(
+                "time_zone",
+                "a value",
+                "none without a period",
+            ));
+        }
+        let missing = || InvalidField::new("per_seconds", "no value", "per_seconds or period");
+        return Ok(Length::Seconds {
+            per_seconds: rate.per_seconds.ok_or_else(missing)?,
+            style: rate.style.map_or(Style::Sliding, from_api::style),
+            burst: rate.burst,
+        });
+    };
+    for (field, is_given) in [
+        ("per_seconds", rate.per_seconds.is_some()),
+        ("style", rate.style.is_some()),
+        ("burst", rate.burst.is_some()),
+    ] {
+        if is_given {
+            return Err(InvalidField::new(field, "a value", "none with a period"));
+        }
+    }
+    Ok(Length::Period {
+        period: match period {
+            api::Period::Day => Period::Day,
+            api::Period::Week => Period::Week,
+            api::Period::Month => Period::Month,
+            other => {
+                return Err(InvalidField::new(
+                    "period",
+                    other.as_str(),
+                    "day, week or month",
+                ));
+            }
+        },
+        time_zone: rate
+            .time_zone
+            .as_deref()
+            .unwrap_or(TIME_ZONE_DEFAULT)
+            .into(),
+    })
+}
+
+/// A quota with its revision and usage.
+pub(crate) fn view(pool: &Pool, stored: &Stored<'_, Quota>, at: Instant) -> api::Quota {
+    let name = &stored.definition.name;
+    let mut shown = definition(stored.definition);
+    shown.revision = Some(stored.revision);
+    shown.pool = Some(pool_of(name));
+    shown.usage = usage(pool, name, at);
+    shown
+}
+
+pub(super) fn definition(quota: &Quota) -> api::Quota {
+    let mut per_tenant = api::TenantLimits::default();
+    per_tenant.max = quota.per_tenant.max;
+    per_tenant.queue = quota.per_tenant.queue;
+    per_tenant.rates = quota.per_tenant.rates.iter().filter_map(rate).collect();
+    let mut shown = api::Quota::new(&*quota.name);
+    shown.max = quota.max;
+    shown.queue = quota.queue;
+    shown.rates = quota.rates.iter().filter_map(rate).collect();
+    shown.per_tenant = Some(per_tenant);
+    shown.reserve_percent = quota.reserve_percent;
+    shown.normalized()
+}
+
+pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {
+    let shown = match &rate.length {
+        Length::Seconds {
+            per_seconds,
+            style,
+            burst,
+        } => {
+            let mut shown = api::QuotaRate::new(rate.count, *per_seconds);
+            (shown.style, shown.burst) = (Some(to_api::style(*style)), *burst);
+            shown
+        }
+        Length::Period { time_zone, .. } => {
+            api::QuotaRate::per_period(rate.count, period(rate)?).with_time_zone(&**time_zone)
+        }
+        _ => return None,
+    };
+    Some(shown.with_unit(&*rate.unit))
+}
+
+fn period(rate: &QuotaRate) -> Option<api::Period> {
+    match rate.period()?.1 {
+        Period::Day => Some(api::Period::Day),
+        Period::Week => Some(api::Period::Week),
+        Period::Month => Some(api::Period::Month),
+        _ => None,
+    }
+}
+
+pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> {
+    let (quota, usage) = (
+        pool.quota(name)?.definition,
+        pool.quota_usage(name, None, at)?,
+    );
+    let mut shown = QuotaUsage::default();
+    shown.running = usage.running;
+    shown.queued = usage.queued;
+    shown.rates = quota
+        .rates
+        .iter()
+        .zip(usage.rates)
+        .map(rate_usage)
+        .collect();
+    Some(shown)
+}
+
+pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Option<TenantUsage> {
+    let rates = &pool.quota(name)?.definition.per_tenant.rates;
+    let usage = pool.quota_usage(name, Some(tenant), at)?;
+    let mut shown = TenantUsage::default();
+    shown.tenant = tenant.to_owned();
+    shown.running = usage.running;
+    shown.queued = usage.queued;
+    shown.rates = rates.iter().zip(usage.rates).map(rate_usage).collect();
+    Some(shown)
+}
+
+fn rate_usage((rate, usage): (&QuotaRate, query::RateUsage)) -> RateUsage {
+    let mut shown = RateUsage::default();
+    shown.window = usage.window;
+    shown.unit = rate.unit.to_string();
+    shown.used = usage.used;
+    shown.limit = usage.limit;
+    shown.remaining = usage.remaining;
+    shown.resets_at = usage.resets_at.map(time);
+    shown.backoff_until = usage.backoff_until.map(time);
+    shown
+}
+
+/// What a pool or window has to do with a quota. All fields are unset for any other.
+#[derive(Default)]
+pub(crate) struct WindowLabel {
+    pub(crate) quota: Option<String>,
+    pub(crate) unit: Option<String>,
+    pub(crate) period: Option<api::Period>,
+    pub(crate) tenant: Option<String>,
+}
+
+impl WindowLabel {
+    pub(crate) fn of(pool: &Pool, id: &str) -> Self {
+        // The window of a removed rate stays until it expires, so the id is the better source.
+        if let Some((quota, unit, tenant)) = parse_quota_bucket(id) {
+            return Self {
+                quota: Some(quota),
+                unit: Some(unit.to_owned()),
+                period: pool.quota_rate_of(id).and_then(period),
+                tenant: tenant.map(str::to_owned),
+            };
+        }
+        pool.quota_of_pool(id)
+            .map_or_else(Self::default, |quota| Self {
+                quota: Some(quota.name.to_string()),
+                unit: quota.rates.first().map(|rate| rate.unit.to_string()),
+                period: quota.rates.first().and_then(period),
+                tenant: None,
+            })
+    }
+}
+
+/// The windows of a quota's pool other than its own and its tenants'.
+pub(crate) fn further_windows<'a>(
+    pool: &'a Pool,
+    id: &str,
+) -> impl Iterator<Item = String> + use<'a> {
+    pool.quota_of_pool(id).into_iter().flat_map(|quota| {
+        let rates = quota.rates.iter().skip(1);
+        rates.map(move |rate| quota.window_id(rate, None))
+    })
+}
+
+/// A take of priority 0 that does not wait. It is not validated.
+pub(crate) fn quota_use(
+    name: &str,
+    cost: BTreeMap<String, u64>,
+    tenant: Option<String>,
+) -> QuotaUse {
+    let mut request = QuotaUse::new(name);
+    request.costs = costs(cost);
+    request.tenant = tenant.map(Into::into);
+    request
+}
+
+/// The request that a stored take stands for, without its id and timeout.
+pub(crate) fn use_of_job(job: Job) -> QuotaUse {
+    let mut request = quota_use(&job.quota.unwrap_or_default(), job.cost, job.tenant);
+    request.priority = job.priority.get();
+    request
+}

@@ -1,0 +1,142 @@
+//! Defining, reading and deleting named quotas (S78).
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::named_quotas::{Quota, TenantUsage};
+use fermata_api::problem::ErrorCode;
+use fermata_api::query::{CallQuery, PageQuery};
+use fermata_pool::Pool;
+use fermata_pool::command::Command;
+use fermata_pool::format::NAMED_QUOTAS;
+use http::{HeaderMap, StatusCode};
+
+use super::definitions::with_etag;
+use super::request_checks::Resource;
+use crate::convert::from_api::invalid;
+use crate::convert::named_quotas;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Json, Key, Query};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+/// Most events that an error names. More would not fit its `detail`.
+const EVENTS_NAMED_MAX: usize = 10;
+
+pub(crate) async fn put(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Key(name): Key,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+    Json(body): Json<Quota>,
+) -> Result<Response, ApiError> {
+    let expected = app.expected(Resource::Quota(&name), &headers, body.revision)?;
+    let quota = Box::new(named_quotas::stored(body, &name)?);
+    let command = Command::PutQuota {
+        calendars: app.replica.calendars_for(&quota).map_err(invalid)?,
+        quota,
+        if_revision: expected.revision,
+    };
+    app.edit(actor, deadline, expected, command).await?;
+    quota_response(&app, &name)
+}
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    Key(name): Key,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(NAMED_QUOTAS).await?;
+    quota_response(&app, &name)
+}
+
+pub(crate) async fn delete(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Key(name): Key,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let expected = app.expected(Resource::Quota(&name), &headers, None)?;
+    let command = Command::DeleteQuota {
+        quota: name.clone(),
+        if_revision: expected.revision,
+    };
+    let deleted = app.edit(actor, deadline, expected, command).await;
+    deleted.map_err(|mut error| {
+        if error.problem.code == ErrorCode::InUse
+            && let Some(users) = app.replica.read(|pool| describe_users(pool, &name))
+        {
+            error.problem.detail = format!("quota \"{name}\" is still in use by {users}");
+        }
+        error
+    })?;
+    Ok(no_content())
+}
+
+pub(crate) async fn list(
+    State(app): State<AppState>,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(NAMED_QUOTAS).await?;
+    let at = app.replica.now();
+    let quotas = |pool: &Pool, after: &str, most| {
+        let quotas = pool.quotas(after).take(most);
+        quotas
+            .map(|stored| named_quotas::view(pool, &stored, at))
+            .collect()
+    };
+    let page = app.page(&query, quotas, |it: &Quota| {
+        it.name.clone().unwrap_or_default()
+    });
+    Ok(json(StatusCode::OK, &page))
+}
+
+pub(crate) async fn list_tenants(
+    State(app): State<AppState>,
+    Key(name): Key,
+    Query(query): Query<PageQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(NAMED_QUOTAS).await?;
+    if app.replica.read(|pool| pool.quota(&name).is_none()) {
+        return Err(app.unknown_quota(&name).into());
+    }
+    let at = app.replica.now();
+    let tenants = |pool: &Pool, after: &str, most| {
+        let tenants = pool.quota_tenants(&name, after).take(most);
+        tenants
+            .filter_map(|it| named_quotas::tenant(pool, &name, &it, at))
+            .collect()
+    };
+    let page = app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone());
+    Ok(json(StatusCode::OK, &page))
+}
+
+fn quota_response(app: &AppState, name: &str) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let quota = app
+        .replica
+        .read(|pool| Some(named_quotas::view(pool, &pool.quota(name)?, at)));
+    let quota = quota.ok_or_else(|| app.unknown_quota(name))?;
+    Ok(with_etag(&quota, quota.revision))
+}
+
+/// Returns `None` if the users have gone since the deletion was refused.
+fn describe_users(pool: &Pool, name: &str) -> Option<String> {
+    let users = pool.quota_users(name);
+    let named = users.events.iter().take(EVENTS_NAMED_MAX);
+    let mut parts: Vec<String> = named.map(|event| format!("event \"{event}\"")).collect();
+    let others = (users.events.len() - parts.len()) as u64;
+    for (count, noun) in [(others, "more event"), (users.jobs, "unfinished job")] {
+        match count {
+            0 => {}
+            1 => parts.push(format!("1 {noun}")),
+            _ => parts.push(format!("{count} {noun}s")),
+        }
+    }
+    (!parts.is_empty()).then(|| parts.join(", "))
+}

@@ -1,0 +1,82 @@
+//! Routes of named quotas, takes and charges.
+
+use fermata_api::named_quotas::{
+    Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
+};
+use fermata_api::query::PageQuery;
+use fermata_api::routes;
+use fermata_pool::format::NAMED_QUOTAS;
+
+use super::route::{Route, delete, get, post, put};
+use crate::handlers::{named_quotas, quota_use};
+use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
+use crate::openapi::Operation;
+use crate::openapi::schemas::{inline, of, page};
+
+const QUOTA: &str = r#"{"max": 20, "rates": [
+    {"count": 500, "per_seconds": 60},
+    {"unit": "tokens", "count": 50000000, "period": "month", "time_zone": "America/Los_Angeles"}]}"#;
+const COST: &str = r#"{"cost": {"tokens": 1200}, "tenant": "acme"}"#;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(routes::QUOTA_TAKE, Submitter, quota_use::take)
+            .needs_format(NAMED_QUOTAS)
+            .waits_for_take()
+            .describe("take_quota", "Take from all rates of a quota", |it| {
+                let it = named(it).query(inline::<TakeQuery>);
+                with_receipt(it.optional_body(&[of::<QuotaTake>], COST)).errors(&[429])
+            }),
+        post(routes::QUOTA_CHARGE, Submitter, quota_use::charge)
+            .needs_format(NAMED_QUOTAS)
+            .describe("charge_quota", "Record usage of a quota", |it| {
+                with_receipt(named(it).optional_body(&[of::<QuotaCharge>], COST))
+            }),
+        get(routes::QUOTAS, Viewer, named_quotas::list)
+            .needs_format(NAMED_QUOTAS)
+            .describe("list_quotas", "List quotas", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<Quota>])
+            }),
+        put(routes::QUOTA, Admin, named_quotas::put)
+            .needs_format(NAMED_QUOTAS)
+            .preconditions()
+            .describe("put_quota", "Create or replace a quota", |it| {
+                named(it)
+                    .body(&[of::<Quota>], QUOTA)
+                    .ok(&[of::<Quota>])
+                    .with_revision()
+            }),
+        get(routes::QUOTA, Viewer, named_quotas::get)
+            .needs_format(NAMED_QUOTAS)
+            .describe("get_quota", "Get a quota and its usage", |it| {
+                named(it).ok(&[of::<Quota>]).with_revision()
+            }),
+        delete(routes::QUOTA, Admin, named_quotas::delete)
+            .needs_format(NAMED_QUOTAS)
+            .preconditions()
+            .describe("delete_quota", "Delete a quota", |it| {
+                named(it).no_content().with_revision()
+            }),
+        get(routes::QUOTA_TENANTS, Viewer, named_quotas::list_tenants)
+            .needs_format(NAMED_QUOTAS)
+            .describe(
+                "list_quota_tenants",
+                "List a quota's usage by tenant",
+                |it| {
+                    named(it)
+                        .query(inline::<PageQuery>)
+                        .ok(&[page::<TenantUsage>])
+                },
+            ),
+    ]
+}
+
+fn named(operation: Operation) -> Operation {
+    operation.id_pattern("^.+$", "openai")
+}
+
+fn with_receipt(operation: Operation) -> Operation {
+    operation
+        .ok(&[of::<QuotaReceipt>])
+        .headers(&["Idempotency-Key"], &["RateLimit", "RateLimit-Policy"])
+}
