@@ -8,7 +8,7 @@ use fermata_client::Report;
 
 use crate::config::arguments::pool;
 use crate::config::cost::actual_cost;
-use crate::config::duration::seconds;
+use crate::config::duration::milliseconds;
 use crate::error::CommandError;
 use crate::process::report_file::{self, REPORT_VARIABLE};
 
@@ -20,26 +20,36 @@ Run this inside a command of `fermata worker` or `fermata exec`. It writes the f
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
 API key. A later report replaces only the values that it sets.
 
-After a throttle, the job's windows back off and the job is requeued without using a retry, whatever
+After a throttle, the job's quota or windows back off and the job is requeued without using a retry, whatever
 its exit code. This happens at most 10 times per job.
 
 A command can also write the file itself:
-  {\"cost\": {\"rate:tokens\": 900}, \"throttled\": {\"retry_after_s\": 30, \"window\": \"rate:tokens\"}}
+  {\"cost\": {\"tokens\": 900}, \"throttled\": {\"retry_after_s\": 0.35}}
 
 Examples:
-  fermata report --cost rate:tokens=900
+  fermata report --cost tokens=900
   fermata report --throttled 30"
 )]
 pub(crate) struct ReportArgs {
-    /// Actual cost of this attempt in one of the job's windows; may be repeated
-    #[arg(long, value_name = "WINDOW=N", value_parser = actual_cost)]
+    /// Actual cost of this attempt in a unit of its quota, or in one of its windows; may be
+    /// repeated
+    #[arg(long, value_name = "UNIT=N", value_parser = actual_cost)]
     cost: Vec<(String, u64)>,
-    /// The attempt was throttled and may be retried after this time, adjusted to between 1s and 1d
-    #[arg(long, value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
+    /// The attempt was throttled and may be retried after this time, such as 0.35 or 1m30s. It is
+    /// rounded up, and adjusted to between 1s and 32d
+    #[arg(long, value_name = "DURATION", value_parser = retry_after)]
     throttled: Option<u64>,
     /// The window that was throttled [default: all of the job's]
     #[arg(long, value_name = "ID", value_parser = pool, requires = "throttled")]
     window: Option<String>,
+}
+
+/// Parses the times that vendors send, and rounds them up to seconds.
+fn retry_after(text: &str) -> Result<u64, &'static str> {
+    match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
+        Ok(seconds) if seconds >= 0.0 => Ok(seconds.ceil() as u64),
+        _ => milliseconds(text).map(|time_ms| time_ms.div_ceil(1_000)),
+    }
 }
 
 pub(crate) fn run(args: ReportArgs) -> Result<(), CommandError> {
@@ -56,4 +66,27 @@ pub(crate) fn run(args: ReportArgs) -> Result<(), CommandError> {
         throttled
     });
     report_file::add(&path, report).map_err(|source| CommandError::Unwritable { path, source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn throttle_times_round_up() {
+        for (text, seconds) in [
+            ("0", 0),
+            ("30", 30),
+            ("0.35", 1),
+            ("1.5s", 2),
+            ("20ms", 1),
+            ("6m0s", 360),
+            ("1e30", u64::MAX),
+        ] {
+            assert_eq!(retry_after(text), Ok(seconds), "{text}");
+        }
+        for invalid in ["", "soon", "-1", "NaN"] {
+            assert!(retry_after(invalid).is_err(), "{invalid}");
+        }
+    }
 }

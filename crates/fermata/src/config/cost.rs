@@ -4,23 +4,69 @@ use fermata_api::bounds::COUNT_MAX;
 
 use super::arguments::{number, pool};
 
-/// Parses `[WINDOW=]N`, where N is at least 1.
+const UNIT_BYTES_MAX: usize = 32;
+
+/// Parses `UNIT=N` or `[WINDOW=]N`. Only the cost of a unit may be 0.
 pub(super) fn launch_cost(text: &str) -> Result<(Option<String>, u64), String> {
     cost(text, 1)
 }
 
-/// Parses `WINDOW=N`, where N may be 0.
+/// Parses `UNIT=N` or `WINDOW=N`, where N may be 0.
 pub(crate) fn actual_cost(text: &str) -> Result<(String, u64), String> {
-    let (window, amount) = cost(text, 0)?;
-    let window = window.ok_or("expected WINDOW=N, such as rate:tokens=900")?;
-    Ok((window, amount))
+    let (name, amount) = cost(text, 0)?;
+    let name = name.ok_or("expected UNIT=N or WINDOW=N, such as tokens=900")?;
+    Ok((name, amount))
 }
 
-fn cost(text: &str, least: u64) -> Result<(Option<String>, u64), String> {
+fn cost(text: &str, window_least: u64) -> Result<(Option<String>, u64), String> {
     // A key may contain `=`.
-    let (window, amount) = match text.rsplit_once('=') {
-        Some((window, amount)) => (Some(pool(window)?), amount),
-        None => (None, text),
+    let (name, amount, least) = match text.rsplit_once('=') {
+        Some((unit, amount)) if is_unit(unit) => (Some(unit.to_owned()), amount, 0),
+        Some((window, amount)) if window.contains(':') => {
+            (Some(pool(window)?), amount, window_least)
+        }
+        Some(_) => {
+            return Err(format!(
+                "expected a unit of up to {UNIT_BYTES_MAX} characters from a-z, 0-9 and _ that \
+                 starts with a letter, or a window such as rate:KEY"
+            ));
+        }
+        None => (None, text, window_least),
     };
-    Ok((window, number(least..=COUNT_MAX)(amount)?))
+    Ok((name, number(least..=COUNT_MAX)(amount)?))
+}
+
+/// Whether the text can be the unit of a quota's rate (S78).
+fn is_unit(text: &str) -> bool {
+    text.len() <= UNIT_BYTES_MAX
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text
+            .bytes()
+            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn costs_name_a_unit_or_a_window() {
+        let named = |name: &str, amount| Ok((Some(name.to_owned()), amount));
+        assert_eq!(launch_cost("input_tokens=0"), named("input_tokens", 0));
+        assert_eq!(launch_cost("rate:a=b=5"), named("rate:a=b", 5));
+        assert_eq!(launch_cost("5"), Ok((None, 5)));
+        let long = format!("{}=1", "a".repeat(UNIT_BYTES_MAX + 1));
+        for invalid in [
+            "0",
+            "rate:a=0",
+            "=1",
+            "Tokens=1",
+            "1st=1",
+            "tokens=",
+            "tokens=1.5",
+            &long,
+        ] {
+            assert!(launch_cost(invalid).is_err(), "{invalid}");
+        }
+    }
 }

@@ -1,25 +1,33 @@
 //! The launch flags that `job submit` and `exec` share. A flag for a new launch field goes here.
 
-use fermata_api::bounds::COSTS_MAX;
+use fermata_api::bounds::{COSTS_MAX, DURATION_S_MAX};
 use fermata_api::jobs::{Launch, Priority};
 use fermata_api::limits::Limit;
 
 use super::arguments::{key, priority};
 use super::cost::launch_cost;
+use super::duration::seconds;
 use crate::error::CommandError;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LaunchArgs {
+    /// Quota to run under; see `fermata quota`
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    quota: Option<String>,
     /// Priority from -100 to 100; higher starts first [default: the event's priority]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = priority)]
     priority: Option<Priority>,
-    /// Units that a start takes from a window, such as rate:tokens=1200; may be repeated. WINDOW
-    /// is optional if the other flags set exactly one rate [default: 1]
-    #[arg(long, value_name = "[WINDOW=]N", value_parser = launch_cost)]
+    /// Cost of a start in a unit of the quota, such as tokens=1200, or in a window, such as
+    /// rate:mail=5; may be repeated. N alone is enough if the other flags set exactly one rate
+    /// [default: 1]
+    #[arg(long, value_name = "[UNIT=]N", value_parser = launch_cost)]
     cost: Vec<(Option<String>, u64)>,
     /// Tenant; tenants take turns within a priority
     #[arg(long, value_name = "NAME", value_parser = key)]
     pub(crate) tenant: Option<String>,
+    /// Abort the job if it has not started after this time; 0 means now or never
+    #[arg(long, visible_alias = "queue-timeout-s", value_name = "DURATION", value_parser = seconds(0..=DURATION_S_MAX))]
+    queue_timeout: Option<u64>,
     /// Drop the `rate` limits that the job would inherit
     #[arg(long)]
     no_inherit_rates: bool,
@@ -28,6 +36,8 @@ pub(crate) struct LaunchArgs {
 impl LaunchArgs {
     /// Adds the flags to a launch that already has its event and limits.
     pub(crate) fn apply(&self, mut launch: Launch) -> Result<Launch, CommandError> {
+        launch.quota.clone_from(&self.quota);
+        launch.queue_timeout_s = self.queue_timeout;
         launch.priority = self.priority;
         launch.tenant.clone_from(&self.tenant);
         launch.inherit_rates = self.no_inherit_rates.then_some(false);
@@ -45,10 +55,15 @@ impl LaunchArgs {
                 },
                 allowed,
             };
+            if window.is_none() && launch.quota.is_some() {
+                return Err(invalid(format!(
+                    "but a quota's costs need a unit, as in tokens={amount}"
+                )));
+            }
             let Some(window) = window.clone().or_else(|| only_window(launch)) else {
                 return Err(invalid(format!(
-                    "but the flags do not set exactly one rate; name the window, as in \
-                     rate:KEY={amount}"
+                    "but the flags do not set exactly one rate; name the window or unit, as in \
+                     rate:KEY={amount} or tokens={amount}"
                 )));
             };
             if launch.cost.contains_key(&window) {

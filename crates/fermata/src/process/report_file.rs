@@ -7,7 +7,6 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::time::Duration;
 
 use fermata_client::Report;
 use fermata_client::api::quotas::Throttled;
@@ -118,8 +117,7 @@ fn recover_throttle(json: &[u8]) -> Option<Report> {
     }
     let time = &throttled["retry_after_s"];
     let seconds = time.as_f64().or_else(|| time.as_str()?.trim().parse().ok());
-    let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds.ceil()).ok());
-    let mut recovered = Throttled::new(time.map_or(1, |time| time.as_secs()));
+    let mut recovered = Throttled::new(seconds.map_or(1, |it: f64| it.ceil().max(1.0) as u64));
     recovered.window = throttled["window"].as_str().map(str::to_owned);
     Some(Report::default().with_throttle(recovered))
 }
@@ -134,6 +132,10 @@ mod tests {
             (r#"{"throttled": {"retry_after_s": 1.5}}"#, Some(2)),
             (r#"{"throttled": {"retry_after_s": "30"}}"#, Some(30)),
             (r#"{"throttled": {"retry_after_s": -1}}"#, Some(1)),
+            (
+                r#"{"throttled": {"retry_after_s": "1e30"}}"#,
+                Some(u64::MAX),
+            ),
             (r#"{"throttled": true}"#, Some(1)),
             (r#"{"cost": 1, "throttled": {"retry_after_s": 9}}"#, Some(9)),
             (r#"{"cost": 1, "throttled": false}"#, None),

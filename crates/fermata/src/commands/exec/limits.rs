@@ -13,9 +13,10 @@ const LOCAL_WINDOWS_S: [u64; 4] = [1, 60, 3_600, 86_400];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LimitArgs {
-    /// Name of the limit; all commands and jobs with the same key share it
+    /// Name of a limit that the following flags define, instead of --quota; all commands and jobs
+    /// with the same key share it
     #[arg(long, value_name = "KEY", value_parser = key)]
-    key: String,
+    key: Option<String>,
     /// Maximum number of concurrent commands
     #[arg(
         long,
@@ -84,8 +85,11 @@ impl LimitArgs {
         })
     }
 
-    /// The limits for the launch. With `--skip` there is no queue.
+    /// The limits for the launch. With `--skip` there is no queue, and with `--quota` no limit.
     pub(super) fn limits(&self, is_skipping: bool) -> Vec<Limit> {
+        let Some(key) = &self.key else {
+            return Vec::new();
+        };
         let style = self.rate.map(|_| Style::from(self.style));
         let job = JobLimit {
             rate: self.rate.map_or(0, |rate| rate.count),
@@ -94,7 +98,7 @@ impl LimitArgs {
             align: self.align(),
             burst: self.burst,
             mode: self.rate.filter(|_| is_skipping).map(|_| Mode::Skip),
-            ..JobLimit::new(self.max.unwrap_or(0)).with_cap_key(&self.key)
+            ..JobLimit::new(self.max.unwrap_or(0)).with_cap_key(key)
         };
         let queue = (!is_skipping).then(|| QueueLimit::new(self.queue).into());
         [job.into()].into_iter().chain(queue).collect()

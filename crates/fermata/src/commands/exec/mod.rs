@@ -48,9 +48,12 @@ const PROGRAM_BYTES_MAX: usize = 256;
 const _: () = assert!(PROGRAM_BYTES_MAX < PARAMS_BYTES_MAX);
 
 const HELP: &str = "\
-All users of a key share one pool, on any machine: other `fermata exec` commands, and jobs whose job
-limit has the key as its `cap_key`. Use the same limits everywhere. If they differ, each command is
-checked against its own --max and against the --rate of the command that opened the window, and the
+With --quota, the cluster holds the numbers; see `fermata quota set --help`.
+
+With --key, the command brings its own. All users of a key share one pool, on any machine: other
+`fermata exec` commands, and jobs whose job limit has the key as its `cap_key`. A quota with the key's
+name replaces their numbers. Without one, use the same limits everywhere. If they differ, each command
+is checked against its own --max and against the --rate of the command that opened the window, and the
 job's log shows a warning.
 
 The command inherits stdin, stdout and stderr. fermata itself writes only warnings and errors to
@@ -102,25 +105,27 @@ Waiting and failures:
 Exit codes (otherwise the command's own; after a throttle, \"did not run\" means \"did not run again\"):
   2      usage error
   69     cluster unreachable (--if-unreachable); the command did not run
-  75     no permit: limit reached (--skip), timeout (--wait), queue full or job cancelled; the
-         command did not run. Also if the command's last run was throttled but exited with 0
+  75     no permit: limit reached (--skip), timeout (--wait, --queue-timeout), queue full or job
+         cancelled; the command did not run. Also if its last run was throttled but exited with 0
   76     permit lost; the command was stopped or did not run
-  125    other failure, such as a rejected limit, API key or certificate; the command did not run
+  125    other failure, such as an unknown quota or a rejected API key; the command did not run
   126    command not executable (checked before a permit is requested)
   127    command or script interpreter not found (checked before a permit is requested)
   128+N  signal N terminated the command, or interrupted the wait so that it did not run
 
 Examples:
+  fermata exec --quota openai --cost tokens=1200 --tenant acme -- ./summarize.sh
   fermata exec --key salesforce --max 5 --rate 100/60 -- ./sync.sh
   fermata exec --key nightly --max 1 --skip -- ./report.sh   # skip if already running
-  fermata exec --key llm --rate 90000/m --cost 1200 --tenant acme -- ./summarize.sh
   fermata exec --key api --rate 10/1s --style sliding --wait 10m -- ./call.sh
   */5 * * * *  fermata exec --url http://n1:7400,http://n2:7400 --key crm --max 2 --wait 4m -- sync";
 
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = HELP,
-    group(clap::ArgGroup::new("limit").args(["max", "rate"]).required(true).multiple(true)),
+    group(clap::ArgGroup::new("limit").args(["quota", "max", "rate"]).required(true).multiple(true)),
+    mut_arg("key", |arg| arg.required_unless_present("quota")),
+    mut_arg("quota", |arg| arg.conflicts_with_all(["key", "max", "rate", "style", "align", "burst", "queue"])),
     mut_arg("priority", |arg| arg.help("Queue priority from -100 to 100; higher starts first")),
 )]
 pub(crate) struct ExecArgs {
@@ -132,7 +137,7 @@ pub(crate) struct ExecArgs {
     #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]
     wait: Option<u64>,
     /// Do not wait: run now, or exit with 75
-    #[arg(long, conflicts_with_all = ["wait", "queue"])]
+    #[arg(long, conflicts_with_all = ["wait", "queue", "queue_timeout"])]
     skip: bool,
     /// Action if no node handles the request within --deadline-s: retry for up to --wait, refuse to
     /// run (exit code 69), or run without a permit. --skip disables retrying
@@ -295,7 +300,12 @@ impl ExecArgs {
         let mut launch = Launch::default();
         launch.limits = self.limits.limits(self.skip);
         launch.params = Some(self.holder()?);
-        self.launch.apply(launch)
+        let mut launch = self.launch.apply(launch)?;
+        if self.skip && launch.quota.is_some() {
+            // Otherwise the job would join the quota's queue, and hold up others until withdrawn.
+            launch.queue_timeout_s = Some(0);
+        }
+        Ok(launch)
     }
 
     /// Identifies the permit holder. Arguments are omitted because they may contain secrets.
