@@ -17,6 +17,9 @@ async fn documented_commands_work() {
     let mut tutorial = Tutorial::new();
     let node = tutorial.start_node("Start a node").await;
 
+    let quotas = tutorial.json("Define a quota").await;
+    assert_eq!(quotas.last().expect("the quota")["max"], 2);
+
     let applied = tutorial.json("Define an event").await;
     assert_eq!(applied[0]["id"], "sync");
 
@@ -49,7 +52,10 @@ async fn documented_commands_work() {
     // The worker registers its server concurrently with the first steps.
     records.retain(|record| record["action"] != "put_server");
     let actions = column(&records.into(), "action");
-    assert_eq!(actions, json!(["put_override", "put_event"]));
+    assert_eq!(
+        actions,
+        json!(["put_settings", "put_event", "put_settings"])
+    );
 
     let output = tutorial.run("Limit an existing command").await;
     assert_eq!(output, "report 1\nexit code 75\n");
