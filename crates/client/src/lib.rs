@@ -43,7 +43,11 @@
 //!
 //! Numbers such as S40 refer to the rules in the repository's `crates/pool/SEMANTICS.md`.
 //!
-//! # Costs, backoff and tenants
+//! # Quotas, costs and tenants
+//!
+//! [`Client::put_quota`] stores a named set of limits, under which a launch or permit
+//! [runs](SubmitBuilder::quota). [`Client::take_quota`] and [`Client::charge_quota`] use its rates
+//! without a job.
 //!
 //! A launch can have a [cost](SubmitBuilder::cost) and a [tenant](SubmitBuilder::tenant). A
 //! [`Report`] gives an attempt's actual cost, or says that it was throttled. [`Client::back_off`]
@@ -67,8 +71,9 @@
 //!   fail with `wrong_cluster` and you need a new client.
 //! - Resets, membership changes and leadership transfers are not retried after an unknown outcome.
 //! - A retry after a lost response can conflict with its own first attempt. A conditional `PUT`
-//!   then returns `revision_conflict`; a delete returns `event_missing`, `unknown_category` or
-//!   `unknown_server`; and a completion returns `stale_attempt` if another attempt follows.
+//!   then returns `revision_conflict`; a delete returns `event_missing`, `unknown_category`,
+//!   `unknown_pool` or `unknown_server`; and a completion returns `stale_attempt` if another
+//!   attempt follows.
 
 #![forbid(unsafe_code)]
 
@@ -91,6 +96,7 @@ pub use endpoints::attempts::CompleteBuilder;
 pub use endpoints::batch::BatchBuilder;
 pub use endpoints::jobs::ListJobsBuilder;
 pub use endpoints::long_poll::WaitBuilder;
+pub use endpoints::quota_use::{ChargeBuilder, TakeBuilder, TakeOutcome};
 pub use endpoints::quotas::Take;
 pub use endpoints::report::Report;
 pub use endpoints::submit::SubmitBuilder;

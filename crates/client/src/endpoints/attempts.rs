@@ -83,7 +83,7 @@ impl CompleteBuilder {
         self
     }
 
-    /// Sets the actual cost for a window, such as `rate:KEY` (S65).
+    /// Sets the actual cost for a quota's unit, or a window such as `rate:KEY` (S65).
     pub fn cost(mut self, window: impl Into<String>, units: u64) -> Self {
         self.completion.cost.insert(window.into(), units);
         self

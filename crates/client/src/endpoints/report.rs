@@ -4,14 +4,22 @@
 //! before it is sent, and a report that the cluster rejects is reduced until nothing is left.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, ID_BYTES_MAX, KEY_BYTES_MAX};
+use fermata_api::bounds::{
+    BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, ID_BYTES_MAX, KEY_BYTES_MAX, LONG_BACKOFF_S_MAX,
+};
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
 use fermata_api::servers::CompletedAttempt;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use tracing::warn;
+
+use crate::transport::request::seconds_rounded_up;
+
+/// The longest name of a unit (S78).
+const UNIT_BYTES_MAX: usize = 32;
 
 /// What an attempt actually cost, and whether a vendor throttled it.
 ///
@@ -33,20 +41,16 @@ use tracing::warn;
 )]
 #[non_exhaustive]
 pub struct Report {
-    /// The actual cost, by window id. Other windows keep the cost that was charged.
+    /// The actual cost, by unit or window id. Other windows keep the cost that was charged.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// Makes the job's windows back off, and requeues the job without using a retry.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "any_throttle"
-    )]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttled: Option<Throttled>,
 }
 
 impl Report {
-    /// Sets the actual cost for a window, such as `rate:KEY` or `cap:KEY`.
+    /// Sets the actual cost for a quota's unit, or a window such as `rate:KEY`.
     #[must_use]
     pub fn with_cost(mut self, window: impl Into<String>, amount: u64) -> Self {
         self.cost.insert(window.into(), amount);
@@ -58,6 +62,12 @@ impl Report {
     pub fn with_throttle(mut self, throttled: Throttled) -> Self {
         self.throttled = Some(throttled);
         self
+    }
+
+    /// Reports that the vendor asked for a pause of this length, which is rounded up to seconds.
+    #[must_use]
+    pub fn with_throttle_for(self, pause: Duration) -> Self {
+        self.with_throttle(Throttled::new(seconds_rounded_up(pause)))
     }
 
     /// Adds a later report, whose values replace those for the same window or throttle.
@@ -75,7 +85,7 @@ impl Report {
             }
             is_valid
         };
-        self.cost.retain(|window, _| is_valid(window));
+        self.cost.retain(|key, _| is_unit(key) || is_valid(key));
         if self.cost.len() > COSTS_MAX {
             warn!(
                 job,
@@ -87,28 +97,11 @@ impl Report {
             .map(|(window, amount)| (window, amount.min(COUNT_MAX)))
             .collect();
         if let Some(throttled) = &mut self.throttled {
-            throttled.retry_after_s = throttled.retry_after_s.clamp(1, BACKOFF_S_MAX);
+            throttled.retry_after_s = throttled.retry_after_s.clamp(1, LONG_BACKOFF_S_MAX);
             throttled.window.take_if(|window| !is_valid(window));
         }
         self
     }
-}
-
-/// Accepts any time, unlike [`Throttled`] itself. Vendors do send `Retry-After: 0`, and dropping
-/// that throttle would let the job succeed.
-fn any_throttle<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Throttled>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields, expecting = "an object with `retry_after_s`")]
-    struct Fields {
-        retry_after_s: u64,
-        window: Option<String>,
-    }
-
-    Ok(Option::<Fields>::deserialize(deserializer)?.map(|fields| {
-        let mut throttled = Throttled::new(fields.retry_after_s);
-        throttled.window = fields.window;
-        throttled
-    }))
 }
 
 pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
@@ -124,14 +117,24 @@ pub(crate) fn may_reject_report(code: ErrorCode) -> bool {
     )
 }
 
-/// Reduces a rejected report: first to a throttle that names no window, then to nothing. Returns
-/// false if it was empty.
+/// Reduces a rejected report: first to a throttle of at most a day that names no window, then to
+/// nothing. Returns false if it was empty.
 pub(crate) fn reduce(
     cost: &mut BTreeMap<String, u64>,
     throttled: &mut Option<Throttled>,
     code: &mut i32,
 ) -> bool {
     let had_costs = !std::mem::take(cost).is_empty();
+    if let Some(long) = throttled
+        .as_mut()
+        .filter(|it| it.retry_after_s > BACKOFF_S_MAX)
+    {
+        // Release 0.2.0 rejects more than a day.
+        if !had_costs {
+            long.retry_after_s = BACKOFF_S_MAX;
+        }
+        return true;
+    }
     let had_window = throttled.as_mut().and_then(|it| it.window.take()).is_some();
     if had_costs || had_window {
         return true;
@@ -144,7 +147,15 @@ pub(crate) fn reduce(
     was_throttled
 }
 
-/// Whether the text can name a pool or bucket (S11).
+/// Whether the text can name a unit of a quota (S78).
+pub(crate) fn is_unit(text: &str) -> bool {
+    let is_part = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
+    text.len() <= UNIT_BYTES_MAX
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text.bytes().all(is_part)
+}
+
+/// Whether the text can name a pool or bucket (S11, S78).
 fn is_window_id(text: &str) -> bool {
     let is_id = |id: &str| {
         let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte);
@@ -154,10 +165,30 @@ fn is_window_id(text: &str) -> bool {
         Some(("cap" | "rate", key)) => {
             (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains(char::is_control)
         }
+        Some(("quota", rate)) => is_quota_rate(rate),
         Some(("event" | "job", id)) => is_id(id),
         Some(("node", name)) => name
             .split_once('@')
             .is_some_and(|(node, job)| is_id(node) && is_id(job)),
         _ => false,
     }
+}
+
+/// Whether the text is `NAME/UNIT/LENGTH[/TENANT]`.
+fn is_quota_rate(text: &str) -> bool {
+    let is_key =
+        |key: &str| (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains(char::is_control);
+    let is_length = |length: &str| {
+        let seconds = length.strip_suffix('s').filter(|digits| digits.len() <= 6);
+        matches!(length, "day" | "week" | "month")
+            || seconds.is_some_and(|it| it.parse::<u32>().is_ok())
+    };
+    let parts: Vec<&str> = text.splitn(4, '/').collect();
+    let [name, unit, length, tenant @ ..] = &parts[..] else {
+        return false;
+    };
+    is_key(&name.replace("%2F", "/").replace("%25", "%"))
+        && is_unit(unit)
+        && is_length(length)
+        && tenant.iter().all(|it| is_key(it))
 }

@@ -119,7 +119,28 @@ impl SubmitBuilder {
         self
     }
 
-    /// Sets the units that a start takes from a window, such as `rate:KEY`. Defaults to 1 (S62).
+    /// Runs the job under a named quota (S79).
+    pub fn quota(mut self, name: impl Into<String>) -> Self {
+        self.launch.quota = Some(name.into());
+        self
+    }
+
+    /// Sets whether the cluster confirms each start of a caller's job by itself (S87). By default a
+    /// [permit](Self::permit) uses this where it can.
+    pub fn confirm(mut self, confirm: bool) -> Self {
+        self.launch.confirm = Some(confirm);
+        self
+    }
+
+    /// Aborts the job if it has not started after this time, so zero means now or never (S88).
+    /// Rounded up to seconds.
+    pub fn queue_timeout(mut self, timeout: Duration) -> Self {
+        self.launch.queue_timeout_s = Some(seconds_rounded_up(timeout));
+        self
+    }
+
+    /// Sets what a start costs, for a quota's unit such as `tokens` or a window such as `rate:KEY`.
+    /// Defaults to 1 (S62, S81).
     pub fn cost(mut self, window: impl Into<String>, units: u64) -> Self {
         self.launch.cost.insert(window.into(), units);
         self

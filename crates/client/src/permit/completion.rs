@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::CODE_WITHDRAWN;
 use crate::description::tail;
-use crate::endpoints::report::{Report, may_reject_report, reduce};
+use crate::endpoints::report::{Report, is_unit, may_reject_report, reduce};
 use crate::error::ClientError;
 use crate::transport::Client;
 
@@ -30,8 +30,12 @@ pub(super) fn completion(
 }
 
 /// The result of an attempt that was confirmed but never ran.
-pub(super) fn withdrawn(attempt: u32) -> CompletionReport {
-    let mut completed = CompletionReport::new(attempt, CODE_WITHDRAWN);
+pub(super) fn withdrawn(job: &Job) -> CompletionReport {
+    let mut completed = CompletionReport::new(job.attempt, CODE_WITHDRAWN);
+    if job.confirm {
+        // The cluster refunds only unconfirmed starts, but a settlement returns the costs (S65).
+        completed.cost = job.cost.keys().map(|key| (key.clone(), 0)).collect();
+    }
     completed.description = Some("withdrawn before it ran".to_owned());
     completed
 }
@@ -47,12 +51,30 @@ pub(super) async fn end(
 
 /// Cancels a job that was requeued (S49, S67), since no one would execute its next attempt.
 pub(super) async fn cancel_next_attempt(client: &Client, job: Job) -> Result<Job, ClientError> {
-    match job.state {
-        JobState::Delayed | JobState::Queued | JobState::Starting => {
-            client.cancel_job(&job.id).await
-        }
-        JobState::Active | JobState::Complete | JobState::Aborted => Ok(job),
+    match has_next_attempt(&job) {
+        true => withdraw(client, &job.id).await,
+        false => Ok(job),
     }
+}
+
+/// Whether a job continues after its holder's completion.
+pub(super) fn has_next_attempt(job: &Job) -> bool {
+    match job.state {
+        JobState::Delayed | JobState::Queued | JobState::Starting => true,
+        // The cluster has already confirmed the next start (S87).
+        JobState::Active => job.confirm,
+        JobState::Complete | JobState::Aborted => false,
+    }
+}
+
+/// Ends a job whose current attempt no one executes.
+pub(super) async fn withdraw(client: &Client, id: &str) -> Result<Job, ClientError> {
+    let job = client.cancel_job(id).await?;
+    if job.state != JobState::Active {
+        return Ok(job);
+    }
+    // A confirmed job keeps its slot until it is completed.
+    send(client, &job, withdrawn(&job)).await
 }
 
 /// Completes an attempt with as much of its report as the cluster accepts.
@@ -100,6 +122,7 @@ fn drop_unused_windows(
             let mut limits = job.limits.iter();
             limits.any(|it| matches!(&it.limit, Limit::Rate(rate) if rate.key == key))
         }
+        None if is_unit(window) || window.starts_with("quota:") => job.quota.is_some(),
         None => job.pool.as_deref() == Some(window),
     };
     let costs_before = cost.len();

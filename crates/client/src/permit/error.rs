@@ -15,7 +15,7 @@ use crate::error::ClientError;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum AcquireError {
-    /// A limit rejected the job and does not allow waiting (S16).
+    /// A limit rejected the job and does not allow waiting (S16), or its queue timeout passed (S88).
     #[error("not permitted: {0}")]
     NotPermitted(Box<ProblemDetails>),
     /// It would have had to wait ([`crate::PermitBuilder::fail_if_queued`]).
@@ -80,7 +80,12 @@ pub(crate) fn waits_for(it_waits: &str, why: Option<&Explanation>) -> String {
         } => {
             let amount = amount.map_or_else(String::new, |amount| format!(" of {amount}"));
             let overridden = overridden(r#override.as_ref());
-            format!("for a slot in {pool} ({running}{amount} running){overridden}")
+            let whose = if gate.tenant.is_some() {
+                " of its tenant"
+            } else {
+                ""
+            };
+            format!("for a slot{whose} in {pool} ({running}{amount} running){overridden}")
         }
         // Only a backoff gives a rate gate to a job without a rate.
         GateDetail::Rate {
@@ -96,7 +101,11 @@ pub(crate) fn waits_for(it_waits: &str, why: Option<&Explanation>) -> String {
             ..
         } => {
             let overridden = overridden(r#override.as_ref());
-            format!("for the rate limit of {id} ({max} per window){overridden}")
+            let unit = gate
+                .unit
+                .as_ref()
+                .map_or_else(String::new, |unit| format!(" {unit}"));
+            format!("for the rate limit of {id} ({max}{unit} per window){overridden}")
         }
         GateDetail::Server { .. } => "for a server".to_owned(),
         _ => format!("for a limit of {pool}"),

@@ -1,11 +1,12 @@
 //! Finishes a permit, and waits for the next attempt after a throttle (S67).
 
 use std::future::{Future, pending, ready};
+use std::time::Duration;
 
 use fermata_api::jobs::{CompletionReport, Job, JobState};
 use fermata_api::quotas::Throttled;
 
-use super::completion::{cancel_next_attempt, completion, end, send};
+use super::completion::{cancel_next_attempt, completion, end, has_next_attempt, send};
 use super::task::{PendingPermit, PermitTask};
 use super::{AcquireError, CODE_WITHDRAWN, Permit};
 use crate::endpoints::report::Report;
@@ -64,7 +65,7 @@ impl FinishBuilder {
         self
     }
 
-    /// Sets the actual cost for a window, such as `rate:KEY` (S65).
+    /// Sets the actual cost for a quota's unit, or a window such as `rate:KEY` (S65).
     pub fn cost(self, window: impl Into<String>, units: u64) -> Self {
         self.report(Report::default().with_cost(window, units))
     }
@@ -73,6 +74,11 @@ impl FinishBuilder {
     /// [`send_or_requeue`](Self::send_or_requeue).
     pub fn throttled(self, throttled: Throttled) -> Self {
         self.report(Report::default().with_throttle(throttled))
+    }
+
+    /// Like [`throttled`](Self::throttled), for all of the job's windows. Rounded up to seconds.
+    pub fn throttled_for(self, pause: Duration) -> Self {
+        self.report(Report::default().with_throttle_for(pause))
     }
 
     /// [Merges](Report::merge) a report's costs and throttle into the result.
@@ -117,9 +123,7 @@ impl FinishBuilder {
         let is_throttled = self.report.throttled.is_some();
         let (mut permit, completed) = self.into_parts();
         let outcome = match send(&permit.client, &permit.job, completed).await {
-            Ok(job)
-                if is_throttled && matches!(job.state, JobState::Queued | JobState::Starting) =>
-            {
+            Ok(job) if is_throttled && job.state != JobState::Delayed && has_next_attempt(&job) => {
                 let renewed = permit.status.borrow().sent;
                 let task = PermitTask::resume(permit.client.clone(), job, renewed, permit.options);
                 let requeued = RequeuedPermit(PendingPermit::spawn(task));

@@ -37,7 +37,8 @@
 //! - The lease counts from when the last successful renewal was *sent* (S41). [`Permit::must_stop`]
 //!   resolves early enough to stop gracefully before the slot is reassigned.
 //! - If the wait times out or its future is dropped, the job is withdrawn, or else its lease
-//!   expires. Its capacity is refunded unless the start had just been confirmed.
+//!   expires. A start that was confirmed meanwhile stays counted, but frees its slot and, with
+//!   `confirm`, its declared costs.
 //! - If the lease expires while waiting, because the process was paused or partitioned, the job is
 //!   relaunched at the back of the queue. This does not apply to a request with its own id.
 //!
@@ -45,6 +46,9 @@
 //!
 //! - The lease uses the monotonic clock, which stops during system suspend. A resumed machine
 //!   notices a lost permit only at the next renewal.
+//! - Where it can, a permit has the cluster [confirm](crate::SubmitBuilder::confirm) its start, which
+//!   saves a request. If a process dies while waiting, its job can then start and hold a slot until
+//!   the lease expires.
 //! - Stopping is cooperative. Code that ignores [`Permit::must_stop`] may keep running after its
 //!   slot is reassigned.
 //! - A dropped permit is released in the background. If the runtime shuts down first, the slot
@@ -54,6 +58,7 @@ mod acquire;
 mod completion;
 pub(crate) mod error;
 mod finish;
+mod held;
 mod renewal;
 mod task;
 

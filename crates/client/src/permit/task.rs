@@ -1,4 +1,4 @@
-//! The background task that acquires, renews and releases a permit.
+//! The background task that acquires a permit.
 //!
 //! ```text
 //! launch ──► wait ──► confirm ──► held ──► ended
@@ -6,28 +6,30 @@
 //!    └─────────┘                    └──► stop renewing, report the completion
 //! ```
 //!
+//! With `confirm` (S87), the cluster confirms the start by itself. The lease still counts from when
+//! the launch or the last renewal was sent, and a start that no one will use must be completed.
+//!
 //! After a throttle, a new task takes the job over and begins at `wait`.
 
 use std::future::Future;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, LIMITS_MAX};
-use fermata_api::jobs::{AbortReason, CompletionReport, Executor, Job, JobState, Launch, Wait};
+use fermata_api::jobs::{AbortReason, Executor, Job, JobState, Launch, Wait};
 use fermata_api::limits::{Limit, RetryLimit};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::why::Explanation;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
-use super::completion::{end, withdrawn};
+use super::completion::withdraw;
+use super::held::{Grant, HeldPermit};
 use super::renewal::Renewal;
-use super::{AcquireError, Permit, PermitOptions, PermitStop};
+use super::{AcquireError, Permit, PermitOptions};
 use crate::error::{Cause, ClientError};
-use crate::notify;
 use crate::transport::Client;
 use crate::transport::request::seconds_rounded_up;
 
@@ -45,8 +47,6 @@ const LEASE_MAX: Duration = Duration::from_secs(DURATION_S_MAX);
 /// The stop margin is at most the lease divided by this.
 const STOP_SHARE: u32 = 3;
 
-type Grant = oneshot::Sender<Result<Permit, AcquireError>>;
-
 /// The caller's end of a running [`PermitTask`]. Dropping it withdraws the job.
 #[derive(Debug)]
 pub(super) struct PendingPermit {
@@ -62,6 +62,8 @@ pub(super) struct PermitTask {
     requeued: Option<(Job, Instant)>,
     /// Whether the caller chose the id, in which case it must not be replaced.
     has_own_id: bool,
+    /// Whether `confirm` was this task's choice, which it can take back.
+    may_drop_confirm: bool,
     options: PermitOptions,
     lease: Duration,
     begun: Instant,
@@ -73,16 +75,6 @@ pub(super) struct PermitTask {
     has_responded: bool,
     /// The error of the last request, if it failed.
     failure: Option<ClientError>,
-}
-
-/// Renews an acquired permit.
-struct HeldPermit {
-    client: Client,
-    job: Job,
-    renewal: Renewal,
-    options: PermitOptions,
-    lease: Duration,
-    stop_margin: Duration,
 }
 
 /// The result of waiting for a start.
@@ -132,8 +124,15 @@ impl PermitTask {
         }
         launch.executor = Some(Executor::Caller);
         launch.lease_s = Some(lease_s);
+        let may_drop_confirm = launch.confirm.is_none();
+        // Older nodes reject even a false value.
+        launch.confirm = launch
+            .confirm
+            .unwrap_or_else(|| client.may_support_confirm())
+            .then_some(true);
         Self {
             client,
+            may_drop_confirm,
             has_own_id: launch.id.is_some(),
             launch,
             requeued: None,
@@ -271,6 +270,7 @@ impl PermitTask {
                     self.on_response();
                     return Ok((job, sent));
                 }
+                Err(error) if self.drops_confirm(&error) => self.on_response(),
                 Err(error) => {
                     is_unknown |= matches!(error, ClientError::Unknown { .. });
                     if !is_unknown {
@@ -280,6 +280,25 @@ impl PermitTask {
                 }
             }
         }
+    }
+
+    /// Removes `confirm` if it may have caused the rejection, which did not use up the id.
+    fn drops_confirm(&mut self, error: &ClientError) -> bool {
+        let is_unsupported = matches!(
+            error.code(),
+            Some(ErrorCode::UnknownField | ErrorCode::MembershipConflict)
+        );
+        // The event has a start action.
+        let is_invalid = error
+            .problem()
+            .is_some_and(|it| it.field.as_deref() == Some("confirm"));
+        if !self.may_drop_confirm || !(is_unsupported || is_invalid) {
+            return false;
+        }
+        if is_unsupported {
+            self.client.record_unsupported_confirm();
+        }
+        self.launch.confirm.take().is_some()
     }
 
     /// Waits for the start, confirms it, and waits until more than the stop margin is left of the
@@ -295,8 +314,16 @@ impl PermitTask {
                 JobState::Queued | JobState::Delayed if self.options.gives_up_queued => {
                     return Err(AcquireError::Queued(self.why().await.map(Box::new)));
                 }
+                // It was cancelled after the cluster confirmed it.
+                JobState::Active if job.confirm && job.cancel => {
+                    match withdraw(&self.client, &job.id).await {
+                        Ok(job) => job,
+                        Err(error) => self.failed(error).map(|()| job)?,
+                    }
+                }
                 JobState::Starting | JobState::Active
-                    if self.confirm(&job.id, job.attempt).await? =>
+                    if (job.confirm && job.state == JobState::Active)
+                        || self.confirm(&job.id, job.attempt).await? =>
                 {
                     let mut status = renewal.status();
                     let least = self.stop_margin();
@@ -363,7 +390,12 @@ impl PermitTask {
             return self.relaunch();
         }
         self.pending = None;
-        Err(AcquireError::Ended(Box::new(job)))
+        let ended = match job.queue_timeout_s {
+            // A queue timeout has the reason of the limit that blocked the job (S88).
+            Some(_) => job.launched().map_err(AcquireError::refused)?,
+            None => job,
+        };
+        Err(AcquireError::Ended(Box::new(ended)))
     }
 
     fn relaunch(&mut self) -> Result<(), AcquireError> {
@@ -438,105 +470,10 @@ impl PermitTask {
                 // Any job with this id belongs to someone else.
                 return Err(error);
             }
-            let job = self.client.cancel_job(&id).await?;
-            if job.state != JobState::Active {
-                return Ok(job);
-            }
-            // The job was confirmed in the meantime and keeps its slot until it is completed.
-            self.client
-                .send_completion(&id, &withdrawn(job.attempt))
-                .await
+            withdraw(&self.client, &id).await
         };
         if let Ok(Err(error)) = timeout(WITHDRAW_MAX, withdrawn).await {
             debug!(%error, job = id, "cannot withdraw the job");
         }
     }
-}
-
-impl HeldPermit {
-    /// Delivers the permit and renews it until it is released.
-    async fn run(self, grant: Grant) {
-        let (release, released) = oneshot::channel();
-        let (stop, told) = watch::channel(None);
-        let permit = Permit {
-            client: self.client.clone(),
-            job: self.job.clone(),
-            released_job: OnceLock::new(),
-            options: self.options,
-            lease: self.lease,
-            status: self.renewal.status(),
-            stop: told,
-            ending: Some(withdrawn(self.job.attempt)),
-            release: Some(release),
-        };
-        // If the caller is gone, the permit is dropped and thereby released.
-        let _ = grant.send(Ok(permit));
-        // A closed channel means that the holder reported the completion itself.
-        let Ok(completed) = self.keep(released, &stop).await else {
-            return;
-        };
-        if let Err(error) = end(&self.client, &self.job, completed).await {
-            warn!(%error, job = self.job.id, "cannot report the permit's completion");
-        }
-    }
-
-    async fn keep(
-        &self,
-        mut released: oneshot::Receiver<CompletionReport>,
-        stop: &watch::Sender<Option<PermitStop>>,
-    ) -> Result<CompletionReport, oneshot::error::RecvError> {
-        let mut status = self.renewal.status();
-        let mut renewing = std::pin::pin!(self.renewal.run(Some(self.job.attempt)));
-        let mut is_denied = false;
-        loop {
-            let now = *status.borrow_and_update();
-            if now.is_cancelled {
-                notify::raise(stop, Some(PermitStop::Cancelled));
-            }
-            let told = *stop.borrow();
-            let ends = now.sent + self.lease;
-            let next = match told {
-                Some(PermitStop::Lapsing) => ends,
-                _ => ends - self.stop_margin,
-            };
-            tokio::select! {
-                biased;
-                completed = &mut released => return completed,
-                () = sleep_until(next), if told < Some(PermitStop::Lost) => {
-                    let is_over = Instant::now() >= ends;
-                    let why = if is_over { PermitStop::Lost } else { PermitStop::Lapsing };
-                    notify::raise(stop, Some(why));
-                }
-                problem = &mut renewing, if !is_denied && told < Some(PermitStop::Lost) => {
-                    // The holder's own completion may still be in flight.
-                    if !is_own_end(&problem) {
-                        warn!(job = self.job.id, %problem, "permit lost");
-                    }
-                    // The lease outlives a revoked key, which leaves time to stop gracefully.
-                    is_denied = problem.is_denial();
-                    let why = if is_denied { PermitStop::Lapsing } else { PermitStop::Lost };
-                    notify::raise(stop, Some(why));
-                }
-                // The sender is borrowed, so the channel cannot close.
-                _ = status.changed() => {}
-            }
-        }
-    }
-}
-
-/// Whether a renewal failed because the holder completed the job. Only the holder can complete it,
-/// and a job that is asked to stop stays active until then.
-fn is_own_end(error: &ClientError) -> bool {
-    // The holder's throttle requeued the job.
-    if error.code() == Some(ErrorCode::StaleAttempt) {
-        return true;
-    }
-    let job = error.job().filter(|job| job.state.is_final());
-    job.is_some_and(|job| {
-        job.state == JobState::Complete
-            || matches!(
-                job.reason,
-                Some(AbortReason::Cancelled | AbortReason::TimeLimit)
-            )
-    })
 }

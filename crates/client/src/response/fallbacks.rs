@@ -8,7 +8,8 @@
 use fermata_api::cluster::{Role, Warning, WarningCode};
 use fermata_api::events::{Algorithm, EventType, NodeDefinition, OnFailure, ResolveLimits};
 use fermata_api::jobs::{AbortReason, Executor, JobState};
-use fermata_api::limits::{Align, Limit, Mode, SourcedLimit};
+use fermata_api::limits::{Align, Limit, Mode, SourcedLimit, Style};
+use fermata_api::named_quotas::{Period, QuotaRate, TenantLimits};
 use fermata_api::pools::{Gate, Override, RateInForce, Window};
 use fermata_api::problem::{ErrorCode, RetryWith};
 use fermata_api::servers::StopReason;
@@ -47,7 +48,19 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.list::<Limit>("default")?;
             object.list::<Limit>("workflow")?;
         }
+        "Quota" => {
+            object.list::<QuotaRate>("rates")?;
+            object.optional::<TenantLimits>("per_tenant")?;
+        }
+        "TenantLimits" => object.list::<QuotaRate>("rates")?,
+        // The rate itself stays, because its usage is found by position.
+        "QuotaRate" => {
+            object.optional::<Style>("style")?;
+            object.optional::<Period>("period")?;
+        }
+        "WindowView" => object.optional::<Period>("period")?,
         "PoolView" => {
+            object.optional::<Period>("period")?;
             object.optional::<Gate>("waits_for")?;
             object.optional::<Window>("window")?;
         }
@@ -135,6 +148,7 @@ fn gate(json: &RawValue) -> Result<GateStatus> {
         Some("rate") => {
             gate.optional::<Override>("override")?;
             gate.optional::<Mode>("mode")?;
+            gate.optional::<Period>("period")?;
             gate.optional::<Window>("window")?;
         }
         _ => {}

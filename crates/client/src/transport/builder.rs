@@ -12,6 +12,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::sync::Semaphore;
 
 use super::api_key::{ApiKey, KeySource};
+use super::confirm_support::ConfirmSupport;
 use super::leader_watch::LeaderWatch;
 use super::nodes::Nodes;
 use super::options::{ClientOptions, TIME_MAX};
@@ -119,6 +120,7 @@ impl ClientBuilder {
                 http,
                 api_key,
                 leader_watch,
+                confirm_support: ConfirmSupport::default(),
                 nodes,
                 options,
                 slots: Semaphore::new(options.connections_max),

@@ -3,6 +3,7 @@
 mod api_key;
 pub(crate) mod backoff;
 pub(crate) mod builder;
+mod confirm_support;
 mod connect;
 pub(crate) mod denial;
 pub(crate) mod download;
@@ -32,6 +33,7 @@ use crate::error::{Cause, ClientError};
 use crate::response::{decode, decode_problem, exact_code};
 use crate::transport::api_key::ApiKey;
 use crate::transport::backoff::{BACKOFF_MIN, jitter, next_backoff};
+use crate::transport::confirm_support::ConfirmSupport;
 use crate::transport::connect::{Handshake, classify};
 use crate::transport::download::{STALL_MAX, StreamedResponse};
 use crate::transport::leader_watch::LeaderWatch;
@@ -59,6 +61,7 @@ struct Shared {
     api_key: Arc<ApiKey>,
     nodes: Arc<Nodes>,
     leader_watch: LeaderWatch,
+    confirm_support: ConfirmSupport,
     options: ClientOptions,
     slots: Semaphore,
     long_poll_slots: Semaphore,

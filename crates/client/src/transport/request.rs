@@ -43,12 +43,14 @@ pub(crate) struct ApiRequest {
     /// Path and query.
     pub(crate) target: String,
     pub(crate) body: Option<Bytes>,
+    /// An idempotency key or a precondition.
+    pub(crate) header: Option<(&'static str, HeaderValue)>,
     /// Whether the request changes nothing, so that its outcome cannot be unknown.
     pub(super) is_read: bool,
     pub(crate) repeat: RetryPolicy,
     /// The long-poll duration, or zero.
     pub(crate) hold: Duration,
-    /// The `wait` query parameter. Each attempt adds its own `timeout_s`.
+    /// The rest of a long poll's query, which may be empty. Each attempt adds its own `timeout_s`.
     pub(crate) waits_for: Option<String>,
     pub(super) class: RequestClass,
     /// Whether to log a warning for the first failed attempt.
@@ -66,6 +68,7 @@ impl ApiRequest {
             method,
             target: target.into(),
             body: None,
+            header: None,
             repeat: RetryPolicy::Idempotent,
             hold: Duration::ZERO,
             waits_for: None,
@@ -153,7 +156,8 @@ pub(super) fn request(
     let mut uri = format!("{url}{}", call.target);
     if let Some(waits_for) = &call.waits_for {
         let timeout_s = rounded_seconds(hold);
-        uri = format!("{uri}?timeout_s={timeout_s}&{waits_for}");
+        let separator = if waits_for.is_empty() { "" } else { "&" };
+        uri = format!("{uri}?timeout_s={timeout_s}{separator}{waits_for}");
     }
     #[expect(
         clippy::expect_used,
@@ -169,6 +173,9 @@ pub(super) fn request(
     }
     if let Some(preference) = call.preference {
         headers.insert(names::PREFER, HeaderValue::from_static(preference));
+    }
+    if let Some((name, value)) = &call.header {
+        headers.insert(*name, value.clone());
     }
     if call.body.is_some() {
         let json = HeaderValue::from_static(names::JSON);

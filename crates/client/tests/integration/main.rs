@@ -4,7 +4,9 @@
 
 mod access;
 mod compat;
+mod confirmed_permits;
 mod fake_node;
+mod named_quotas;
 mod newer_servers;
 mod permits;
 mod quotas;

@@ -1,0 +1,82 @@
+//! The definitions and usage of named quotas (S78).
+
+use fermata_api::named_quotas::{Quota, TenantUsage};
+use fermata_api::query::{Page, PageQuery};
+use fermata_api::routes;
+use http::{HeaderValue, Method};
+
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+/// The first format with named quotas.
+pub(super) const FORMAT: u32 = 3;
+
+/// Named quotas. Below format 3, these requests fail with `membership_conflict`.
+impl Client {
+    /// Creates or replaces a quota and returns it with its new revision. If `revision` is set, it
+    /// must match the stored one.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `revision_conflict`.
+    pub async fn put_quota(&self, name: &str, quota: &Quota) -> Result<Quota, ClientError> {
+        let target = routes::path(routes::QUOTA, name);
+        self.check_replace::<Quota>(&target, quota.revision).await?;
+        let response = self.put(target, quota).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Returns a quota and its usage.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn get_quota(&self, name: &str) -> Result<Quota, ClientError> {
+        let response = self.get(routes::path(routes::QUOTA, name)).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Returns a page of quotas and their usage, by name.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn list_quotas(&self, query: &PageQuery) -> Result<Page<Quota>, ClientError> {
+        let response = self.page(routes::QUOTAS, query).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Deletes a quota.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`, and `in_use` while events or unfinished jobs use it.
+    pub async fn delete_quota(&self, name: &str) -> Result<(), ClientError> {
+        let response = self.delete(routes::path(routes::QUOTA, name)).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Deletes a quota if it has this revision.
+    ///
+    /// # Errors
+    /// As [`Client::delete_quota`], and `revision_conflict`.
+    pub async fn delete_quota_if(&self, name: &str, revision: u64) -> Result<(), ClientError> {
+        let tag = HeaderValue::try_from(format!("\"{revision}\""))
+            .map_err(|error| ClientError::InvalidRequest(error.to_string()))?;
+        let mut call = ApiRequest::new(Method::DELETE, routes::path(routes::QUOTA, name));
+        call.header = Some(("if-match", tag));
+        let response = self.send(&call).await?.accepted();
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Returns a page of the tenants with unfinished work or an open window, by name (S84).
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn quota_tenants(
+        &self,
+        name: &str,
+        query: &PageQuery,
+    ) -> Result<Page<TenantUsage>, ClientError> {
+        let route = routes::path(routes::QUOTA_TENANTS, name);
+        let response = self.page(&route, query).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+}

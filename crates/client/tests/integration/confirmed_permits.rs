@@ -1,0 +1,226 @@
+//! Permits whose start the cluster confirms, and their reports under a named quota.
+
+use std::time::Duration;
+
+use fermata_client::permit::CODE_WITHDRAWN;
+use fermata_client::{AcquireError, Client, Finished, Permit, PermitBuilder, Report};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use crate::fake_node::{FakeNode, advance_clock, connect, within_deadline};
+use crate::quotas::{job, problem, respond};
+
+const LEASE: Duration = Duration::from_secs(3_600);
+
+fn confirmed(state: &str, attempt: u32) -> Value {
+    let mut job = job(state, attempt);
+    job["confirm"] = true.into();
+    job["quota"] = "q".into();
+    job["cost"] = json!({"tokens": 7});
+    job
+}
+
+fn request(client: &Client) -> PermitBuilder {
+    let launch = client.submit_ad_hoc().id("j").quota("q").cost("tokens", 7);
+    launch.lease(LEASE).permit()
+}
+
+async fn granted(node: &mut FakeNode, client: &Client) -> Permit {
+    let (permit, launch) = tokio::join!(
+        within_deadline("a permit", request(client).acquire()),
+        respond(node, "/v1/jobs", 201, confirmed("active", 1))
+    );
+    assert_eq!(launch["confirm"], true);
+    assert_eq!(launch["quota"], "q");
+    permit.expect("a permit")
+}
+
+/// Expects the requests that release a start which no one used.
+async fn expect_withdrawal(node: &mut FakeNode, attempt: u32) {
+    respond(node, "/cancel", 200, confirmed("active", attempt)).await;
+    let completion = respond(node, "/completed", 200, confirmed("aborted", attempt)).await;
+    assert_eq!(completion["attempt"], attempt);
+    assert_eq!(completion["code"], CODE_WITHDRAWN);
+    assert_eq!(completion["cost"], json!({"tokens": 0}));
+}
+
+#[tokio::test]
+async fn permit_takes_two_requests_and_settles_units() {
+    let (mut node, client) = connect().await;
+    let permit = granted(&mut node, &client).await;
+    let finish = permit
+        .finish(0)
+        .cost("tokens", 5)
+        .cost("quota:q/tokens/month", 6);
+    let (ended, sent) = tokio::join!(
+        finish
+            .cost("quota:q", 1)
+            .throttled_for(Duration::from_millis(1_350))
+            .send(),
+        respond(&mut node, "/completed", 200, confirmed("complete", 1))
+    );
+    ended.unwrap();
+    assert_eq!(
+        sent["cost"],
+        json!({"tokens": 5, "quota:q/tokens/month": 6})
+    );
+    assert_eq!(sent["throttled"], json!({"retry_after_s": 2}));
+    assert!(node.is_idle());
+}
+
+#[tokio::test]
+async fn rejected_confirm_falls_back_and_only_an_old_cluster_is_remembered() {
+    for (code, status, is_remembered) in [
+        ("unknown_field", 400, true),
+        ("membership_conflict", 409, true),
+        ("invalid_request", 400, false),
+    ] {
+        let (mut node, client) = connect().await;
+        let mut rejection = problem(code, status);
+        rejection["field"] = "confirm".into();
+        let (permit, ()) = tokio::join!(request(&client).acquire(), async {
+            respond(&mut node, "/v1/jobs", status, rejection).await;
+            let second = respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
+            assert_eq!(second.get("confirm"), None);
+            let active = json!({"state": "active", "attempt": 1, "cancel": false});
+            respond(&mut node, "/started", 200, active).await;
+        });
+        let _permit = permit.unwrap();
+        let (_, next) = tokio::join!(
+            request(&client).acquire(),
+            respond(&mut node, "/v1/jobs", 429, problem("rate_limited", 429))
+        );
+        assert_eq!(next.get("confirm").is_none(), is_remembered, "{code}");
+    }
+}
+
+#[tokio::test]
+async fn explicit_confirm_is_obeyed() {
+    let (mut node, client) = connect().await;
+    for confirm in [true, false] {
+        let (result, sent) = tokio::join!(
+            client.submit("e").confirm(confirm).permit().acquire(),
+            respond(&mut node, "/v1/jobs", 400, problem("unknown_field", 400))
+        );
+        assert_eq!(sent.get("confirm").is_some(), confirm);
+        assert!(
+            matches!(result, Err(AcquireError::Refused(_))),
+            "{result:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn grant_that_races_a_give_up_is_released() {
+    let (mut node, client) = connect().await;
+    let (cancel, cancelled) = oneshot::channel();
+    let acquiring = request(&client).acquire_until(async { cancelled.await.unwrap() });
+    let (result, ()) = tokio::join!(acquiring, async {
+        respond(&mut node, "/v1/jobs", 202, confirmed("queued", 0)).await;
+        let _waiting = node.next_request().await;
+        cancel.send(()).unwrap();
+        expect_withdrawal(&mut node, 1).await;
+    });
+    assert!(matches!(result, Err(AcquireError::GivenUp)), "{result:?}");
+}
+
+#[tokio::test]
+async fn cancelled_start_is_not_granted() {
+    let (mut node, client) = connect().await;
+    let mut cancelled = confirmed("active", 1);
+    cancelled["cancel"] = true.into();
+    let (result, ()) = tokio::join!(request(&client).acquire(), async {
+        respond(&mut node, "/v1/jobs", 201, cancelled).await;
+        expect_withdrawal(&mut node, 1).await;
+    });
+    assert!(matches!(result, Err(AcquireError::Ended(_))), "{result:?}");
+}
+
+#[tokio::test]
+async fn late_grant_waits_for_a_renewal() {
+    let (mut node, client) = connect().await;
+    let acquiring = tokio::spawn(request(&client).acquire());
+    let lost = node.next_request().await;
+    advance_clock(LEASE).await;
+    let repeat = node.next_request().await;
+    assert_eq!(repeat.body, lost.body);
+    repeat.respond(201, &confirmed("active", 1));
+    let renewal = node.next_request().await;
+    assert_eq!(renewal.target, "/v1/jobs/j/heartbeat");
+    assert!(!acquiring.is_finished());
+    renewal.respond(
+        200,
+        &json!({"state": "active", "attempt": 1, "cancel": false}),
+    );
+    within_deadline("a permit", acquiring)
+        .await
+        .unwrap()
+        .unwrap();
+}
+
+#[tokio::test]
+async fn queue_timeout_is_not_permitted() {
+    let (mut node, client) = connect().await;
+    let mut ended = confirmed("aborted", 0);
+    ended["reason"] = "rate_limited".into();
+    ended["queue_timeout_s"] = 2.into();
+    let launch = client
+        .submit("e")
+        .queue_timeout(Duration::from_millis(1_001));
+    let (result, ()) = tokio::join!(launch.permit().acquire(), async {
+        let sent = respond(&mut node, "/v1/jobs", 202, confirmed("queued", 0)).await;
+        assert_eq!(sent["queue_timeout_s"], 2);
+        respond(&mut node, "wait=start", 200, ended).await;
+    });
+    assert!(
+        matches!(result, Err(AcquireError::NotPermitted(_))),
+        "{result:?}"
+    );
+}
+
+#[tokio::test]
+async fn attempt_that_is_active_after_a_throttle_is_used_or_released() {
+    let (mut node, client) = connect().await;
+    let throttled = |permit: Permit| permit.finish(0).throttled_for(Duration::ZERO);
+    let permit = granted(&mut node, &client).await;
+    let (finished, _) = tokio::join!(
+        throttled(permit).send_or_requeue(),
+        respond(&mut node, "/completed", 200, confirmed("active", 2))
+    );
+    let Ok(Finished::Requeued(requeued)) = finished else {
+        panic!("not requeued: {finished:?}");
+    };
+    let permit = within_deadline("a permit", requeued.acquire())
+        .await
+        .unwrap();
+    assert_eq!(permit.started_job().attempt, 2);
+    let (ended, ()) = tokio::join!(throttled(permit).send(), async {
+        respond(&mut node, "/completed", 200, confirmed("active", 3)).await;
+        expect_withdrawal(&mut node, 3).await;
+    });
+    assert!(ended.unwrap().state.is_final());
+}
+
+#[tokio::test]
+async fn long_throttle_is_shortened_for_an_older_cluster() {
+    let (mut node, client) = connect().await;
+    let permit = granted(&mut node, &client).await;
+    let report = json!({"throttled": {"retry_after_s": 200_000.5, "window": "event:e"}});
+    let report: Report = serde_json::from_value(report).unwrap();
+    let (ended, ()) = tokio::join!(permit.finish(0).report(report).send(), async {
+        let long = respond(
+            &mut node,
+            "/completed",
+            400,
+            problem("invalid_request", 400),
+        )
+        .await;
+        assert_eq!(long["throttled"]["retry_after_s"], 200_001);
+        let short = respond(&mut node, "/completed", 200, confirmed("complete", 1)).await;
+        assert_eq!(
+            short["throttled"],
+            json!({"retry_after_s": 86_400, "window": "event:e"})
+        );
+    });
+    ended.unwrap();
+}
