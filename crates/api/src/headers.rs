@@ -16,7 +16,7 @@ pub const AGE_MS: &str = "fermata-age-ms";
 /// Response header: the log index that the response reflects. A node that has applied this index is
 /// at least as up to date.
 pub const APPLIED_INDEX: &str = "fermata-applied-index";
-/// Request header for `POST /v1/jobs`: makes retries safe without an explicit `id` (S40).
+/// Request header for launches, takes and charges: makes retries safe without an `id` (S40, S86).
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Request header for `POST /v1/jobs`: [`RETURN_MINIMAL`] asks for only ids and states (RFC 7240).
 /// For `PUT /v1/servers/{id}`, see [`EPHEMERAL`].

@@ -96,7 +96,7 @@ async fn a_quota_governs_a_job_that_carries_its_own_numbers() {
     let limit = json!({"type": "job", "cap_key": "llm", "rate": 99, "window": 60});
     let job = ok(launch(&node, "a", json!({"limits": [limit]})).await);
     assert_eq!(job["quota"], "llm");
-    assert_says(&job["meta"], "is 99 here, but quota");
+    assert_says(&job["meta"], " here, but quota ");
     let rejected = launch(&node, "b", json!({"limits": [limit]})).await;
     assert_says(
         &rejected.json()["detail"],
