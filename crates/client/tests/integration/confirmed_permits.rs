@@ -152,10 +152,8 @@ async fn late_grant_waits_for_a_renewal() {
         200,
         &json!({"state": "active", "attempt": 1, "cancel": false}),
     );
-    within_deadline("a permit", acquiring)
-        .await
-        .unwrap()
-        .unwrap();
+    let permit = within_deadline("a permit", acquiring).await.unwrap();
+    assert_eq!(permit.unwrap().started_job().attempt, 1);
 }
 
 #[tokio::test]
