@@ -211,9 +211,10 @@ impl Testbed {
     pub(super) async fn finish<S>(mut self, scenario: S) -> ChaosReport<S> {
         let (cancels, resets) = self.load.end().await;
         let reset_indexes = self.reset_indexes().await;
+        let nodes = self.node_ids();
         let workers = self.fleet.stop(DEADLINE).await;
         let mut failures = Vec::new();
-        for node in self.node_ids() {
+        for node in nodes {
             let exit = self.cluster.stop(node).await;
             if !exit.status.success() {
                 failures.push(format!("node {node} exited with {}", exit.status));
