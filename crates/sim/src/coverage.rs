@@ -1,4 +1,4 @@
-//! Counts how often runs exercised costs, backoff and tenants, so that an idle workload cannot pass.
+//! Counts how often runs exercised each feature of quotas, so that an idle workload cannot pass.
 
 use fermata_audit::quota::Counts;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 const PREFIX: &str = "  quotas:";
 
 /// Each counter's name, and its least average per run. Some runs never leave format 1.
-const COUNTERS: [(&str, u64); 8] = [
+const COUNTERS: [(&str, u64); 12] = [
     ("starts", 20),
     ("refunds", 1),
     ("takes", 3),
@@ -15,6 +15,10 @@ const COUNTERS: [(&str, u64); 8] = [
     ("backoffs", 2),
     ("throttles", 1),
     ("turns", 5),
+    ("edits", 2),
+    ("permits", 2),
+    ("waits", 1),
+    ("denials", 2),
 ];
 
 /// The counters of one or more runs.
@@ -22,8 +26,8 @@ const COUNTERS: [(&str, u64); 8] = [
 pub(crate) struct Coverage([u64; COUNTERS.len()]);
 
 impl Coverage {
-    pub(crate) fn of(counts: &Counts) -> Self {
-        Self([
+    pub(crate) fn add(&mut self, counts: &Counts) {
+        let counts = [
             counts.starts,
             counts.refunds,
             counts.takes,
@@ -32,7 +36,14 @@ impl Coverage {
             counts.backoffs,
             counts.throttles,
             counts.turns,
-        ])
+            counts.edits,
+            counts.permits,
+            counts.waits,
+            counts.denials,
+        ];
+        for (total, count) in self.0.iter_mut().zip(counts) {
+            *total += count;
+        }
     }
 
     /// Adds the counters that a run printed.

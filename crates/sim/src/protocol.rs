@@ -11,6 +11,7 @@ use fermata_audit::{Begin, LogPlace, Record};
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::job::{Attempt, State};
+use fermata_pool::named_quota::{Quota, pool_of};
 use fermata_pool::outcome::{Outcome, Refusal, Standing};
 use fermata_pool::query::JobView;
 use fermata_replica::environment::{Stream, Transport};
@@ -33,6 +34,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) enum Request {
     /// Commits a command.
     Propose(Command),
+    /// Stores a quota, unless it has at least this `queue`. A late repeat thus undoes no edit.
+    PutQuota(Box<Quota>),
     /// Renews a worker's lease and fetches its offers.
     Poll(Holder),
     /// Renews a caller's lease.
@@ -176,6 +179,7 @@ pub(crate) async fn serve(replica: Replica, network: Network) -> io::Result<()> 
 async fn handle(replica: &Replica, request: Request) -> Response {
     match request {
         Request::Propose(command) => propose(replica, command).await,
+        Request::PutQuota(quota) => put_quota(replica, quota).await,
         Request::Poll(holder) => poll(replica, holder).await,
         Request::Heartbeat(job) => match replica.caller_heard(&job).await {
             Ok(()) => show(replica, &job),
@@ -217,6 +221,23 @@ async fn propose(replica: &Replica, command: Command) -> Response {
         Ok(outcome) => Response::Done(outcome),
         Err(error) => propose_error(&error),
     }
+}
+
+async fn put_quota(replica: &Replica, quota: Box<Quota>) -> Response {
+    let stored_queue = replica.read(|pool| Some(pool.quota_of_pool(&pool_of(&quota.name))?.queue));
+    if stored_queue >= Some(quota.queue) {
+        return Response::Done(Outcome::Done);
+    }
+    let calendars = match replica.calendars_for(&quota) {
+        Ok(calendars) => calendars,
+        Err(invalid) => return Response::Refused(Refusal::Invalid(invalid)),
+    };
+    let command = Command::PutQuota {
+        quota,
+        if_revision: None,
+        calendars,
+    };
+    propose(replica, command).await
 }
 
 fn propose_error(error: &ProposeError) -> Response {

@@ -10,7 +10,7 @@ pub(crate) enum Scenario {
     Faults,
     /// Safety when leaders repeatedly miss the election of their successor.
     StaleLeader,
-    /// Safety of costs, settlement, backoff and tenants under frequent failovers.
+    /// Safety of costs, settlement, backoff, tenants and named quotas under frequent failovers.
     Quotas,
     /// Safety and progress when empty nodes form a cluster under crashes and partitions.
     Formation,

@@ -14,6 +14,7 @@ mod invalid_input;
 mod launches;
 mod logs;
 mod membership;
+mod named_quotas;
 mod paused_nodes;
 mod peer_partitions;
 mod quotas;

@@ -5,6 +5,8 @@
 //! has a [`Span`]. An invariant fails only if it fails for every timestamp in every span and for
 //! both results of every unknown outcome.
 //!
+//! Named quotas have their own records, in [`named`].
+//!
 //! # Caveats
 //!
 //! - A window must keep one [`Quota`] for the whole history, without resets or overrides.
@@ -16,6 +18,7 @@
 mod attempts;
 mod history;
 mod invariants;
+pub mod named;
 mod report;
 mod usage;
 

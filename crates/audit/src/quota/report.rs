@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// An invariant. Each has a file in `quota/invariants`.
+/// An invariant. Each has a file in `quota/invariants` or `quota/named`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Invariant {
@@ -18,6 +18,14 @@ pub enum Invariant {
     TenantOrder,
     /// Waiting tenants take turns.
     Turns,
+    /// A grant fits the named quota's `max` and rates, less their reserve.
+    QuotaLimit,
+    /// A grant fits its tenant's `max` and rates.
+    TenantLimit,
+    /// A permit or take is granted at most once.
+    GrantedOnce,
+    /// A take is denied only for lack of room.
+    Denial,
 }
 
 /// One failure of an invariant.
@@ -49,6 +57,14 @@ pub struct Counts {
     pub throttles: u64,
     /// Times that a tenant was due a turn between two starts of another.
     pub turns: u64,
+    /// Edits of a named quota.
+    pub edits: u64,
+    /// Jobs that a named quota started.
+    pub permits: u64,
+    /// Takes that were granted after waiting.
+    pub waits: u64,
+    /// Denials whose reason was checked.
+    pub denials: u64,
 }
 
 /// The result of a check.

@@ -8,6 +8,7 @@ mod fresh_reads;
 mod history;
 mod honest_health;
 mod liveness;
+mod named_quotas;
 mod one_cluster;
 mod one_leader;
 mod quotas;
@@ -55,6 +56,7 @@ pub(crate) struct Observations {
     ready_checks: u64,
     history: History,
     quotas: quota::History,
+    named_quotas: BTreeMap<String, quota::named::History>,
     coverage: Coverage,
     stopped: Vec<u64>,
     violations: Vec<String>,
@@ -97,7 +99,16 @@ impl Observer {
         access(&mut self.lock().quotas)
     }
 
-    /// What that history exercised. Set by [`Observer::check`].
+    /// Reads or extends the history of a named quota.
+    pub(crate) fn named_quota<R>(
+        &self,
+        name: &str,
+        access: impl FnOnce(&mut quota::named::History) -> R,
+    ) -> R {
+        access(self.lock().named_quotas.entry(name.to_owned()).or_default())
+    }
+
+    /// What those histories exercised. Set by [`Observer::check`].
     pub(crate) fn coverage(&self) -> Coverage {
         self.lock().coverage
     }
@@ -190,6 +201,7 @@ impl Observer {
         honest_health::check(&mut observed);
         history::check(&mut observed);
         quotas::check(&mut observed);
+        named_quotas::check(&mut observed);
         observed.violations.clone()
     }
 

@@ -3,7 +3,6 @@
 //! Starts come from the applied entries, so that the checker also sees those that no worker received.
 
 use super::Observations;
-use crate::coverage::Coverage;
 use crate::quotas::{expected_quotas, is_metered};
 use fermata_audit::LogPlace;
 use fermata_audit::quota::{self, Start};
@@ -14,7 +13,7 @@ pub(super) fn check(observed: &mut Observations) {
     observed.quotas.quotas = expected_quotas();
     observed.quotas.starts = starts(observed);
     let report = quota::check(&observed.quotas);
-    observed.coverage = Coverage::of(&report.counts);
+    observed.coverage.add(&report.counts);
     for violation in report.violations {
         observed.violate(violation.to_string());
     }

@@ -4,6 +4,7 @@
 //! queue per pool and one result per job.
 
 mod completions;
+mod named;
 mod operator;
 mod plan;
 mod tenants;
@@ -22,11 +23,8 @@ use tokio::time::sleep;
 /// Runs all clients of the workload. They share a host, because every host slows the simulation.
 pub(crate) async fn run(user: User) -> turmoil::Result {
     sleep(Duration::from_secs(3)).await;
-    while user.observer.cluster_format() < QUOTAS {
-        if user.faults_have_ended() {
-            return Ok(());
-        }
-        sleep(Duration::from_millis(100)).await;
+    if !wait_for_format(&user, QUOTAS).await {
+        return Ok(());
     }
     for event in &plan::EVENTS {
         user.commit(event.definition()).await;
@@ -44,8 +42,20 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     }
     clients.spawn(operator::back_off(client()));
     clients.spawn(operator::take(client()));
+    clients.spawn(named::run(client()));
     while let Some(result) = clients.join_next().await {
         result?;
     }
     Ok(())
+}
+
+/// Returns false if the faults end before the cluster reaches the format.
+async fn wait_for_format(user: &User, format: u32) -> bool {
+    while user.observer.cluster_format() < format {
+        if user.faults_have_ended() {
+            return false;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    true
 }

@@ -3,5 +3,6 @@
 mod backoff;
 mod builder;
 mod cost;
+mod named;
 mod settlement;
 mod tenants;

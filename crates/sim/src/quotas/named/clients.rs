@@ -1,0 +1,149 @@
+//! Clients that ask a quota for permits and takes, and repeat some of their requests.
+
+use super::plan::{DAILY, EDITED, TOKENS};
+use crate::protocol::{Request, Response};
+use crate::users::User;
+use fermata_audit::quota::{Span, named};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::limits::Limit;
+use fermata_pool::named_quota::QuotaUse;
+use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::quota::Cost;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const QUEUE_TIMEOUT_S: u64 = 2;
+/// Longer than a run, so that a permit needs no heartbeats.
+const LEASE_S: u64 = 3_600;
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+const REPEAT_SHARE: f64 = 0.2;
+
+/// Acquires, holds and releases confirmed permits, one at a time.
+pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
+    let mut random = StdRng::seed_from_u64(user.seed);
+    for number in (1..).take_while(|_: &u32| !user.faults_have_ended()) {
+        let id = format!("{EDITED}-{name}-{number}");
+        let record = draw(&mut random, Some(tenant), 2);
+        let launch = Launch {
+            id: id.as_str().into(),
+            limits: vec![Limit::quota(EDITED)],
+            executor: Some(Executor::Caller),
+            lease_s: Some(LEASE_S),
+            priority: Some(record.priority),
+            ..Launch::default()
+        };
+        let command = Command::Launch(Box::new(launch)).with(vec![
+            Attribute::Costs(costs_of(&record)),
+            Attribute::Tenant(tenant.into()),
+            Attribute::Confirm,
+            Attribute::QueueTimeout(QUEUE_TIMEOUT_S),
+        ]);
+        let standing = acquire(&user, EDITED, &id, record, &command).await;
+        sleep(Duration::from_millis(random.random_range(100..500))).await;
+        if let Some(Standing::Active { attempt, .. }) = standing {
+            if random.random_bool(REPEAT_SHARE) {
+                user.commit(command).await;
+            }
+            let completed = Command::Completed {
+                job: id.into(),
+                attempt,
+                code: 0,
+                description: "".into(),
+                from: None,
+            };
+            user.commit(completed).await;
+        }
+    }
+}
+
+/// Takes from a quota. Only takes from the edited one have a cost and wait.
+pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&str>) {
+    let mut random = StdRng::seed_from_u64(user.seed);
+    for number in (1..).take_while(|_: &u32| !user.faults_have_ended()) {
+        sleep(Duration::from_millis(random.random_range(200..800))).await;
+        let id = format!("{quota}-{name}-{number}");
+        let (mut record, timeout_s) = match quota {
+            DAILY => (named::Request::default(), 0),
+            _ => (draw(&mut random, tenant, 4), QUEUE_TIMEOUT_S),
+        };
+        record.is_take = true;
+        let mut take = QuotaUse::default();
+        take.quota = quota.into();
+        take.id = Some(id.as_str().into());
+        take.costs = costs_of(&record);
+        take.tenant = tenant.map(Into::into);
+        take.priority = record.priority;
+        take.timeout_s = timeout_s;
+        let command = Command::UseQuota(Box::new(take));
+        let standing = acquire(&user, quota, &id, record, &command).await;
+        if matches!(standing, Some(Standing::Complete { .. })) && random.random_bool(REPEAT_SHARE) {
+            user.commit(command).await;
+        }
+    }
+}
+
+fn draw(random: &mut StdRng, tenant: Option<&str>, tokens_max: u64) -> named::Request {
+    let mut record = named::Request::default();
+    record.tenant = tenant.map(str::to_owned);
+    record.priority = -i8::from(random.random_bool(0.15));
+    let tokens = random.random_range(1..=tokens_max);
+    record.costs.insert(TOKENS.to_owned(), tokens);
+    record
+}
+
+fn costs_of(record: &named::Request) -> Vec<Cost> {
+    let costs = record.costs.iter().map(|(unit, &amount)| Cost {
+        window: unit.as_str().into(),
+        amount,
+    });
+    costs.collect()
+}
+
+/// Sends a request, waits until it leaves the queue and records what happened.
+async fn acquire(
+    user: &User,
+    quota: &str,
+    id: &str,
+    mut record: named::Request,
+    command: &Command,
+) -> Option<Standing> {
+    let earliest_us = user.observer.committed_us();
+    let mut standing = match user.commit(command.clone()).await {
+        Response::Done(Outcome::Job(outcome)) => Some(outcome.standing),
+        Response::Refused(Refusal::RateLimited) => None,
+        other => {
+            user.observer.violate(format!("{id} returned {other:?}"));
+            return None;
+        }
+    };
+    while standing == Some(Standing::Queued) {
+        record.has_waited = true;
+        sleep(POLL_INTERVAL).await;
+        match user.send(Request::Show(id.to_owned())).await {
+            Response::Job(Some(info)) => standing = Some(info.standing),
+            Response::Job(None) => {
+                user.observer
+                    .violate(format!("{id} was lost while it waited"));
+                return None;
+            }
+            _ => {}
+        }
+    }
+    match standing {
+        Some(Standing::Starting { .. }) => {
+            user.observer
+                .violate(format!("{id} started without being confirmed"));
+        }
+        // A permit can also be aborted after its start, when a clock step ends its lease.
+        None | Some(Standing::Aborted { .. }) if record.is_take => {
+            record.denied = Some(Span::new(earliest_us, user.observer.committed_us()));
+        }
+        _ => {}
+    }
+    user.observer
+        .named_quota(quota, |it| it.requests.insert(id.to_owned(), record));
+    standing
+}
