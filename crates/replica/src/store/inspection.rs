@@ -101,6 +101,19 @@ pub struct StateFound {
 /// The directory is uninitialized, locked, incomplete, corrupt or unreadable, or `scratch` is not
 /// writable.
 pub async fn inspect(folder: &Path, scratch: &Path) -> Result<Inspection, ReplicaError> {
+    let (found, ()) = inspect_with(folder, scratch, |_| ()).await?;
+    Ok(found)
+}
+
+/// Like [`inspect`], and also returns what `query` reads from the recovered state.
+///
+/// # Errors
+/// As for [`inspect`].
+pub async fn inspect_with<T>(
+    folder: &Path,
+    scratch: &Path,
+    query: impl FnOnce(&Pool) -> T,
+) -> Result<(Inspection, T), ReplicaError> {
     if !folder.is_dir() {
         return Err(ReplicaError::Invalid {
             why: format!(
@@ -113,11 +126,15 @@ pub async fn inspect(folder: &Path, scratch: &Path) -> Result<Inspection, Replic
     let _lock = lock(folder)?;
     data_dir::ensure_not_rebuilding(folder)?;
     copy(folder, scratch)?;
-    let found = inspect_copy(folder, scratch).await;
+    let found = inspect_copy(folder, scratch, query).await;
     found.map_err(|error| of_original(error, folder, scratch))
 }
 
-async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, ReplicaError> {
+async fn inspect_copy<T>(
+    folder: &Path,
+    scratch: &Path,
+    query: impl FnOnce(&Pool) -> T,
+) -> Result<(Inspection, T), ReplicaError> {
     let files = log_files(scratch)?;
     let state = scratch.join(database::FOLDER);
     let Some(identity) = Store::identity(scratch)? else {
@@ -160,7 +177,7 @@ async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, Repli
     if let Some(error) = flaw.take() {
         flaw = Some(of_original(error, folder, scratch));
     }
-    Ok(Inspection {
+    let found = Inspection {
         identity,
         vote: vote.as_ref().map(Into::into),
         log,
@@ -168,7 +185,8 @@ async fn inspect_copy(folder: &Path, scratch: &Path) -> Result<Inspection, Repli
         members: MembershipRecord::from(membership.membership()),
         state: shared.read(|pool| counted(pool, applied.map(Into::into))),
         flaw,
-    })
+    };
+    Ok((found, shared.read(query)))
 }
 
 /// Locks the directory, without creating a missing lock file.

@@ -30,7 +30,7 @@ pub(crate) mod rebuild;
 mod restore;
 
 pub use data_dir::{Owner, Store};
-pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect};
+pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect, inspect_with};
 pub use log::LogStore;
 pub use monitor::{DiskMonitor, DiskUsage};
 pub use snapshot::{Generations, Recovery, SnapshotReader, SnapshotWriter};
