@@ -7,8 +7,8 @@ use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 
 use crate::commands::{
     apply, audit, backoff, backup, category, certs, cluster, completions, demo, dev, event, exec,
-    export, inspect, internal, job, key, man, overrides, pool, report, restore, serve, server,
-    settings, stats, take, worker,
+    export, inspect, internal, job, key, man, overrides, pool, quota, report, restore, serve,
+    server, settings, stats, take, worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -54,11 +54,13 @@ enum Command {
     Report(report::ReportArgs),
     /// Take units from a rate bucket without launching a job
     Take(take::TakeArgs),
+    /// Manage named quotas, and take from them
+    Quota(quota::QuotaArgs),
     /// Manage events, the templates that jobs are launched from
     Event(event::EventArgs),
-    /// Create or update events, categories and settings from files
+    /// Create or update quotas, events, categories and settings from files
     Apply(apply::ApplyArgs),
-    /// Print all events, categories and settings as a file for `apply`
+    /// Print all quotas, events, categories and settings as a file for `apply`
     Export(export::ExportArgs),
     /// Submit, list, watch and cancel jobs
     Job(job::JobArgs),
@@ -180,6 +182,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Override(_)
         | Command::Backoff(_)
         | Command::Take(_)
+        | Command::Quota(_)
         | Command::Server(_)
         | Command::Cluster(_)
         | Command::Category(_)
@@ -203,6 +206,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Override(args) => overrides::run(&args, printer),
         Command::Backoff(args) => backoff::run(&args, printer),
         Command::Take(args) => take::run(&args, printer),
+        Command::Quota(args) => quota::run(&args, printer),
         Command::Report(args) => report::run(args),
         Command::Server(args) => server::run(&args, printer),
         Command::Cluster(args) => cluster::run(&args, printer),

@@ -1,6 +1,6 @@
 //! `fermata audit`: shows the audit log.
 
-use fermata_api::audit::{AuditEntry, AuditRecord, FieldValues};
+use fermata_api::audit::{AuditAction, AuditEntry, AuditRecord, FieldValues};
 
 use super::pagination::{ListArgs, show_page};
 use crate::config::remote::RemoteArgs;
@@ -12,8 +12,9 @@ use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The audit log records every change to an event, category, server or setting, and every override,
-window reset and membership change. The newest come first. The cluster keeps the last 10000 records.
+The audit log records every change to a quota, event, category, server or setting, and every
+override, window reset and membership change. The newest come first. The cluster keeps the last
+10000 records.
 
 Examples:
   fermata audit
@@ -53,11 +54,23 @@ fn row(record: &AuditRecord) -> [Cell; 6] {
     [
         cell(record.at),
         maybe(record.actor.as_ref()),
-        cell(record.action.words()),
+        cell(action(record)),
         maybe(record.target.as_ref()),
         maybe(record.revision),
         maybe(record.change.as_ref()),
     ]
+}
+
+/// The API reports changes to quotas as changes to the settings, for the sake of released clients.
+fn action(record: &AuditRecord) -> &'static str {
+    let target = record.target.as_deref().unwrap_or_default();
+    if record.action != AuditAction::PutSettings || !target.starts_with("quota:") {
+        return record.action.words();
+    }
+    match record.change.as_deref() {
+        Some("quota deleted") => "quota deleted",
+        _ => "quota put",
+    }
 }
 
 /// A heading for the record, then one line for each field.
@@ -67,7 +80,7 @@ fn with_values(entry: &AuditEntry) -> String {
         "{}  {}  {}  {}",
         record.at,
         record.actor.as_deref().unwrap_or("-"),
-        record.action.words(),
+        action(record),
         record.target.as_deref().unwrap_or_default()
     )];
     match entry.before.as_ref().or(entry.after.as_ref()) {

@@ -1,7 +1,7 @@
 //! `fermata backoff`: sets, clears and lists backoffs (S66).
 
 use clap::Subcommand;
-use fermata_api::bounds::BACKOFF_S_MAX;
+use fermata_api::bounds::LONG_BACKOFF_S_MAX;
 use fermata_api::quotas::BackoffView;
 use fermata_client::Client;
 
@@ -39,8 +39,8 @@ enum BackoffAction {
         /// Pool or rate bucket id
         #[arg(value_parser = pool)]
         id: String,
-        /// Minimum duration from now, at most 1d
-        #[arg(long = "for", value_name = "DURATION", value_parser = seconds(1..=BACKOFF_S_MAX))]
+        /// Minimum duration from now, at most 32d (1d before data format 3)
+        #[arg(long = "for", value_name = "DURATION", value_parser = seconds(1..=LONG_BACKOFF_S_MAX))]
         for_s: u64,
     },
     /// End backoffs now

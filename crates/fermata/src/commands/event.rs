@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use fermata_api::events::{EventDefinition, StartAction};
+use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
@@ -53,7 +54,7 @@ unchanged. All files are read and validated before the first event is sent.
 
 `targets` lists servers or groups (`fermata worker --group main`). Without it, any server may run
 the jobs. With `revision`, a stored event is replaced only if its revision matches.
-`fermata apply` also takes categories and settings, and has a dry run.
+`fermata apply` also takes quotas, categories and settings, and has a dry run.
 
 Examples:
   fermata event apply -f salesforce.json
@@ -218,11 +219,19 @@ fn row(event: &EventDefinition) -> [Cell; 6] {
     [
         maybe(event.id.as_ref()),
         enabled(event.enabled),
-        cell(limits(&event.limits)),
+        cell(with_quota(event.quota.as_deref(), &event.limits)),
         cell(event.targets.join(",")),
         maybe(event.category.as_ref()),
         maybe(event.title.as_ref()),
     ]
+}
+
+fn with_quota(quota: Option<&str>, own: &[Limit]) -> String {
+    match quota {
+        None => limits(own),
+        Some(name) if own.is_empty() => format!("quota {name}"),
+        Some(name) => format!("quota {name}; {}", limits(own)),
+    }
 }
 
 fn details(event: &EventDefinition, printer: Printer) -> String {
@@ -233,6 +242,11 @@ fn details(event: &EventDefinition, printer: Printer) -> String {
         ("enabled", Some(enabled(event.enabled))),
         ("revision", event.revision.map(cell)),
         ("category", event.category.as_ref().map(cell)),
+        ("quota", event.quota.as_ref().map(cell)),
+        (
+            "queue timeout",
+            event.queue_timeout_s.map(|s| cell(format!("{s} s"))),
+        ),
         ("priority", Some(cell(event.priority.get()))),
         ("targets", Some(cell(event.targets.join(", ")))),
         ("algo", Some(cell(json_name(&event.algo)))),
@@ -262,7 +276,7 @@ fn details(event: &EventDefinition, printer: Printer) -> String {
             "{}: {} {}",
             node.id,
             node.event.as_deref().unwrap_or_default(),
-            limits(&node.limits)
+            with_quota(node.quota.as_deref(), &node.limits)
         );
         ("node", Some(cell(text)))
     });

@@ -2,6 +2,7 @@
 
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::events::{Category, EventDefinition};
+use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::settings::{MemoryBudget, Settings};
@@ -21,8 +22,9 @@ pub(super) const REDACTED: &str = "<redacted>";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The output has the settings, categories and events, without revisions. It includes the headers of
-start actions, which may be secrets. Use `fermata backup` to save jobs, overrides and keys too.
+The output has the settings, quotas, categories and events, without revisions. It includes the
+headers of start actions, which may be secrets. Use `fermata backup` to save jobs, overrides and
+keys too.
 
 Examples:
   fermata export > cluster.json
@@ -40,6 +42,9 @@ struct Export {
     settings: Settings,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<MemoryBudget>,
+    /// Omitted if empty, because released versions of `apply` refuse the section.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    quotas: Vec<Quota>,
     categories: Vec<Category>,
     events: Vec<EventDefinition>,
 }
@@ -48,12 +53,14 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
     let client = args.remote.client()?;
     block_on(async {
         let mut export = Export {
-            // Events are read first, so that a category created meanwhile is not missing.
+            // Events are read first, so that a category or quota created meanwhile is not missing.
             events: all_pages(async |page| client.list_events(&page).await).await?,
             categories: all_pages(async |page| client.categories(&page).await).await?,
             settings: client.settings().await?,
             memory: custom_budget(&client).await?,
+            quotas: Vec::new(),
         };
+        for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
         export.settings.revision = None;
         for category in &mut export.categories {
             category.revision = None;
@@ -80,14 +87,37 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
 
 /// Omits the default, so that the export also applies to a cluster on format 1, which has no budget.
 async fn custom_budget(client: &Client) -> Result<Option<MemoryBudget>, ClientError> {
-    const UNSUPPORTED: [ErrorCode; 2] = [ErrorCode::NotFound, ErrorCode::MembershipConflict];
     let bytes = match client.memory().await {
-        Err(error) if error.code().is_some_and(|code| UNSUPPORTED.contains(&code)) => None,
+        Err(error) if is_unsupported(&error) => None,
         memory => memory?.budget_bytes,
     };
     Ok(bytes
         .filter(|bytes| *bytes != BUDGET_BYTES_DEFAULT)
         .map(MemoryBudget::new))
+}
+
+/// Visits each quota's definition and revision. A cluster before format 3 has none.
+pub(super) async fn for_each_quota(
+    client: &Client,
+    mut visit: impl FnMut(Quota),
+) -> Result<(), ClientError> {
+    let quotas = async |page: PageQuery| client.list_quotas(&page).await;
+    let visited = for_each_item(quotas, |mut quota| {
+        (quota.pool, quota.usage) = (None, None);
+        visit(quota);
+    });
+    match visited.await {
+        Err(error) if is_unsupported(&error) => Ok(()),
+        visited => visited,
+    }
+}
+
+/// Whether the node or the cluster's format is too old for the request.
+fn is_unsupported(error: &ClientError) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::NotFound | ErrorCode::MembershipConflict)
+    )
 }
 
 async fn all_pages<T>(

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use fermata_replica::ReplicaError;
 use fermata_replica::format::log::{LogId, MemberRecord, Vote};
-use fermata_replica::store::{Inspection, SnapshotFound, inspect};
+use fermata_replica::store::{Inspection, SnapshotFound, inspect_with};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -43,12 +43,12 @@ pub(crate) struct InspectArgs {
 pub(crate) fn run(args: &InspectArgs, printer: Printer) -> Result<(), CommandError> {
     let scratch = scratch(args)?;
     let inspection = async {
-        let found = inspect(&args.data, scratch.path()).await;
+        let found = inspect_with(&args.data, scratch.path(), |pool| pool.quotas("").count()).await;
         found.map_err(|error| refused(error, args))
     };
-    let found = block_on(inspection)?;
-    let response = response(&found);
-    printer.show(&response, |printer| details(&found, args, printer))?;
+    let (found, quotas) = block_on(inspection)?;
+    let response = response(&found, quotas);
+    printer.show(&response, |printer| details(&found, quotas, args, printer))?;
     match found.flaw {
         Some(flaw) => Err(CommandError::replica(flaw)),
         None => Ok(()),
@@ -85,7 +85,7 @@ fn refused(error: ReplicaError, args: &InspectArgs) -> CommandError {
     }
 }
 
-fn response(found: &Inspection) -> Value {
+fn response(found: &Inspection, quotas: usize) -> Value {
     let Inspection {
         identity,
         log,
@@ -131,6 +131,7 @@ fn response(found: &Inspection) -> Value {
             "overrides": state.overrides,
             "servers": state.servers,
             "events": state.events,
+            "quotas": quotas,
         },
         "flaw": found.flaw.as_ref().map(ToString::to_string),
     })
@@ -152,7 +153,7 @@ fn member(member: &MemberRecord) -> Value {
     })
 }
 
-fn details(found: &Inspection, args: &InspectArgs, printer: Printer) -> String {
+fn details(found: &Inspection, quotas: usize, args: &InspectArgs, printer: Printer) -> String {
     let Inspection {
         identity,
         log,
@@ -217,7 +218,7 @@ fn details(found: &Inspection, args: &InspectArgs, printer: Printer) -> String {
             (
                 "state",
                 Some(cell(format!(
-                    "{} pools, {} windows, {} overrides, {} servers, {} events",
+                    "{} pools, {} windows, {} overrides, {} servers, {} events, {quotas} quotas",
                     state.pools, state.windows, state.overrides, state.servers, state.events
                 ))),
             ),

@@ -24,6 +24,7 @@ pub(crate) mod man;
 pub(crate) mod overrides;
 mod pagination;
 pub(crate) mod pool;
+pub(crate) mod quota;
 pub(crate) mod report;
 pub(crate) mod restore;
 pub(crate) mod serve;

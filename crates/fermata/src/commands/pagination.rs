@@ -74,10 +74,14 @@ pub(crate) fn show_page<T: Serialize>(
     text: impl FnOnce(Printer) -> String,
 ) -> Result<(), CommandError> {
     printer.show(page, text)?;
+    show_next_cursor(printer, page);
+    Ok(())
+}
+
+pub(crate) fn show_next_cursor<T>(printer: Printer, page: &Page<T>) {
     if let Some(after) = &page.after {
         printer.aside(&format!("\nNext page: --after {}\n", quoted(after)));
     }
-    Ok(())
 }
 
 /// Quotes for a POSIX shell, since keys are untrusted and the hint is meant to be pasted.

@@ -11,16 +11,17 @@ use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::pool;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-use crate::output::limits::counted;
+use crate::output::limits::{counted, length};
 use crate::output::printer::{Printer, Tone};
-use crate::output::table::{Cell, cell, fields, maybe, table};
+use crate::output::table::{Cell, cell, fields, maybe, of, table};
 use crate::process::runtime::block_on;
 use crate::text::json_name;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A pool is a set of jobs that share limits and a queue. Its id is `cap:KEY`, `event:ID`,
-`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`.
+`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`. The pool of a quota is `cap:NAME`, and
+`fermata quota show` lists its windows.
 
 Examples:
   fermata pool list
@@ -104,11 +105,17 @@ async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), Comman
     let impact = Impact::read(client, id).await.map_err(for_item)?;
     client.reset_window(id).await.map_err(for_item)?;
     impact.warn(printer);
-    let effect = match impact.view.as_ref().map(|it| it.used) {
-        Some(Some(used)) => format!(": discarded {}{}", count(used, "start"), impact.affected()),
-        Some(None) => ": it had no open window, so nothing changed".to_owned(),
-        None => String::new(),
-    };
+    let effect = impact.view.as_ref().map_or_else(String::new, |view| {
+        let discarded = match (view.used, &view.unit) {
+            _ if view.quota.is_some() && id.starts_with("cap:") => {
+                "the usage of all its rates".to_owned()
+            }
+            (Some(used), Some(unit)) => format!("{used} {unit}"),
+            (Some(used), None) => count(used, "start"),
+            (None, _) => return ": it had no open window, so nothing changed".to_owned(),
+        };
+        format!(": discarded {discarded}{}", impact.affected())
+    });
     let mut response = serde_json::json!(impact);
     response["reset"] = id.into();
     printer.show_next(&response, |_| format!("{id} reset{effect}\n"))
@@ -125,7 +132,7 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
             "RUNNING",
             "WAITING",
             "DELAYED",
-            "STARTS",
+            "COUNT",
             "WINDOW ENDS",
             "TENANTS",
             "BACKOFF UNTIL",
@@ -179,7 +186,7 @@ fn tenant_row(queue: &TenantView) -> [Cell; 4] {
         cell(&queue.tenant),
         cell(queue.waiting),
         cell(&queue.head),
-        queue.waits_for.as_ref().map(gate).unwrap_or_default(),
+        gate(queue.waits_for.as_ref(), queue.waits_for_tenant_slot).unwrap_or_default(),
     ]
 }
 
@@ -187,8 +194,8 @@ fn window_row(window: &Window) -> [Cell; 8] {
     let Window { count, max, .. } = window;
     [
         cell(&window.id),
-        cell(format!("{count}/{max} {}", counted(window.style))),
-        cell(format!("{} s", window.window_s)),
+        cell(format!("{count}/{max} {}", counted(window))),
+        cell(length(window.window_s, window.period)),
         cell(json_name(&window.style)),
         maybe(window.expires_at),
         maybe(window.next_at),
@@ -204,11 +211,11 @@ fn row(pool: &Pool) -> [Cell; 9] {
         of(pool.running, amount),
         of(pool.waiting, queue),
         cell(pool.delayed),
-        pool.window.as_ref().map(starts).unwrap_or_default(),
+        pool.window.as_ref().map(window_count).unwrap_or_default(),
         maybe(pool.window.as_ref().and_then(|window| window.expires_at)),
         tenants(pool).unwrap_or_default(),
         maybe(pool.backoff_until),
-        pool.waits_for.as_ref().map(gate).unwrap_or_default(),
+        gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot).unwrap_or_default(),
     ]
 }
 
@@ -216,27 +223,23 @@ fn tenants(pool: &Pool) -> Option<Cell> {
     (pool.tenants > 0).then(|| cell(pool.tenants))
 }
 
-/// Formats a count with its limit, if any.
-fn of(count: u64, most: Option<u64>) -> Cell {
-    match most {
-        Some(most) if count >= most => Cell::new(Tone::Busy, format!("{count}/{most}")),
-        Some(most) => cell(format!("{count}/{most}")),
-        None => cell(count),
+fn window_count(window: &Window) -> Cell {
+    let count = of(window.count, Some(window.max));
+    match window.unit {
+        Some(_) => count.with_suffix(&counted(window)),
+        None => count,
     }
 }
 
-fn starts(window: &Window) -> Cell {
-    of(window.count, Some(window.max))
-}
-
-fn gate(gate: &Gate) -> Cell {
-    let text = match gate {
+fn gate(gate: Option<&Gate>, is_tenant_slot: bool) -> Option<Cell> {
+    let text = match gate? {
+        Gate::Slot if is_tenant_slot => "a slot of its tenant",
         Gate::Slot => "a slot",
         Gate::Window => "its rate",
         Gate::Rate { id } => id,
         Gate::Server => "a server",
     };
-    Cell::new(Tone::Busy, text)
+    Some(Cell::new(Tone::Busy, text))
 }
 
 fn details(pool: &Pool, printer: Printer) -> String {
@@ -251,16 +254,27 @@ fn details(pool: &Pool, printer: Printer) -> String {
         printer,
         [
             ("pool", Some(cell(&pool.id))),
+            ("quota", pool.quota.as_ref().map(cell)),
             ("running", Some(of(pool.running, amount))),
             ("waiting", Some(of(pool.waiting, queue))),
             ("delayed", Some(cell(pool.delayed))),
             ("tenants", tenants(pool)),
-            ("rate", rate.map(|rate| cell(rate_in_force(&rate)))),
+            ("rate", rate.map(|rate| cell(rate_in_force(&rate, pool)))),
             ("head", pool.head.as_ref().map(cell)),
-            ("waits for", pool.waits_for.as_ref().map(gate)),
+            (
+                "waits for",
+                gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot),
+            ),
             ("override", set.map(cell)),
             ("backoff until", pool.backoff_until.map(cell)),
-            ("starts", window.map(starts)),
+            (
+                if pool.quota.is_some() {
+                    "count"
+                } else {
+                    "starts"
+                },
+                window.map(window_count),
+            ),
             (
                 "expires at",
                 window.and_then(|window| window.expires_at).map(cell),
@@ -273,16 +287,23 @@ fn details(pool: &Pool, printer: Printer) -> String {
     )
 }
 
-fn rate_in_force(rate: &RateInForce) -> String {
+fn rate_in_force(rate: &RateInForce, pool: &Pool) -> String {
     let RateInForce {
         count, window_s, ..
     } = rate;
+    let unit = pool
+        .unit
+        .as_ref()
+        .map_or_else(String::new, |unit| format!(" {unit}"));
+    if let Some(period) = pool.period {
+        return format!("{count}{unit} per {}", period.as_str());
+    }
     let align = rate
         .align
         .as_ref()
         .map_or_else(String::new, |align| format!(", {}", json_name(align)));
     format!(
-        "{count} per {window_s} s ({}{align})",
+        "{count}{unit} per {window_s} s ({}{align})",
         json_name(&rate.style)
     )
 }

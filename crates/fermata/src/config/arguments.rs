@@ -9,6 +9,8 @@ use std::str::FromStr;
 use fermata_api::bounds::{ID_BYTES_MAX, KEY_BYTES_MAX};
 use fermata_api::jobs::Priority;
 
+const UNIT_BYTES_MAX: usize = 32;
+
 /// Parses a limit key (S11).
 pub(crate) fn key(text: &str) -> Result<String, String> {
     let is_allowed = (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
@@ -26,6 +28,20 @@ pub(crate) fn id(text: &str) -> Result<String, String> {
     })
 }
 
+/// Parses the unit of a quota's rate (S78).
+pub(crate) fn unit(text: &str) -> Result<String, String> {
+    let is_part = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    let is_allowed = text.len() <= UNIT_BYTES_MAX
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text.bytes().all(is_part);
+    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+        format!(
+            "expected 1 to {UNIT_BYTES_MAX} lowercase letters, digits or underscores, starting \
+             with a letter"
+        )
+    })
+}
+
 /// Parses a pool or rate bucket id, including its prefix.
 pub(crate) fn pool(text: &str) -> Result<String, String> {
     let is_allowed = match text.split_once(':') {
@@ -34,11 +50,14 @@ pub(crate) fn pool(text: &str) -> Result<String, String> {
         Some(("node", name)) => name
             .split_once('@')
             .is_some_and(|(node, job)| id(node).is_ok() && id(job).is_ok()),
+        // The server checks the parts.
+        Some(("quota", path)) => path.split('/').count() >= 3 && !path.contains(char::is_control),
         _ => false,
     };
-    is_allowed
-        .then(|| text.to_owned())
-        .ok_or_else(|| "expected cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY".to_owned())
+    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+        "expected cap:KEY, event:ID, node:NODE@JOB, job:ID, rate:KEY or quota:NAME/UNIT/LENGTH"
+            .to_owned()
+    })
 }
 
 /// Returns a parser for integers in the given range.
@@ -87,7 +106,14 @@ mod tests {
 
     #[test]
     fn pool_ids_need_a_known_prefix() {
-        for allowed in ["cap:a b: é", "rate:k", "event:e", "job:j", "node:n@j"] {
+        for allowed in [
+            "cap:a b: é",
+            "rate:k",
+            "event:e",
+            "job:j",
+            "node:n@j",
+            "quota:q/tokens/60s",
+        ] {
             assert_eq!(pool(allowed).as_deref(), Ok(allowed));
         }
         for invalid in [
@@ -98,6 +124,7 @@ mod tests {
             "job:",
             "node:n",
             "node:@j",
+            "quota:q",
             "x:y",
         ] {
             assert!(pool(invalid).is_err(), "{invalid:?}");

@@ -2,9 +2,7 @@
 
 use fermata_api::bounds::COUNT_MAX;
 
-use super::arguments::{number, pool};
-
-const UNIT_BYTES_MAX: usize = 32;
+use super::arguments::{number, pool, unit};
 
 /// Parses `UNIT=N` or `[WINDOW=]N`. Only the cost of a unit may be 0.
 pub(super) fn launch_cost(text: &str) -> Result<(Option<String>, u64), String> {
@@ -21,28 +19,17 @@ pub(crate) fn actual_cost(text: &str) -> Result<(String, u64), String> {
 fn cost(text: &str, window_least: u64) -> Result<(Option<String>, u64), String> {
     // A key may contain `=`.
     let (name, amount, least) = match text.rsplit_once('=') {
-        Some((unit, amount)) if is_unit(unit) => (Some(unit.to_owned()), amount, 0),
         Some((window, amount)) if window.contains(':') => {
             (Some(pool(window)?), amount, window_least)
         }
-        Some(_) => {
-            return Err(format!(
-                "expected a unit of up to {UNIT_BYTES_MAX} characters from a-z, 0-9 and _ that \
-                 starts with a letter, or a window such as rate:KEY"
-            ));
+        Some((name, amount)) => {
+            let name =
+                unit(name).map_err(|it| format!("unit: {it}, or a window such as rate:KEY"))?;
+            (Some(name), amount, 0)
         }
         None => (None, text, window_least),
     };
     Ok((name, number(least..=COUNT_MAX)(amount)?))
-}
-
-/// Whether the text can be the unit of a quota's rate (S78).
-fn is_unit(text: &str) -> bool {
-    text.len() <= UNIT_BYTES_MAX
-        && text.starts_with(|first: char| first.is_ascii_lowercase())
-        && text
-            .bytes()
-            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
 }
 
 #[cfg(test)]
@@ -55,7 +42,7 @@ mod tests {
         assert_eq!(launch_cost("input_tokens=0"), named("input_tokens", 0));
         assert_eq!(launch_cost("rate:a=b=5"), named("rate:a=b", 5));
         assert_eq!(launch_cost("5"), Ok((None, 5)));
-        let long = format!("{}=1", "a".repeat(UNIT_BYTES_MAX + 1));
+        let long = format!("{}=1", "a".repeat(33));
         for invalid in [
             "0",
             "rate:a=0",

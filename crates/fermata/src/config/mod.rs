@@ -6,6 +6,7 @@ pub(crate) mod definitions;
 pub(crate) mod duration;
 pub(crate) mod grace;
 pub(crate) mod launch;
+pub(crate) mod quota_rate;
 pub(crate) mod rate;
 pub(crate) mod remote;
 pub(crate) mod secrets;

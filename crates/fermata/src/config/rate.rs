@@ -30,21 +30,26 @@ impl From<StyleArg> for Style {
     }
 }
 
+/// Parses the length of a window: a duration, or a unit alone.
+pub(super) fn window_s(window: &str) -> Option<u64> {
+    let window_s = match window {
+        "s" | "sec" | "second" => Some(1),
+        "m" | "min" | "minute" => Some(60),
+        "h" | "hour" => Some(3_600),
+        "d" | "day" => Some(86_400),
+        _ => parse_s(window),
+    };
+    window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))
+}
+
 /// Parses `100/60`, `100/1m` or `100/m`.
 pub(crate) fn rate(text: &str) -> Result<Rate, String> {
     let read = || {
         let (count, window) = text.split_once('/')?;
         let count: Option<u64> = count.parse().ok();
-        let window_s = match window {
-            "s" | "sec" | "second" => Some(1),
-            "m" | "min" | "minute" => Some(60),
-            "h" | "hour" => Some(3_600),
-            "d" | "day" => Some(86_400),
-            _ => parse_s(window),
-        };
         Some(Rate {
             count: count.filter(|count| (1..=COUNT_MAX).contains(count))?,
-            window_s: window_s.filter(|window_s| (1..=WINDOW_S_MAX).contains(window_s))?,
+            window_s: window_s(window)?,
         })
     };
     read().ok_or_else(|| {

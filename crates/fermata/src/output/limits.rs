@@ -1,6 +1,8 @@
 //! Formats limits as text (S2–S5, S49, S50).
 
 use fermata_api::limits::{JobLimit, Limit, RateLimit, Style};
+use fermata_api::named_quotas::Period;
+use fermata_api::pools::Window;
 
 use crate::text::json_name;
 
@@ -31,12 +33,19 @@ pub(crate) fn limits<'a>(limits: impl IntoIterator<Item = &'a Limit>) -> String 
     limits.into_iter().map(limit).collect::<Vec<_>>().join("; ")
 }
 
-/// The unit that a window of this style counts.
-pub(crate) fn counted(style: Style) -> &'static str {
-    match style {
-        Style::TokenBucket => "tokens",
-        Style::Fixed | Style::Sliding => "starts",
+/// What a window's `count` counts. A token bucket counts what is left.
+pub(crate) fn counted(window: &Window) -> String {
+    match (&window.unit, window.style) {
+        (Some(unit), Style::TokenBucket) => format!("{unit} left"),
+        (Some(unit), Style::Fixed | Style::Sliding) => unit.clone(),
+        (None, Style::TokenBucket) => "tokens".to_owned(),
+        (None, Style::Fixed | Style::Sliding) => "starts".to_owned(),
     }
+}
+
+/// The length of a window. With a calendar period, its seconds are nominal.
+pub(crate) fn length(window_s: u64, period: Option<Period>) -> String {
+    period.map_or_else(|| format!("{window_s} s"), |it| it.as_str().to_owned())
 }
 
 fn job(limit: &JobLimit) -> String {

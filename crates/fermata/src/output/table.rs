@@ -23,6 +23,11 @@ impl Cell {
         let line = printable_lines(&text).replace(['\n', '\t'], " ");
         Self { text: line, tone }
     }
+
+    /// Appends a word, such as a unit.
+    pub(crate) fn with_suffix(self, word: &str) -> Self {
+        Self::new(self.tone, format!("{} {word}", self.text))
+    }
 }
 
 #[expect(
@@ -35,6 +40,15 @@ pub(crate) fn cell(value: impl ToString) -> Cell {
 
 pub(crate) fn maybe<T: ToString>(value: Option<T>) -> Cell {
     value.map_or_else(Cell::default, cell)
+}
+
+/// Formats a count with its limit, if any.
+pub(crate) fn of(count: u64, most: Option<u64>) -> Cell {
+    match most {
+        Some(most) if count >= most => Cell::new(Tone::Busy, format!("{count}/{most}")),
+        Some(most) => cell(format!("{count}/{most}")),
+        None => cell(count),
+    }
 }
 
 pub(crate) fn table<const COLUMNS: usize>(

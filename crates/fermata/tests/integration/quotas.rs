@@ -62,7 +62,7 @@ fn assert_tenant_and_cost(job: &Value) {
 fn invalid_flags_are_rejected_before_any_request() {
     for (line, message) in [
         ("job submit e --cost 5", "name the window"),
-        ("job submit e --cost tokens=5", "rate:KEY"),
+        ("job submit e --cost Tokens=5", "rate:KEY"),
         ("job submit e --cost rate:a=0", "from 1 to 1000000000000"),
         (
             "job submit e --cost rate:a=1 --cost rate:a=2",
@@ -72,7 +72,7 @@ fn invalid_flags_are_rejected_before_any_request() {
         ("exec --key k --max 1 --cost 5 -- true", "exactly one rate"),
         ("take k --rate 1000000000001/s", "1 to 1000000000000"),
         ("take k --rate 5/s --burst 2", "--style token_bucket"),
-        ("backoff set rate:k --for 2d", "from 1 to 86400"),
+        ("backoff set rate:k --for 33d", "from 1 to 2764800"),
         ("report", "--throttled"),
         ("report --cost 5", "WINDOW=N"),
         ("report --throttled 5", "FERMATA_REPORT is required"),

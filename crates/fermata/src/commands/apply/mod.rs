@@ -1,4 +1,4 @@
-//! `fermata apply`: creates and updates events, categories and settings from files.
+//! `fermata apply`: creates and updates quotas, events, categories and settings from files.
 
 mod plan;
 mod stored;
@@ -10,8 +10,8 @@ use diffy::DiffOptions;
 use fermata_api::events::StartAction;
 use serde::Serialize;
 
-pub(super) use self::plan::found;
-use self::plan::{Change, Outcome};
+use self::plan::Change;
+pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
@@ -24,11 +24,12 @@ use crate::text::{json_name, printable_lines};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A file has one event, a list of events, or any of the sections `events`, `categories`, `settings`
-and `memory`, as `fermata export` writes them.
+A file has one event, a list of events, or any of the sections `quotas`, `events`, `categories`,
+`settings` and `memory`, as `fermata export` writes them.
 
-Everything but the nodes' --start-action-hosts is checked before the first change. Each definition
-replaces the stored one, so omitted fields get their defaults. Other definitions are kept.
+Everything but time zones and the nodes' --start-action-hosts is checked before the first change.
+Each definition replaces the stored one, so omitted fields get their defaults. Other definitions
+are kept.
 
 Examples:
   fermata apply -f cluster.yaml --dry-run

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::{HTTPS_START_ACTIONS, QUOTAS, large_count};
+use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, large_count};
 use serde::Serialize;
 
 use super::stored::Stored;
@@ -16,7 +16,7 @@ use crate::output::printer::Format;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Created,
     Updated,
     Unchanged,
@@ -43,11 +43,13 @@ pub(super) async fn plan(
     let mut stored = Stored::read(client, &entries).await?;
     stored.warn(&entries, format);
     let (mut categories, mut params_bytes_max) = (stored.categories, stored.params_bytes_max);
+    let mut quotas = stored.quotas;
     // A released node has no such route.
     let state_format = found(client.cluster_format().await)?.map_or(1, |view| view.format);
     let changes = entries.into_iter().map(|Entry { definition, origin }| {
         match &definition {
             Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
+            Definition::Quota(quota) => quotas.extend(quota.name.clone()),
             Definition::Category(category) => categories.extend(category.id.clone()),
             Definition::Event(_) | Definition::Memory(_) => {}
         }
@@ -56,8 +58,11 @@ pub(super) async fn plan(
             check_counts(&definition, state_format).and_then(|()| compare(old, definition));
         let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
-                check_event(event, &categories, params_bytes_max, state_format).map(|()| change)
+                check_event(event, &categories, params_bytes_max, state_format)
+                    .and_then(|()| check_quota_fields(event, &quotas, state_format))
+                    .map(|()| change)
             }
+            Definition::Quota(_) if state_format < NAMED_QUOTAS => Err(needs_quotas("a quota")),
             Definition::Memory(_) if change.old.is_none() => {
                 let detail = "a memory budget needs format 2; see `fermata cluster status`";
                 Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
@@ -130,6 +135,38 @@ fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Proble
              see `fermata cluster status`"
         );
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail));
+    }
+    Ok(())
+}
+
+fn needs_quotas(what: &str) -> ProblemDetails {
+    let detail = format!("{what} needs format {NAMED_QUOTAS}; see `fermata cluster status`");
+    ProblemDetails::new(ErrorCode::InvalidRequest, detail)
+}
+
+fn check_quota_fields(
+    event: &EventDefinition,
+    quotas: &BTreeSet<String>,
+    state_format: u32,
+) -> Result<(), ProblemDetails> {
+    if event.queue_timeout_s.is_some() && state_format < NAMED_QUOTAS {
+        return Err(needs_quotas("queue_timeout_s").with_field("queue_timeout_s"));
+    }
+    let nodes = event.nodes.iter().enumerate();
+    let of_nodes = nodes.map(|(index, node)| (format!("nodes[{index}].quota"), &node.quota));
+    for (field, name) in [("quota".to_owned(), &event.quota)]
+        .into_iter()
+        .chain(of_nodes)
+    {
+        let problem = match name {
+            Some(_) if state_format < NAMED_QUOTAS => needs_quotas("a quota"),
+            Some(name) if !quotas.contains(name) => {
+                let detail = format!("quota {name:?} is neither in the cluster nor in the files");
+                ProblemDetails::new(ErrorCode::InvalidRequest, detail)
+            }
+            _ => continue,
+        };
+        return Err(problem.with_field(field));
     }
     Ok(())
 }

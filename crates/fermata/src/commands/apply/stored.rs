@@ -6,7 +6,7 @@ use fermata_api::query::PageQuery;
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
 
-use crate::commands::export::for_each_item;
+use crate::commands::export::{for_each_item, for_each_quota};
 use crate::config::definitions::{Definition, Entry, Keys, Kind, Name};
 use crate::output::logging::warn;
 use crate::output::printer::Format;
@@ -17,6 +17,7 @@ pub(super) struct Stored {
     /// The definitions that the files replace.
     pub(super) replaced: BTreeMap<Name, Definition>,
     pub(super) categories: BTreeSet<String>,
+    pub(super) quotas: BTreeSet<String>,
     pub(super) params_bytes_max: u64,
     keys: Keys,
 }
@@ -32,8 +33,10 @@ impl Stored {
         let mut add = |definition: Definition| {
             let name = definition.name();
             stored.keys.add_stored(&definition, names.contains(&name));
-            if name.kind == Kind::Category {
-                stored.categories.extend(name.id.clone());
+            match name.kind {
+                Kind::Category => stored.categories.extend(name.id.clone()),
+                Kind::Quota => stored.quotas.extend(name.id.clone()),
+                Kind::Settings | Kind::Memory | Kind::Event => {}
             }
             if names.contains(&name) {
                 stored.replaced.insert(name, definition);
@@ -45,6 +48,7 @@ impl Stored {
         {
             add(Definition::Memory(MemoryBudget::new(bytes)));
         }
+        for_each_quota(client, |it| add(Definition::Quota(it))).await?;
         let categories = async |page: PageQuery| client.categories(&page).await;
         for_each_item(categories, |it| add(Definition::Category(it))).await?;
         let events = async |page: PageQuery| client.list_events(&page).await;

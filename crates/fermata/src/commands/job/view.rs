@@ -54,6 +54,8 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("reason", job.reason.map(|reason| cell(json_name(&reason)))),
         ("event", job.event.as_ref().map(cell)),
         ("pool", job.pool.as_ref().map(cell)),
+        ("quota", job.quota.as_ref().map(cell)),
+        ("take", job.take.then(|| cell("yes"))),
         ("tenant", job.tenant.as_ref().map(cell)),
         ("priority", Some(cell(job.priority.get()))),
         ("position", job.position.map(cell)),
@@ -75,13 +77,19 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("active", job.active_at.map(cell)),
         ("ended", job.ended_at.map(cell)),
         ("lease", job.lease_s.map(|s| cell(format!("{s} s")))),
+        (
+            "queue timeout",
+            job.queue_timeout_s.map(|s| cell(format!("{s} s"))),
+        ),
+        ("confirm", job.confirm.then(|| cell("yes"))),
         ("params", job.params.as_ref().map(|p| cell(p.as_json()))),
         ("inherit_rates", job.inherit_rates.map(enabled)),
     ];
-    let costs = job
-        .cost
-        .iter()
-        .map(|(window, amount)| ("cost", Some(cell(format!("{amount} in {window}")))));
+    let costs = job.cost.iter().map(|(name, amount)| {
+        // Only a window id has a prefix.
+        let link = if name.contains(':') { " in" } else { "" };
+        ("cost", Some(cell(format!("{amount}{link} {name}"))))
+    });
     let limits = job.limits.iter().map(|sourced| {
         let text = format!("{} ({})", limit(&sourced.limit), json_name(&sourced.source));
         ("limit", Some(cell(text)))

@@ -1,6 +1,7 @@
 //! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
 
 use fermata_api::jobs::{AbortReason, JobState};
+use fermata_api::limits::Style;
 use fermata_api::pools::{Override, Window};
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 
@@ -44,6 +45,10 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
     ));
     let name = printer.paint(Tone::Strong, "earliest start");
     text.push_str(&format!("\n{name}  {}\n", earliest(why)));
+    if let Some(at) = why.times_out_at {
+        let name = printer.paint(Tone::Strong, "queue timeout");
+        text.push_str(&format!("{name}   {at}\n"));
+    }
     text
 }
 
@@ -91,7 +96,8 @@ fn status_line(why: &Explanation, printer: Printer) -> String {
 fn line(why: &Explanation, state: &str, more: Option<String>) -> String {
     let pool = why.pool.as_ref().map(|pool| format!("pool {pool}"));
     let tenant = why.tenant.as_ref().map(|it| format!("tenant {it}"));
-    let parts = [more, pool, tenant].into_iter().flatten();
+    let quota = why.quota.as_ref().map(|it| format!("quota {it}"));
+    let parts = [more, pool, quota, tenant].into_iter().flatten();
     let more: String = parts.map(|part| format!("  {part}")).collect();
     format!("{}  {state}{}\n", why.id, printable(&more))
 }
@@ -117,7 +123,12 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             };
             details.push_str(&list_ids(holders, *running));
             details.push_str(&overridden(r#override.as_ref()));
-            ("slot".to_owned(), details)
+            details.push_str(&reserve(gate));
+            let name = match &gate.tenant {
+                Some(tenant) => format!("slot of tenant {tenant}"),
+                None => "slot".to_owned(),
+            };
+            (name, details)
         }
         GateDetail::Rate {
             id,
@@ -128,10 +139,10 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             ahead,
         } => {
             let mut details = match window {
-                Some(window) => counted(window),
+                Some(window) => counted(window, gate),
                 // Only a backoff gives a rate gate to a job without a rate.
                 None if *max == 0 && r#override.is_none() => "no rate limit".to_owned(),
-                None => format!("0 of {max} starts used"),
+                None => format!("0 of {max} {} used", unit(gate)),
             };
             details.push_str(&quota(gate));
             if let Some(mode) = mode.filter(|_| !gate.open) {
@@ -166,12 +177,30 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
 fn quota(gate: &GateStatus) -> String {
     let parts = [
         gate.cost.map(|cost| format!("; needs {cost}")),
+        Some(reserve(gate)),
+        gate.oversized
+            .then(|| "; the cost exceeds the capacity".to_owned()),
         gate.backoff_until.map(|at| format!("; backoff until {at}")),
         gate.reserved_by
             .as_ref()
             .map(|job| format!("; reserved by {job}")),
     ];
     parts.into_iter().flatten().collect()
+}
+
+fn reserve(gate: &GateStatus) -> String {
+    gate.reserve.map_or_else(String::new, |reserve| {
+        format!("; must leave {reserve} for priority 0 and above")
+    })
+}
+
+/// What a rate gate counts.
+fn unit(gate: &GateStatus) -> &str {
+    match (&gate.unit, gate.cost) {
+        (Some(unit), _) => unit,
+        (None, Some(_)) => "units",
+        (None, None) => "starts",
+    }
 }
 
 fn overridden(it: Option<&Override>) -> String {
@@ -200,14 +229,17 @@ fn list_ids(ids: &[String], all: u64) -> String {
     format!(": {}{more}", ids.join(", "))
 }
 
-fn counted(window: &Window) -> String {
+fn counted(window: &Window, gate: &GateStatus) -> String {
     let Window {
         count,
         max,
         window_s,
         ..
     } = window;
-    let what = limits::counted(window.style);
+    let what = match window.style {
+        Style::TokenBucket => limits::counted(window),
+        Style::Fixed | Style::Sliding => unit(gate).to_owned(),
+    };
     let expires = match window.expires_at {
         Some(at) => format!(", until {at}"),
         None => String::new(),
@@ -219,7 +251,11 @@ fn counted(window: &Window) -> String {
         _ => "",
     };
     let style = json_name(&window.style);
-    format!("{count} of {max} {what} in {window_s} s ({style}){expires}{overridden}")
+    let length = match window.period {
+        Some(period) => format!("this {}", period.as_str()),
+        None => format!("{window_s} s ({style})"),
+    };
+    format!("{count} of {max} {what} in {length}{expires}{overridden}")
 }
 
 fn room(server: &ServerRoom) -> String {

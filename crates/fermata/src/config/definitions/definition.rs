@@ -6,6 +6,7 @@ use std::fmt;
 use fermata_api::decode;
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::limits::Limit;
+use fermata_api::named_quotas::Quota;
 use fermata_api::params::Params;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::settings::{MemoryBudget, Settings};
@@ -25,6 +26,7 @@ use crate::text::json_name;
 pub(crate) enum Kind {
     Settings,
     Memory,
+    Quota,
     Category,
     Event,
 }
@@ -49,6 +51,7 @@ impl fmt::Display for Name {
 pub(crate) enum Definition {
     Settings(Settings),
     Memory(MemoryBudget),
+    Quota(Quota),
     Category(Category),
     Event(EventDefinition),
 }
@@ -60,17 +63,22 @@ impl Definition {
         let definition = match kind {
             Kind::Settings => return decode_tree(tree).map(Self::Settings),
             Kind::Memory => return decode_tree(tree).map(Self::Memory),
+            Kind::Quota => Self::Quota(decode_tree(tree)?),
             Kind::Category => Self::Category(decode_tree(tree)?),
             Kind::Event => Self::Event(decode_tree(tree)?),
         };
+        let (field, required, parse): (_, _, fn(&str) -> _) = match kind {
+            Kind::Quota => ("name", "a name", arguments::key),
+            _ => ("id", "an id", arguments::id),
+        };
         let detail = match definition.name().id {
-            None => format!("every {} in a file must have an id", json_name(&kind)),
-            Some(id) => match arguments::id(&id) {
+            None => format!("every {} in a file must have {required}", json_name(&kind)),
+            Some(id) => match parse(&id) {
                 Ok(_) => return Ok(definition),
-                Err(allowed) => format!("invalid id: got {id:?}, {allowed}"),
+                Err(allowed) => format!("invalid {field}: got {id:?}, {allowed}"),
             },
         };
-        Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id"))
+        Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field))
     }
 
     /// Applies the server's own validation and defaults.
@@ -78,6 +86,7 @@ impl Definition {
         match self {
             Self::Settings(settings) => normalize::cluster_settings(settings).map(Self::Settings),
             Self::Memory(budget) => Ok(Self::Memory(budget)),
+            Self::Quota(quota) => normalize::quota_definition(quota).map(Self::Quota),
             Self::Category(category) => {
                 normalize::category_definition(category).map(Self::Category)
             }
@@ -95,6 +104,7 @@ impl Definition {
         let (kind, id) = match self {
             Self::Settings(_) => (Kind::Settings, None),
             Self::Memory(_) => (Kind::Memory, None),
+            Self::Quota(quota) => (Kind::Quota, quota.name.clone()),
             Self::Category(category) => (Kind::Category, category.id.clone()),
             Self::Event(event) => (Kind::Event, event.id.clone()),
         };
@@ -105,6 +115,7 @@ impl Definition {
     pub(crate) fn replace_revision(&mut self, new: Option<u64>) -> Option<u64> {
         match self {
             Self::Settings(Settings { revision, .. })
+            | Self::Quota(Quota { revision, .. })
             | Self::Category(Category { revision, .. }) => std::mem::replace(revision, new),
             Self::Event(event) => std::mem::replace(&mut event.revision, new),
             Self::Memory(_) => None,
@@ -121,7 +132,7 @@ impl Definition {
                     .chain(&universal.workflow)
                     .collect()
             }
-            Self::Memory(_) => Vec::new(),
+            Self::Memory(_) | Self::Quota(_) => Vec::new(),
             Self::Category(category) => category.limits.iter().collect(),
             Self::Event(event) => {
                 let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);

@@ -22,12 +22,15 @@ pub(crate) struct Keys(BTreeMap<(&'static str, String), BTreeMap<String, String>
 impl Keys {
     /// Adds the keys of a definition in the cluster. `is_replaced` says that the files have it too.
     pub(crate) fn add_stored(&mut self, definition: &Definition, is_replaced: bool) {
-        for limit in definition.limits() {
-            let (field, key) = match limit {
-                Limit::Job(limit) => (CAP_KEY, limit.cap_key.as_deref().unwrap_or_default()),
-                Limit::Rate(limit) => (RATE_KEY, limit.key.as_str()),
-                _ => continue,
-            };
+        let keys = definition
+            .limits()
+            .into_iter()
+            .filter_map(|limit| match limit {
+                Limit::Job(limit) => Some((CAP_KEY, limit.cap_key.as_deref().unwrap_or_default())),
+                Limit::Rate(limit) => Some((RATE_KEY, limit.key.as_str())),
+                _ => None,
+            });
+        for (field, key) in keys.chain(quota_name(definition).map(|name| (CAP_KEY, name))) {
             // Correcting a key deserves no warning.
             if !(is_replaced && has_invisible_part(key)) {
                 self.add(field, key, || {
@@ -47,6 +50,12 @@ impl Keys {
         let mut seen = BTreeSet::new();
         let mut uses = Vec::new();
         for Entry { definition, origin } in entries {
+            if let Some(name) = quota_name(definition)
+                && seen.insert((CAP_KEY, name.to_owned()))
+            {
+                self.add(CAP_KEY, name, || definition.name().to_string());
+                uses.push((origin, "name".to_owned(), CAP_KEY, name.to_owned()));
+            }
             for (path, limit) in lint::limits(&origin.tree) {
                 for field in [CAP_KEY, RATE_KEY] {
                     let Some(value) = limit.get(field) else {
@@ -95,6 +104,14 @@ impl Keys {
             )),
             None => None,
         }
+    }
+}
+
+/// A quota's name is also its capacity key (S80).
+fn quota_name(definition: &Definition) -> Option<&str> {
+    match definition {
+        Definition::Quota(quota) => quota.name.as_deref(),
+        _ => None,
     }
 }
 

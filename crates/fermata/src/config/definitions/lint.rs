@@ -36,6 +36,15 @@ pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String>
 /// The paths of nulls that lift a limit. They often come from an unset template variable.
 pub(super) fn unlimited_nulls(definition: &Tree) -> Vec<String> {
     let mut found = Vec::new();
+    let of_tenants = definition.get("per_tenant");
+    for (path, limits) in [("max", Some(definition)), ("per_tenant.max", of_tenants)] {
+        if limits
+            .and_then(|it| it.get("max"))
+            .is_some_and(Tree::is_null)
+        {
+            found.push(path.to_owned());
+        }
+    }
     for (path, limit) in limits(definition) {
         for field in ["amount", "rate"] {
             if limit.get(field).is_some_and(Tree::is_null)

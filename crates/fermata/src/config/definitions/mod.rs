@@ -1,4 +1,4 @@
-//! Reads events, categories and settings from files. `docs/definitions.md` describes the format.
+//! Reads definitions of all kinds from files. `docs/definitions.md` describes the format.
 //!
 //! Every syntax is parsed into one tree and passed to the API decoder as JSON. The decoder names
 //! the invalid field, and the tree knows that field's line.
@@ -28,7 +28,14 @@ use crate::output::logging::warn;
 use crate::output::printer::Format;
 use crate::text::json_name;
 
-const SECTIONS: [&str; 5] = ["events", "categories", "settings", "memory", "items"];
+const SECTIONS: [&str; 6] = [
+    "events",
+    "quotas",
+    "categories",
+    "settings",
+    "memory",
+    "items",
+];
 /// The most errors that a command prints about its files.
 pub(crate) const ERRORS_MAX: usize = 20;
 /// A cluster holds no more definitions of any kind.
@@ -190,23 +197,28 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
         _ if is_settings => return Ok(one(Kind::Settings, document)),
         _ => return Ok(one(Kind::Event, document)),
     };
-    // In the output of the list commands, only events have a type.
+    // In the output of the list commands, only events have a type, and only quotas have usage.
+    let is_quota = |item: &Tree| item.get("usage").is_some();
     let is_category = |item: &Tree| item.get("revision").is_some() && item.get("type").is_none();
     let mut parts = Vec::new();
     for (name, Tree { line, content }) in sections {
         parts.extend(match (name.as_str(), content) {
+            ("items", Content::List(items)) if items.iter().all(is_quota) => {
+                list(Kind::Quota, items)
+            }
             ("items", Content::List(items)) if items.iter().all(is_category) => {
                 list(Kind::Category, items)
             }
             ("events" | "items", Content::List(items)) => list(Kind::Event, items),
+            ("quotas", Content::List(items)) => list(Kind::Quota, items),
             ("categories", Content::List(items)) => list(Kind::Category, items),
             ("settings", content) => one(Kind::Settings, Tree { line, content }),
             ("memory", content) => one(Kind::Memory, Tree { line, content }),
             ("after", _) => continue,
             _ => {
                 return Err(format!(
-                    "invalid section `{}` at line {line}, expected the lists `events` and \
-                     `categories`, or the objects `settings` and `memory`",
+                    "invalid section `{}` at line {line}, expected the lists `events`, \
+                     `quotas` and `categories`, or the objects `settings` and `memory`",
                     excerpt(&name)
                 ));
             }

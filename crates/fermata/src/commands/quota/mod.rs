@@ -1,0 +1,82 @@
+//! `fermata quota`: manages named quotas, and takes from them (S78-S86).
+
+mod set;
+mod take;
+mod view;
+
+use clap::Subcommand;
+
+use super::batch::for_each;
+use super::pagination::ListArgs;
+use crate::config::arguments::key;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::process::runtime::block_on;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A quota is a named set of limits that the cluster stores. It governs the pool `cap:NAME`. Jobs,
+events and takes name it and send only their cost.
+
+Examples:
+  fermata quota set openai --max 20 --rate 500/1m --rate tokens=90000/1m
+  fermata exec --quota openai --cost tokens=1200 -- ./summarize
+  fermata quota show openai")]
+pub(crate) struct QuotaArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: QuotaAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum QuotaAction {
+    /// Create a quota, or change the given limits of an existing one
+    Set(set::SetArgs),
+    /// List quotas with their usage
+    List(ListArgs),
+    /// Show a quota and its usage by rate and tenant; --limit and --after page the tenants
+    #[command(visible_alias = "get")]
+    Show {
+        /// Quota name
+        #[arg(value_parser = key)]
+        name: String,
+        #[command(flatten)]
+        tenants: ListArgs,
+    },
+    /// Delete quotas that no event or unfinished job uses
+    Delete {
+        /// Quota names
+        #[arg(required = true, value_parser = key)]
+        name: Vec<String>,
+    },
+    /// Charge all rates of a quota if they have room, without launching a job
+    Take(take::TakeArgs),
+    /// Record usage that has already happened, even beyond the limit
+    Charge(take::UsageArgs),
+}
+
+pub(crate) fn run(args: &QuotaArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        match &args.action {
+            QuotaAction::Set(args) => set::run(&client, args, printer).await,
+            QuotaAction::List(list) => view::list(&client, list, printer).await,
+            QuotaAction::Show { name, tenants } => {
+                view::show(&client, name, tenants, printer).await
+            }
+            QuotaAction::Delete { name } => {
+                for_each(name, printer.format, async |name| {
+                    let deleted = client.delete_quota(name).await;
+                    deleted.map_err(|error| CommandError::for_item("quota", name, error))?;
+                    let response = serde_json::json!({ "deleted": name });
+                    printer.show_next(&response, |_| format!("{name} deleted\n"))
+                })
+                .await
+            }
+            QuotaAction::Take(args) => take::take(&client, args, printer).await,
+            QuotaAction::Charge(args) => take::charge(&client, args, printer).await,
+        }
+    })
+}

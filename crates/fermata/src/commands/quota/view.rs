@@ -1,0 +1,123 @@
+//! `fermata quota list` and `show`: quotas with their usage by rate and tenant.
+
+use fermata_api::named_quotas::{Quota, QuotaRate, RateUsage, TenantLimits, TenantUsage};
+use fermata_api::query::Page;
+use fermata_client::Client;
+use serde::Serialize;
+
+use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
+use crate::config::quota_rate::format_rate;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::output::table::{Cell, cell, fields, maybe, of, table};
+
+#[derive(Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    quota: Quota,
+    tenants: Page<TenantUsage>,
+}
+
+pub(super) async fn list(
+    client: &Client,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.list_quotas(&query).await)
+        .await?;
+    show_page(printer, &page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(row).collect();
+        table(printer, ["QUOTA", "RUNNING", "WAITING", "RATES"], &rows)
+    })
+}
+
+pub(super) async fn show(
+    client: &Client,
+    name: &str,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let shown = Shown {
+        quota: client.get_quota(name).await?,
+        tenants: list
+            .fetch_unfiltered(async |query| client.quota_tenants(name, &query).await)
+            .await?,
+    };
+    printer.show(&shown, |printer| details(&shown, printer))?;
+    show_next_cursor(printer, &shown.tenants);
+    Ok(())
+}
+
+fn row(quota: &Quota) -> [Cell; 4] {
+    let usage = quota.usage.clone().unwrap_or_default();
+    [
+        maybe(quota.name.as_ref()),
+        of(usage.running, quota.max),
+        of(usage.queued, Some(quota.queue)),
+        rates_in_use(&quota.rates, &usage.rates),
+    ]
+}
+
+fn rates_in_use(rates: &[QuotaRate], usage: &[RateUsage]) -> Cell {
+    let rates = rates.iter().zip(usage);
+    let rates = rates.map(|(rate, usage)| format!("{} ({} used)", format_rate(rate), usage.used));
+    cell(Vec::from_iter(rates).join("; "))
+}
+
+fn details(Shown { quota, tenants }: &Shown, printer: Printer) -> String {
+    let usage = quota.usage.clone().unwrap_or_default();
+    let each = quota.per_tenant.clone().unwrap_or_default();
+    let reserve = (quota.reserve_percent > 0).then(|| cell(format!("{}%", quota.reserve_percent)));
+    let one = [
+        ("quota", quota.name.as_ref().map(cell)),
+        ("revision", quota.revision.map(cell)),
+        ("pool", quota.pool.as_ref().map(cell)),
+        ("running", Some(of(usage.running, quota.max))),
+        ("waiting", Some(of(usage.queued, Some(quota.queue)))),
+        ("reserve", reserve),
+        ("tenant max", each.max.map(cell)),
+        ("tenant queue", each.queue.map(cell)),
+    ];
+    let of_tenants = each.rates.iter();
+    let of_tenants = of_tenants.map(|rate| ("tenant rate", Some(cell(format_rate(rate)))));
+    let mut parts = vec![fields(printer, one.into_iter().chain(of_tenants))];
+    if !quota.rates.is_empty() {
+        let rows: Vec<_> = quota.rates.iter().zip(&usage.rates).map(rate_row).collect();
+        let heading = [
+            "RATE",
+            "USED",
+            "LEFT",
+            "RESETS AT",
+            "BACKOFF UNTIL",
+            "WINDOW",
+        ];
+        parts.push(table(printer, heading, &rows));
+    }
+    if !tenants.items.is_empty() {
+        let rows = Vec::from_iter(tenants.items.iter().map(|it| tenant_row(it, &each)));
+        let heading = ["TENANT", "RUNNING", "WAITING", "RATES"];
+        parts.push(table(printer, heading, &rows));
+    }
+    parts.join("\n")
+}
+
+fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
+    [
+        cell(format_rate(rate)),
+        of(usage.used, Some(usage.limit)).with_suffix(&usage.unit),
+        cell(usage.remaining),
+        maybe(usage.resets_at),
+        maybe(usage.backoff_until),
+        cell(&usage.window),
+    ]
+}
+
+fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 4] {
+    [
+        cell(&usage.tenant),
+        of(usage.running, limits.max),
+        of(usage.queued, limits.queue),
+        rates_in_use(&limits.rates, &usage.rates),
+    ]
+}

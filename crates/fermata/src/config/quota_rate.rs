@@ -1,0 +1,151 @@
+//! Parses and prints the rates of a quota: `[UNIT=]COUNT/LENGTH[,OPTION=VALUE]...`.
+
+use clap::ValueEnum as _;
+use fermata_api::bounds::{COUNT_MAX, WINDOW_S_MAX};
+use fermata_api::limits::Style;
+use fermata_api::named_quotas::{Period, QuotaRate, TIME_ZONE_DEFAULT, UNIT_DEFAULT};
+
+use super::arguments::{number, unit};
+use super::rate::{StyleArg, window_s};
+use crate::text::json_name;
+
+const PERIODS: [Period; 3] = [Period::Day, Period::Week, Period::Month];
+
+/// Parses a rate. Options that the text omits stay unset.
+pub(crate) fn quota_rate(text: &str) -> Result<QuotaRate, String> {
+    let mut parts = text.split(',');
+    let (unit, size) = split_unit(parts.next().unwrap_or_default())?;
+    let (count, length) = size
+        .split_once('/')
+        .ok_or("expected [UNIT=]COUNT/LENGTH, such as 500/1m or tokens=50000000/month")?;
+    let count = number(1..=COUNT_MAX)(count).map_err(|allowed| format!("count: {allowed}"))?;
+    let mut rate = with_length(count, length)?.with_unit(unit);
+    for option in parts {
+        set_option(&mut rate, option)?;
+    }
+    if rate.burst.is_some() && *rate.style.get_or_insert(Style::TokenBucket) != Style::TokenBucket {
+        return Err("burst requires style=token_bucket".to_owned());
+    }
+    Ok(rate)
+}
+
+/// Parses `[UNIT=]LENGTH`, which identifies a rate within its list. The count means nothing.
+pub(crate) fn rate_name(text: &str) -> Result<QuotaRate, String> {
+    let (unit, length) = split_unit(text)?;
+    Ok(with_length(1, length)?.with_unit(unit))
+}
+
+/// Whether two rates have the same unit and length (S78).
+pub(crate) fn is_same_rate(one: &QuotaRate, two: &QuotaRate) -> bool {
+    (&one.unit, one.per_seconds, one.period) == (&two.unit, two.per_seconds, two.period)
+}
+
+/// The syntax that [`quota_rate`] parses, without defaults.
+pub(crate) fn format_rate(rate: &QuotaRate) -> String {
+    let style = rate.style.filter(|style| *style != Style::Sliding);
+    let zone = rate
+        .time_zone
+        .as_ref()
+        .filter(|it| *it != TIME_ZONE_DEFAULT);
+    let size = format!("{}{}/{}", unit_prefix(rate), rate.count, length(rate));
+    let parts = [
+        Some(size),
+        style.map(|style| format!("style={}", json_name(&style))),
+        rate.burst.map(|burst| format!("burst={burst}")),
+        zone.map(|zone| format!("time_zone={zone}")),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join(",")
+}
+
+/// The syntax that [`rate_name`] parses.
+pub(crate) fn format_rate_name(rate: &QuotaRate) -> String {
+    unit_prefix(rate) + &length(rate)
+}
+
+fn split_unit(text: &str) -> Result<(String, &str), String> {
+    let (name, rest) = text.split_once('=').unwrap_or((UNIT_DEFAULT, text));
+    let name = unit(name).map_err(|allowed| format!("unit: {allowed}"))?;
+    Ok((name, rest))
+}
+
+fn with_length(count: u64, length: &str) -> Result<QuotaRate, String> {
+    if let Some(period) = PERIODS.into_iter().find(|it| it.as_str() == length) {
+        return Ok(QuotaRate::per_period(count, period));
+    }
+    let per_seconds = window_s(length).ok_or_else(|| {
+        format!(
+            "length: expected day, week, month, or a duration such as 1m, from 1 to \
+             {WINDOW_S_MAX} s (7 days)"
+        )
+    })?;
+    Ok(QuotaRate::new(count, per_seconds))
+}
+
+fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
+    let (name, value) = option.split_once('=').unwrap_or((option, ""));
+    let is_repeated = match (name, rate.period) {
+        ("style", None) => {
+            let style = StyleArg::from_str(value, false)
+                .map_err(|_| "style: expected sliding, fixed or token_bucket")?;
+            rate.style.replace(style.into()).is_some()
+        }
+        ("burst", None) => {
+            let burst = number(1..=COUNT_MAX)(value).map_err(|it| format!("burst: {it}"))?;
+            rate.burst.replace(burst).is_some()
+        }
+        ("time_zone", Some(_)) if value.is_empty() => {
+            return Err("time_zone: expected an IANA name such as Europe/Berlin".to_owned());
+        }
+        ("time_zone", Some(_)) => rate.time_zone.replace(value.to_owned()).is_some(),
+        _ => {
+            return Err(format!(
+                "invalid option {name:?}: a duration takes style and burst, and a day, week or \
+                 month takes time_zone"
+            ));
+        }
+    };
+    if is_repeated {
+        return Err(format!("{name} is given twice"));
+    }
+    Ok(())
+}
+
+fn unit_prefix(rate: &QuotaRate) -> String {
+    match rate.unit.as_str() {
+        UNIT_DEFAULT => String::new(),
+        unit => format!("{unit}="),
+    }
+}
+
+fn length(rate: &QuotaRate) -> String {
+    let Some(seconds) = rate.per_seconds else {
+        return rate.period.map_or("?", Period::as_str).to_owned();
+    };
+    let mut units = [("d", 86_400), ("h", 3_600), ("m", 60)].into_iter();
+    let unit = units.find(|(_, unit_s)| seconds.is_multiple_of(*unit_s));
+    let (name, unit_s) = unit.unwrap_or(("s", 1));
+    format!("{}{name}", seconds / unit_s)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_rates_parse_to_the_same_rate() {
+        for (text, printed) in [
+            ("500/60", "500/1m"),
+            ("requests=5/1m30s", "5/90s"),
+            ("5/24h,style=fixed", "5/1d,style=fixed"),
+            ("5/day", "5/day"),
+            ("gb=9/s,burst=2", "gb=9/1s,style=token_bucket,burst=2"),
+            ("5/week,time_zone=Etc/GMT+1", "5/week,time_zone=Etc/GMT+1"),
+        ] {
+            let rate = quota_rate(text).expect(text);
+            assert_eq!(format_rate(&rate), printed);
+            assert_eq!(quota_rate(printed).as_ref(), Ok(&rate));
+            let name = rate_name(&format_rate_name(&rate)).expect(text);
+            assert!(is_same_rate(&name, &rate), "{text}");
+        }
+    }
+}
