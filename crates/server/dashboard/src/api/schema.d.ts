@@ -756,6 +756,114 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List quotas
+         * @description Role: viewer.
+         */
+        get: operations["list_quotas"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a quota and its usage
+         * @description Role: viewer.
+         */
+        get: operations["get_quota"];
+        /**
+         * Create or replace a quota
+         * @description Role: admin.
+         */
+        put: operations["put_quota"];
+        post?: never;
+        /**
+         * Delete a quota
+         * @description Role: admin.
+         */
+        delete: operations["delete_quota"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/charge": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Record usage of a quota
+         * @description Role: submitter.
+         */
+        post: operations["charge_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/take": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Take from all rates of a quota
+         * @description Role: submitter.
+         */
+        post: operations["take_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/tenants": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List a quota's usage by tenant
+         * @description Role: viewer.
+         */
+        get: operations["list_quota_tenants"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/rates/{id}/take": {
         parameters: {
             query?: never;
@@ -1180,8 +1288,8 @@ export interface components {
             /** @description Changed fields whose values were too large to store. */
             omitted?: string[];
             /**
-             * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key` or
-             *     `clear_backoff`.
+             * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key`,
+             *     `clear_backoff`, `put_quota` or `delete_quota`.
              */
             operation?: string | null;
         };
@@ -1306,8 +1414,25 @@ export interface components {
             after?: string;
             items: components["schemas"]["Category"][];
         };
+        /** @description A certificate in use. */
+        CertificateView: {
+            /** @description `node` for the node's own chain, or `ca` for the CA that signed it. */
+            certificate: string;
+            expires_at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * Format: int64
+             * @description The node that uses it.
+             */
+            node: number;
+            /** @description A human-readable message, if it has expired or the responding node rejects it. */
+            problem?: string | null;
+            /** @description A human-readable message, if it expires within 30 days. */
+            warning?: string | null;
+        };
         /** @description The full response to `GET /v1/cluster`. */
         ClusterStatus: components["schemas"]["ClusterView"] & {
+            /** @description The responding node's certificate and CA, and the certificates that its peers present. */
+            certificates?: components["schemas"]["CertificateView"][];
             network?: components["schemas"]["NetworkView"] | null;
         };
         /**
@@ -1359,7 +1484,7 @@ export interface components {
              * @description The exit code; 0 is success.
              */
             code: number;
-            /** @description The actual cost of the attempt, by window id (S65). */
+            /** @description The actual cost of the attempt, by unit or window id (S65). */
             cost?: {
                 [key: string]: number;
             };
@@ -1379,7 +1504,7 @@ export interface components {
              * @description The exit code; 0 is success.
              */
             code: number;
-            /** @description The actual cost of the attempt, by window id (S65). */
+            /** @description The actual cost of the attempt, by unit or window id (S65). */
             cost?: {
                 [key: string]: number;
             };
@@ -1387,6 +1512,12 @@ export interface components {
             description?: string | null;
             /** @description The job. */
             job: string;
+            /**
+             * @description The worker interrupted the attempt, for example to shut down. The job is requeued without
+             *     using a retry, up to 10 times and from format 3. Otherwise it fails, with code 75 instead of
+             *     0 (S75).
+             */
+            requeue?: boolean;
             throttled?: components["schemas"]["Throttled"] | null;
         };
         /**
@@ -1453,6 +1584,13 @@ export interface components {
             params?: components["schemas"]["Params"] | null;
             /** @description The default priority of its jobs (S19). */
             priority?: components["schemas"]["Priority"];
+            /**
+             * Format: int64
+             * @description Seconds after which a job is aborted if it has not started; 0 means now or never (S88).
+             */
+            queue_timeout_s?: number | null;
+            /** @description The quota under which its jobs run (S79). */
+            quota?: string | null;
             /** @description When a job's limits are resolved (S8). */
             resolve_limits?: components["schemas"]["ResolveLimits"];
             /**
@@ -1551,8 +1689,23 @@ export interface components {
             /** @description Whether it would let the job through now. */
             open: boolean;
             opens_at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
+             *     under the current limits (S62, S81).
+             */
+            oversized?: boolean;
+            period?: components["schemas"]["Period"] | null;
+            /**
+             * Format: int64
+             * @description The slots or units that the job must leave unused because its priority is negative (S85).
+             */
+            reserve?: number | null;
             /** @description An earlier job that holds the gate until it can start (S64). */
             reserved_by?: string | null;
+            /** @description The tenant, if this slot or rate is one of the quota's per-tenant limits (S84). */
+            tenant?: string | null;
+            /** @description What the rate counts, if it belongs to a quota. */
+            unit?: string | null;
             /**
              * @description Whether the job is the queue's head and is reconsidered when this gate opens (S20). The job
              *     is blocked by its first closed gate, which may be another one that has closed since.
@@ -1566,7 +1719,7 @@ export interface components {
             ahead?: string[];
             /** @enum {string} */
             gate: "rate";
-            /** @description The pool's id, or `rate:KEY`. */
+            /** @description The window's id: the pool's id, `rate:KEY` or `quota:NAME/…`. */
             id: string;
             /**
              * Format: int64
@@ -1586,8 +1739,23 @@ export interface components {
             /** @description Whether it would let the job through now. */
             open: boolean;
             opens_at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
+             *     under the current limits (S62, S81).
+             */
+            oversized?: boolean;
+            period?: components["schemas"]["Period"] | null;
+            /**
+             * Format: int64
+             * @description The slots or units that the job must leave unused because its priority is negative (S85).
+             */
+            reserve?: number | null;
             /** @description An earlier job that holds the gate until it can start (S64). */
             reserved_by?: string | null;
+            /** @description The tenant, if this slot or rate is one of the quota's per-tenant limits (S84). */
+            tenant?: string | null;
+            /** @description What the rate counts, if it belongs to a quota. */
+            unit?: string | null;
             /**
              * @description Whether the job is the queue's head and is reconsidered when this gate opens (S20). The job
              *     is blocked by its first closed gate, which may be another one that has closed since.
@@ -1613,8 +1781,23 @@ export interface components {
             /** @description Whether it would let the job through now. */
             open: boolean;
             opens_at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
+             *     under the current limits (S62, S81).
+             */
+            oversized?: boolean;
+            period?: components["schemas"]["Period"] | null;
+            /**
+             * Format: int64
+             * @description The slots or units that the job must leave unused because its priority is negative (S85).
+             */
+            reserve?: number | null;
             /** @description An earlier job that holds the gate until it can start (S64). */
             reserved_by?: string | null;
+            /** @description The tenant, if this slot or rate is one of the quota's per-tenant limits (S84). */
+            tenant?: string | null;
+            /** @description What the rate counts, if it belongs to a quota. */
+            unit?: string | null;
             /**
              * @description Whether the job is the queue's head and is reconsidered when this gate opens (S20). The job
              *     is blocked by its first closed gate, which may be another one that has closed since.
@@ -1642,7 +1825,7 @@ export interface components {
         ImpactView: {
             /** @description Whether any of those has a rate in it. */
             has_rate: boolean;
-            /** @description Whether a job, an open window or an event uses it. */
+            /** @description Whether a job, an open window, an event or a quota uses it. */
             in_use: boolean;
             /**
              * Format: int64
@@ -1650,6 +1833,8 @@ export interface components {
              *     over 100,000 pools.
              */
             jobs: number;
+            /** @description The quota to which it belongs. Resetting a quota's pool resets all its windows (S78). */
+            quota?: string | null;
             /**
              * Format: int64
              * @description How many of them are starting or active. Absent for a bucket.
@@ -1657,9 +1842,11 @@ export interface components {
             running?: number | null;
             /** @description The pool or bucket that was probably meant: the event's real pool, or a similar name. */
             suggestion?: string | null;
+            /** @description What `used` counts, if it belongs to a quota. Otherwise that is starts. */
+            unit?: string | null;
             /**
              * Format: int64
-             * @description The starts counted by the open window, if there is one.
+             * @description The units counted by the open window, if there is one.
              */
             used?: number | null;
         };
@@ -1752,7 +1939,9 @@ export interface components {
              *     `Job::has_succeeded` to test for success.
              */
             code?: number | null;
-            /** @description The costs given at launch, by window id (S62). */
+            /** @description Whether its starts are confirmed at once; absent if not (S87). */
+            confirm?: boolean;
+            /** @description The costs given at launch, by unit or window id (S62). */
             cost?: {
                 [key: string]: number;
             };
@@ -1797,6 +1986,13 @@ export interface components {
             position?: number | null;
             /** @description The priority. */
             priority: components["schemas"]["Priority"];
+            /**
+             * Format: int64
+             * @description Its queue timeout in seconds, from the launch or the event (S88).
+             */
+            queue_timeout_s?: number | null;
+            /** @description The quota that it names, or that governs its pool (S79, S80). */
+            quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
             /** @description The server of the current or last attempt. */
             server?: string | null;
@@ -1804,6 +2000,8 @@ export interface components {
             started_at?: components["schemas"]["Timestamp"] | null;
             /** @description The state. */
             state: components["schemas"]["JobState"];
+            /** @description Whether this is a take from a quota or a charge to it; absent if not (S86). */
+            take?: boolean;
             /** @description The tenant (S69). */
             tenant?: string | null;
             /**
@@ -1881,7 +2079,12 @@ export interface components {
          *     are applied (S40).
          */
         LaunchRequest: {
-            /** @description The units that a start takes from each window, by window id; 1 by default (S62). */
+            /**
+             * @description Confirms each start at once, so that the caller sends no `started` (S87). Only for a job that
+             *     its caller executes.
+             */
+            confirm?: boolean | null;
+            /** @description The cost of a start, by unit or window id; 1 by default (S62, S81). */
             cost?: {
                 [key: string]: number;
             };
@@ -1909,6 +2112,14 @@ export interface components {
             limits?: components["schemas"]["Limit"][];
             params?: components["schemas"]["Params"] | null;
             priority?: components["schemas"]["Priority"] | null;
+            /**
+             * Format: int64
+             * @description Seconds after which the job is aborted if it has not started; 0 means now or never (S88).
+             *     Defaults to the event's.
+             */
+            queue_timeout_s?: number | null;
+            /** @description The quota under which the job runs. Defaults to that of its event or node (S79). */
+            quota?: string | null;
             /**
              * @description Servers and groups that replace the event's targets (S18); at most `TARGETS_MAX`. Not
              *     allowed if the caller executes the job.
@@ -2105,6 +2316,8 @@ export interface components {
             id: string;
             /** @description Its limits (S7), at most `LIMITS_MAX`. */
             limits?: components["schemas"]["Limit"][];
+            /** @description The quota under which its jobs run (S79). */
+            quota?: string | null;
             /** @description A display name. */
             title?: string | null;
         };
@@ -2167,7 +2380,7 @@ export interface components {
              * @description The attempt.
              */
             attempt: number;
-            /** @description The costs given at launch, by window id (S62). */
+            /** @description The costs given at launch, by unit or window id (S62). */
             cost?: {
                 [key: string]: number;
             };
@@ -2247,6 +2460,11 @@ export interface components {
             /** @description A human-readable message, if the round trip does not fit the timers. */
             warning?: string | null;
         };
+        /**
+         * @description A calendar period (S83).
+         * @enum {string}
+         */
+        Period: "day" | "week" | "month";
         /** @description The response to a poll. It renews the lease, counted from when the poll was sent (S41). */
         PollAnswer: {
             /** @description A result for each completion, in the order of the request. */
@@ -2334,6 +2552,9 @@ export interface components {
             /** @description The effective limits of the queue's head, or else of the pool's latest job. */
             limits: components["schemas"]["LimitsInForce"];
             override?: components["schemas"]["Override"] | null;
+            period?: components["schemas"]["Period"] | null;
+            /** @description The quota that governs the pool. `limits.rate` and `window` are then its first rate (S80). */
+            quota?: string | null;
             /**
              * Format: int64
              * @description Its jobs in `starting` and `active`.
@@ -2344,12 +2565,16 @@ export interface components {
              * @description The number of tenants with queued jobs; absent if there are none (S69).
              */
             tenants?: number;
+            /** @description What `limits.rate` counts, if a quota governs the pool. */
+            unit?: string | null;
             /**
              * Format: int64
              * @description Its jobs in `queued`.
              */
             waiting: number;
             waits_for?: components["schemas"]["Gate"] | null;
+            /** @description Whether the head waits for its tenant's own `max`, which `waits_for` shows as `slot` (S84). */
+            waits_for_tenant_slot?: boolean;
             window?: components["schemas"]["WindowView"] | null;
         };
         PoolViewPage: {
@@ -2407,6 +2632,107 @@ export interface components {
              * @enum {string}
              */
             type: "queue";
+        };
+        /** @description A named set of limits. A `PUT` replaces all of it; absent fields take their defaults. */
+        Quota: {
+            /**
+             * Format: int64
+             * @description Maximum jobs running at once; absent if unlimited.
+             */
+            max?: number | null;
+            /** @description The name, which is also its capacity key. Optional in a `PUT`, where it must match the path. */
+            name?: string | null;
+            per_tenant?: components["schemas"]["TenantLimits"] | null;
+            /** @description The id of its pool, `cap:NAME`. Ignored in a `PUT`. */
+            pool?: string | null;
+            /**
+             * Format: int64
+             * @description Maximum waiting jobs and takes; 10,000 by default.
+             */
+            queue?: number;
+            /** @description The rates, at most `QUOTA_RATES_MAX`. */
+            rates?: components["schemas"]["QuotaRate"][];
+            /**
+             * Format: int64
+             * @description The share of `max` and of each rate that work of negative priority leaves unused (S85).
+             */
+            reserve_percent?: number;
+            /**
+             * Format: int64
+             * @description The current revision. In a `PUT`, the expected revision.
+             */
+            revision?: number | null;
+            usage?: components["schemas"]["QuotaUsage"] | null;
+        };
+        /** @description The body of `POST /v1/quotas/{id}/charge`, which records usage even beyond the limit (S86). */
+        QuotaCharge: {
+            /** @description The cost by unit or window id; 1 by default (S81). */
+            cost?: {
+                [key: string]: number;
+            };
+            /** @description The tenant. */
+            tenant?: string | null;
+        };
+        QuotaPage: {
+            /** @description The next page's cursor, if there is one. */
+            after?: string;
+            items: components["schemas"]["Quota"][];
+        };
+        /** @description One rate of a quota. It has either `per_seconds` or `period`. */
+        QuotaRate: {
+            /**
+             * Format: int64
+             * @description Capacity of a token bucket; the count by default. For `token_bucket` only.
+             */
+            burst?: number | null;
+            /**
+             * Format: int64
+             * @description Maximum units per window.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description Length of the window in seconds.
+             */
+            per_seconds?: number | null;
+            period?: components["schemas"]["Period"] | null;
+            style?: components["schemas"]["Style"] | null;
+            /** @description An IANA time zone; `UTC` by default. For `period` only. */
+            time_zone?: string | null;
+            /** @description What it counts; `requests` by default. */
+            unit?: string;
+        };
+        /** @description The response to a successful take or charge. */
+        QuotaReceipt: {
+            /** @description The quota's name. */
+            quota: string;
+            /** @description The quota's usage when the response was built. */
+            usage: components["schemas"]["QuotaUsage"];
+        };
+        /** @description The body of `POST /v1/quotas/{id}/take`, which charges all rates or none (S86). */
+        QuotaTake: {
+            /** @description The cost by unit or window id; 1 by default (S81). */
+            cost?: {
+                [key: string]: number;
+            };
+            priority?: components["schemas"]["Priority"] | null;
+            /** @description The tenant. */
+            tenant?: string | null;
+        };
+        /** @description The current usage of a quota. */
+        QuotaUsage: {
+            /**
+             * Format: int64
+             * @description Waiting jobs and takes.
+             */
+            queued: number;
+            /** @description One entry per rate, in the order of the definition. */
+            rates: components["schemas"]["RateUsage"][];
+            /**
+             * Format: int64
+             * @description Jobs in `starting` and `active`.
+             */
+            running: number;
         };
         /** @description An effective rate limit. */
         RateInForce: {
@@ -2475,6 +2801,30 @@ export interface components {
              * @description The rate was exhausted and the job waits.
              */
             throttled: number;
+        };
+        /** @description The current usage of one rate. */
+        RateUsage: {
+            backoff_until?: components["schemas"]["Timestamp"] | null;
+            /**
+             * Format: int64
+             * @description The capacity in effect, including an override; the burst for a token bucket.
+             */
+            limit: number;
+            /**
+             * Format: int64
+             * @description The units that are left.
+             */
+            remaining: number;
+            resets_at?: components["schemas"]["Timestamp"] | null;
+            /** @description What the rate counts. */
+            unit: string;
+            /**
+             * Format: int64
+             * @description The units in use. Charges and overruns can take this beyond `limit`.
+             */
+            used: number;
+            /** @description The window's id, which overrides, backoffs, resets and costs accept. */
+            window: string;
         };
         /**
          * @description When a job's limits are resolved (S8).
@@ -2844,6 +3194,43 @@ export interface components {
              */
             remaining: number;
         };
+        /** @description The limits of each tenant of a quota (S84). */
+        TenantLimits: {
+            /**
+             * Format: int64
+             * @description Maximum jobs running at once; absent if unlimited.
+             */
+            max?: number | null;
+            /**
+             * Format: int64
+             * @description Maximum waiting jobs and takes; absent if only the quota limits them.
+             */
+            queue?: number | null;
+            /** @description The rates, at most `QUOTA_RATES_MAX`. */
+            rates?: components["schemas"]["QuotaRate"][];
+        };
+        /** @description A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`. */
+        TenantUsage: {
+            /**
+             * Format: int64
+             * @description Its waiting jobs and takes.
+             */
+            queued: number;
+            /** @description One entry per rate of `per_tenant`, in the order of the definition. */
+            rates: components["schemas"]["RateUsage"][];
+            /**
+             * Format: int64
+             * @description Its jobs in `starting` and `active`.
+             */
+            running: number;
+            /** @description The tenant. */
+            tenant: string;
+        };
+        TenantUsagePage: {
+            /** @description The next page's cursor, if there is one. */
+            after?: string;
+            items: components["schemas"]["TenantUsage"][];
+        };
         /** @description A tenant's queue in a pool: an item of `GET /v1/pools/{id}/tenants` (S69). */
         TenantView: {
             /** @description The head of its queue. */
@@ -2856,6 +3243,8 @@ export interface components {
              */
             waiting: number;
             waits_for?: components["schemas"]["Gate"] | null;
+            /** @description Whether that gate is the tenant's own `max`, which `waits_for` shows as `slot` (S84). */
+            waits_for_tenant_slot?: boolean;
         };
         TenantViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -2865,8 +3254,9 @@ export interface components {
         /** @description Reports that a vendor throttled an attempt (S67). */
         Throttled: {
             /**
-             * Format: int64
-             * @description The length of the backoff in seconds.
+             * Format: double
+             * @description The length of the backoff in seconds. Any number is accepted: it is rounded up, and clamped
+             *     to between 1 second and the longest backoff of the cluster's format.
              */
             retry_after_s: number;
             /** @description The window that backs off. Defaults to all of the job's windows, or else its pool. */
@@ -2975,6 +3365,8 @@ export interface components {
              * @description The number of jobs ahead of it in the queue; 0 for the head.
              */
             position?: number | null;
+            /** @description The quota that governs its pool (S80). */
+            quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
             /** @description The server of that attempt. */
             server?: string | null;
@@ -2982,6 +3374,7 @@ export interface components {
             state: components["schemas"]["JobState"];
             /** @description The tenant. `position` and `behind` then refer to the tenant's own queue (S69). */
             tenant?: string | null;
+            times_out_at?: components["schemas"]["Timestamp"] | null;
         };
         /** @description An active window or bucket (S30). */
         WindowView: {
@@ -2999,7 +3392,7 @@ export interface components {
              * @description Milliseconds until `expires_at`.
              */
             expires_in_ms?: number | null;
-            /** @description The pool's id, or `rate:KEY`. */
+            /** @description The pool's id, `rate:KEY`, or `quota:NAME/…` for a further rate of a quota (S78). */
             id: string;
             /**
              * Format: int64
@@ -3008,10 +3401,17 @@ export interface components {
             max: number;
             next_at?: components["schemas"]["Timestamp"] | null;
             override?: components["schemas"]["Override"] | null;
+            period?: components["schemas"]["Period"] | null;
+            /** @description The quota to which it belongs (S78). */
+            quota?: string | null;
             /** @description Whether some jobs in the pool have different settings than the open window (S26). */
             settings_differ: boolean;
             /** @description The rate limit algorithm. */
             style: components["schemas"]["Style"];
+            /** @description The tenant, if it is a per-tenant rate (S84). */
+            tenant?: string | null;
+            /** @description What `count` and `max` count, if it belongs to a quota. */
+            unit?: string | null;
             /**
              * Format: int64
              * @description The effective length in seconds.
@@ -3297,14 +3697,14 @@ export interface components {
         };
     };
     parameters: {
-        /** @description Makes a launch without an `id` safe to repeat. */
+        /** @description Makes a take, a charge or a launch without an `id` safe to repeat. */
         "Idempotency-Key": string;
         /** @description The expected revision in quotes, as in `ETag`; a list of them; or `*`. */
         "If-Match": string;
         /** @description `*` requires that the definition does not exist yet. */
         "If-None-Match": string;
         /**
-         * @description `return=minimal` returns only the id and state of each job. Ignored with `wait` or `dry_run`.
+         * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
          * @example return=minimal
          */
         Prefer: string;
@@ -3319,7 +3719,7 @@ export interface components {
         "Preference-Applied": string;
         /** @description What remains of the tightest rate. */
         RateLimit: string;
-        /** @description The tightest rate: `q` starts in `w` seconds. */
+        /** @description The tightest rate: `q` units in `w` seconds. */
         "RateLimit-Policy": string;
         /** @description Seconds until a retry may succeed, if known. */
         "Retry-After": number;
@@ -4295,10 +4695,10 @@ export interface operations {
                 wait?: components["schemas"]["Wait"];
             };
             header?: {
-                /** @description Makes a launch without an `id` safe to repeat. */
+                /** @description Makes a take, a charge or a launch without an `id` safe to repeat. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /**
-                 * @description `return=minimal` returns only the id and state of each job. Ignored with `wait` or `dry_run`.
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
                  * @example return=minimal
                  */
                 Prefer?: components["parameters"]["Prefer"];
@@ -5068,6 +5468,343 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    list_quotas: {
+        parameters: {
+            query?: {
+                /** @description Pagination cursor from the previous page. */
+                after?: string;
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                limit?: number;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaPage"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    get_quota: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. Applies to reads only. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    ETag: components["headers"]["ETag"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Quota"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    put_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: {
+                /** @description The expected revision in quotes, as in `ETag`; a list of them; or `*`. */
+                "If-Match"?: components["parameters"]["If-Match"];
+                /** @description `*` requires that the definition does not exist yet. */
+                "If-None-Match"?: components["parameters"]["If-None-Match"];
+            };
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "max": 20,
+                 *       "rates": [
+                 *         {
+                 *           "count": 500,
+                 *           "per_seconds": 60
+                 *         },
+                 *         {
+                 *           "count": 50000000,
+                 *           "period": "month",
+                 *           "time_zone": "America/Los_Angeles",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["Quota"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    ETag: components["headers"]["ETag"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Quota"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            412: components["responses"]["Status412"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    delete_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: {
+                /** @description The expected revision in quotes, as in `ETag`; a list of them; or `*`. */
+                "If-Match"?: components["parameters"]["If-Match"];
+                /** @description `*` requires that the definition does not exist yet. */
+                "If-None-Match"?: components["parameters"]["If-None-Match"];
+            };
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            412: components["responses"]["Status412"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    charge_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: {
+                /** @description Makes a take, a charge or a launch without an `id` safe to repeat. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+            };
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "cost": {
+                 *         "tokens": 1200
+                 *       },
+                 *       "tenant": "acme"
+                 *     }
+                 */
+                "application/json": components["schemas"]["QuotaCharge"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    RateLimit: components["headers"]["RateLimit"];
+                    "RateLimit-Policy": components["headers"]["RateLimit-Policy"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaReceipt"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    take_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description How long the take may wait its turn, in seconds; 0 by default. A timeout returns 429. */
+                timeout_s?: number;
+            };
+            header?: {
+                /** @description Makes a take, a charge or a launch without an `id` safe to repeat. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+            };
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "cost": {
+                 *         "tokens": 1200
+                 *       },
+                 *       "tenant": "acme"
+                 *     }
+                 */
+                "application/json": components["schemas"]["QuotaTake"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    RateLimit: components["headers"]["RateLimit"];
+                    "RateLimit-Policy": components["headers"]["RateLimit-Policy"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaReceipt"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            429: components["responses"]["Status429"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    list_quota_tenants: {
+        parameters: {
+            query?: {
+                /** @description Pagination cursor from the previous page. */
+                after?: string;
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                limit?: number;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantUsagePage"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     take_rate: {
         parameters: {
             query?: {
@@ -5206,6 +5943,11 @@ export interface operations {
                 "If-Match"?: components["parameters"]["If-Match"];
                 /** @description `*` requires that the definition does not exist yet. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
+                /**
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
+                 * @example return=minimal
+                 */
+                Prefer?: components["parameters"]["Prefer"];
             };
             path: {
                 /** @example sync */
