@@ -51,6 +51,12 @@ const PAGES = [
   ["backoff", "pools/rate:llm-tokens", "Set backoff", "Back off"],
   ["job-cost", "jobs/summary-initech", "This job costs"],
   ["launch-cost", "events/summarize", "Cost in", "Launch"],
+  ["quotas", "quotas", "openai"],
+  ["quota", "quotas/openai", "globex"],
+  ["quota-limits", "quotas/openai?view=limits", "Time zone"],
+  ["quota-new", "quotas?view=new", "Rate 1"],
+  ["quota-pool", "pools/cap:openai", "Next job"],
+  ["job-quota", "jobs/chat-acme", "Concurrency of tenant"],
   ["jobs", "jobs", "cap:sendgrid"],
   ["jobs-cost", "jobs?event=summarize", "initech"],
   ["job-waiting", "jobs/sync-acme", "Why it waits"],
@@ -119,6 +125,25 @@ async function seedTenants(cluster) {
   await cluster.launch("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
 }
 
+async function seedQuotas(cluster) {
+  const tokens = { unit: "tokens", per_seconds: 3600 };
+  await cluster.api("PUT", "quotas/hubspot", { max: 5, rates: [{ count: 100, per_seconds: 10 }] });
+  await cluster.api("PUT", "quotas/openai", {
+    max: 20,
+    rates: [
+      { ...tokens, count: 90_000, style: "token_bucket", burst: 60_000 },
+      { unit: "tokens", count: 5e7, period: "month", time_zone: "America/Los_Angeles" },
+    ],
+    per_tenant: { max: 2, rates: [{ ...tokens, count: 30_000 }] },
+    reserve_percent: 20,
+  });
+  await cluster.api("PUT", "events/chat", { quota: "openai", queue_timeout_s: 900 });
+  const permit = { executor: "caller", confirm: true, lease_s: 600, cost: { tokens: 7200 } };
+  await cluster.launch("chat", 1, { ...permit, tenant: "globex" });
+  await cluster.launch("chat", 3, { ...permit, tenant: "acme" });
+  await cluster.launch("chat", 1, { ...permit, tenant: "acme", id: "chat-acme", priority: -10 });
+}
+
 async function captureLooks(page, directory, name) {
   for (const [look, colorScheme, viewport] of LOOKS) {
     await page.emulateMedia({ colorScheme });
@@ -145,6 +170,7 @@ try {
   await logIn(page, await cluster.key("oncall", "admin"));
   await seed(cluster);
   await seedTenants(cluster);
+  await seedQuotas(cluster);
   // Gives the charts some history.
   for (let second = 0; second < 20; second++) {
     await cluster.launch("send-email", 2);

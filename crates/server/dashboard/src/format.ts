@@ -1,4 +1,5 @@
-import type { Limit, Override } from "./api/types";
+import type { Limit, Override, Period, Quota, QuotaRate } from "./api/types";
+import { isBucket } from "./ids";
 
 const numbers = new Intl.NumberFormat("en");
 
@@ -42,10 +43,20 @@ export const WINDOWS = new Map([
   [86400, "day"],
 ]);
 
-export const per = (seconds: number) => `per ${WINDOWS.get(seconds) ?? duration(seconds)}`;
+export const PERIODS: Period[] = ["day", "week", "month"];
+
+/** The length of a calendar period is only nominal, so the period comes first. */
+export const per = (seconds: number, period?: Period | null) =>
+  period ? `per calendar ${period}` : `per ${WINDOWS.get(seconds) ?? duration(seconds)}`;
+
+export const ratePer = (rate: QuotaRate) => per(rate.per_seconds ?? 0, rate.period);
+
+/** `1,200 tokens`. Only a quota's rates have a unit. */
+export const quantity = (count: number, unit?: string | null) =>
+  unit === "requests" ? plural(count, "request") : `${number(count)}${unit ? ` ${unit}` : ""}`;
 
 /** A bucket has settings only while its window is open. */
-export const noRate = (id: string) => (id.startsWith("rate:") ? "No open window" : "No rate limit");
+export const noRate = (id: string) => (isBucket(id) ? "No open window" : "No rate limit");
 
 export const list = (...parts: unknown[]) => parts.filter(Boolean).join(", ");
 
@@ -56,6 +67,28 @@ export function describeOverride({ amount, count, window_s }: Override) {
     window_s && `${duration(window_s)} window`,
   );
 }
+
+export const describeRate = (rate: QuotaRate) =>
+  `${quantity(rate.count, rate.unit)} ${ratePer(rate)}`;
+
+export const describeRateOptions = ({ style, burst, time_zone }: QuotaRate) =>
+  list(style?.replace("_", " "), burst && `burst ${number(burst)}`, time_zone);
+
+export const describeTenantLimits = ({
+  max,
+  queue,
+  rates = [],
+}: NonNullable<Quota["per_tenant"]>) =>
+  [
+    max != null && `${number(max)} at once`,
+    queue != null && `queue of ${number(queue)}`,
+    ...rates.map(describeRate),
+  ]
+    .filter(Boolean)
+    .join(" · ");
+
+export const describeQueueTimeout = (seconds: number) =>
+  seconds ? duration(seconds) : "Now or never";
 
 export function describeLimit(limit: Limit) {
   const value = (field: string) => Number(limit[field] ?? 0);

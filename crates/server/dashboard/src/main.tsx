@@ -19,6 +19,8 @@ import { JobsView } from "./views/jobs";
 import { LoginView } from "./views/login";
 import { PoolView } from "./views/pool";
 import { PoolsView } from "./views/pools";
+import { QuotaView } from "./views/quota";
+import { QuotasView } from "./views/quotas";
 import { SystemView } from "./views/system";
 
 function View({ section, id }: { section: string; id: string }) {
@@ -27,6 +29,8 @@ function View({ section, id }: { section: string; id: string }) {
   switch (section) {
     case "pools":
       return id ? <PoolView id={id} /> : <PoolsView />;
+    case "quotas":
+      return id ? <QuotaView id={id} /> : <QuotasView />;
     case "jobs":
       return id ? <JobView id={id} /> : <JobsView />;
     case "events":

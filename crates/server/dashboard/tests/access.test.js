@@ -188,6 +188,7 @@ pageTest(
     await open("", { url: single.nodes[0].url, key: null });
     for (const [path, text] of Object.entries({
       "pools?sort=x&page=-1": "fermata exec",
+      quotas: "Select New quota",
       jobs: "No jobs yet",
       events: "Select New event",
       cluster: "fermata worker",

@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
-import { button, card, confirm, field, gone, row, see, visit } from "./harness/browser.js";
+import { button, card, cells, confirm, field, gone, row, see, visit } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
 
-const cells = (scope, label) => scope.locator(`td[data-label="${label}"]`);
 const PARAMS = '{"id":12345678901234567890123,"2":1.10,"1":1e2}';
 
 pageTest(

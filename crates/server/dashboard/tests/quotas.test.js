@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
-import { button, card, confirm, field, gone, row, see, visit } from "./harness/browser.js";
+import { button, card, cells, confirm, field, gone, row, see, visit } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
 
-const cells = (scope, label) => scope.locator(`td[data-label="${label}"]`);
 const bucket = (key, count) => ({
   type: "rate",
   key,
@@ -48,6 +47,9 @@ pageTest("a submitter backs off only its own keys, and clears none", {}, async (
   await button(page, "Back off").click();
   await confirm(page, "Set backoff");
   await see(page, "Backing off");
+  await hasTexts(page.locator("main button"), ["Back off"]);
+  await visit(page, "pools/quota:own%2Ftokens%2Fmonth");
+  await see(page, "This pool has no window");
   await hasTexts(page.locator("main button"), ["Back off"]);
   await visit(page, "pools/rate:other");
   await see(page, "This pool has no window");

@@ -1,5 +1,5 @@
 // The events of `GET /v1/stream`, which OpenAPI does not describe. See `src/stream` in the server.
-import type { Job, Override, Schemas, Stats, TenantQueue, WaitsFor } from "./types";
+import type { Job, Override, Period, Schemas, Stats, TenantQueue, WaitsFor } from "./types";
 
 export interface Pool {
   id: string;
@@ -18,6 +18,10 @@ export interface Pool {
   waits_for: WaitsFor | null;
   backoff_until?: string;
   tenants?: number;
+  quota?: string;
+  unit?: string;
+  period?: Period;
+  waits_for_tenant_slot?: boolean;
   override: Override | null;
   mismatches: string[];
   starts_after_reset: number;

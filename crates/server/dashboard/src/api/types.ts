@@ -17,11 +17,17 @@ export type Job = With<Schemas["JobView"], "limits">;
 export type Memory = Schemas["MemoryView"];
 export type Override = Schemas["Override"];
 export type Page<T> = Omit<Schemas["JobViewPage"], "items"> & { items: T[] };
+export type Period = Schemas["Period"];
 export type Problem = Schemas["Problem"];
+export type Quota = Schemas["Quota"];
+export type QuotaRate = Schemas["QuotaRate"];
+export type RateUsage = Schemas["RateUsage"];
 export type Server = Schemas["ServerView"];
 export type Session = Schemas["SessionView"];
 export type Stats = Schemas["StatsView"];
+export type StoredQuota = With<Quota, "name" | "pool" | "rates" | "usage">;
 export type TenantQueue = Schemas["TenantView"];
+export type TenantUsage = Schemas["TenantUsage"];
 export type WaitsFor = Schemas["Gate"];
 
 export type Scalar = string | number | boolean | null | undefined;

@@ -1,6 +1,6 @@
 import type { Forecast, Gate } from "../api/types";
-import { describeOverride, number, plural, words } from "../format";
-import { Badge, Countdown, Link } from "./values";
+import { describeOverride, number, plural, quantity, words } from "../format";
+import { Badge, Countdown, Link, WindowLink } from "./values";
 
 function Jobs({ label, ids }: { label: string; ids?: string[] }) {
   return ids?.length ? (
@@ -16,17 +16,20 @@ function Jobs({ label, ids }: { label: string; ids?: string[] }) {
 
 function RateUsage({ gate }: { gate: Extract<Gate, { gate: "rate" }> }) {
   const { id, max, window, cost, backoff_until, reserved_by, ahead, override } = gate;
-  const isBucket = window?.style === "token_bucket";
+  const { tenant, unit, period } = gate;
+  const left = unit ? "left" : "tokens left";
   // A backoff gives a rate gate to a job that has no rate.
   const hasRate = max > 0 || window || override?.count === 0;
   return (
     <>
-      <b>Rate</b>:{" "}
+      <b>{tenant ? `Rate of tenant ${tenant}` : "Rate"}</b>:{" "}
       {hasRate
-        ? `${number(window?.count ?? 0)} of ${number(max)} ${isBucket ? "tokens left" : "used"}`
+        ? `${number(window?.count ?? 0)} of ${quantity(max, unit)} ${window?.style === "token_bucket" ? left : "used"}`
         : "no limit"}{" "}
-      in <Link to="pools" id={id} />
-      {cost && <small>This job costs {number(cost)}</small>}
+      {period && (period === "day" ? "today " : `this ${period} `)}
+      in <WindowLink id={id} />
+      {cost != null && <small>This job costs {quantity(cost, unit)}</small>}
+      {gate.oversized && <small>The cost does not fit until the limit is raised</small>}
       {backoff_until && (
         <small>
           Backoff ends in <Countdown at={backoff_until} />
@@ -43,7 +46,8 @@ function GateUsage({ gate }: { gate: Gate }) {
     case "slot":
       return (
         <>
-          <b>Concurrency</b>: {number(gate.running)} running,{" "}
+          <b>{gate.tenant ? `Concurrency of tenant ${gate.tenant}` : "Concurrency"}</b>:{" "}
+          {number(gate.running)} running,{" "}
           {gate.amount == null ? "no limit" : `${number(gate.amount)} allowed`}
           {!gate.open && <Jobs label="Held by" ids={gate.holders} />}
         </>
@@ -105,11 +109,26 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
   return (
     <div class="stack">
       <Outcome forecast={forecast} />
+      {forecast.times_out_at && !forecast.reason && (
+        <p>
+          Its queue timeout ends in <Countdown at={forecast.times_out_at} />.
+        </p>
+      )}
+      {forecast.quota && (
+        <p>
+          The quota <Link to="quotas" id={forecast.quota} /> sets its limits.
+        </p>
+      )}
       {forecast.gates.map((gate, index) => (
         <div class="gate" key={index}>
           <Badge tone={gate.open ? "good" : "warn"}>{gate.open ? "Open" : "Blocked"}</Badge>
           <div>
             <GateUsage gate={gate} />
+            {gate.reserve && (
+              <small>
+                Its negative priority leaves a reserve of {quantity(gate.reserve, gate.unit)} unused
+              </small>
+            )}
             {gate.opens_at && (
               <small>
                 Opens in <Countdown at={gate.opens_at} />

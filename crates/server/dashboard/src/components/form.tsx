@@ -73,6 +73,8 @@ export interface FieldSpec {
   placeholder?: string;
   hint?: string;
   required?: boolean;
+  /** Another path whose errors are shown at this field. */
+  alias?: string;
 }
 
 interface FieldProps extends FieldSpec {
@@ -82,17 +84,19 @@ interface FieldProps extends FieldSpec {
   onChange: (value: Scalar) => void;
 }
 
-export function Field({ name, label, kind, options, hint, value, onChange, ...rest }: FieldProps) {
+export function Field(props: FieldProps) {
+  const { name, alias, label, kind, options, hint, value, onChange, ...rest } = props;
   const id = useId();
   // Keeps the zeros of "00" while "100" is edited into "200".
   const [typed, setTyped] = useState("");
   const error = useContext(FormError);
-  const invalid = error?.field?.replace(/\[\d+\]$/, "") === name;
+  const path = alias && error?.field === alias ? alias : name;
+  const invalid = error?.field === path || error?.field?.replace(/\[\d+\]$/, "") === path;
   // Long runs of zeros are hard to count.
   const grouped =
     kind === "integer" && typeof value === "number" && isLarge(value) && number(value);
   const help = [grouped, hint].filter(Boolean).join(" · ") || undefined;
-  const note = invalid ? error?.message.replace(`invalid ${name}:`, "Invalid value:") : help;
+  const note = invalid ? error?.message.replace(`invalid ${path}:`, "Invalid value:") : help;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
   const text = {
     ...common,
@@ -188,6 +192,12 @@ export const integer = (label: string, placeholder?: string, hint?: string): Fie
   placeholder,
   hint,
 });
+
+export const QUEUE_TIMEOUT = integer(
+  "Queue timeout (seconds)",
+  "None",
+  "Aborts a job that has not started; 0 is now or never",
+);
 
 /** The four usual windows, and the current one if it has another length. */
 export function windowOptions(current: Scalar, unset: string): Options {

@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import type { Limit } from "../api/types";
 import { useIsAdmin } from "../state/session";
 import { Fields, type FieldSpec, integer, type Specs, windowOptions } from "./form";
@@ -99,11 +100,14 @@ export function LimitEditor({
   path,
   limits = [],
   onChange,
+  children,
 }: {
   title: string;
   path: string;
   limits?: Limit[];
   onChange: (limits: Limit[]) => void;
+  /** Fields to show above the limits. */
+  children?: ComponentChildren;
 }) {
   const admin = useIsAdmin();
   const addable = Object.entries(TYPES).filter(
@@ -121,6 +125,7 @@ export function LimitEditor({
   ));
   return (
     <Card title={title} aside={admin && buttons}>
+      {children && <div class="body">{children}</div>}
       {!limits.length && (
         <p class="body muted">
           No limits are set here. {admin && "Add a job limit to set concurrency and rate."}

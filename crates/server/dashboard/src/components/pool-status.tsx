@@ -10,7 +10,15 @@ const WAITS: Record<string, string> = {
   server: "No free server",
 };
 
-export function WaitBadge({ gate }: { gate?: WaitsFor["gate"] }) {
+export function WaitBadge({
+  waits_for,
+  waits_for_tenant_slot,
+}: {
+  waits_for?: WaitsFor | null;
+  waits_for_tenant_slot?: boolean;
+}) {
+  if (waits_for_tenant_slot) return <Badge tone="warn">Tenant's slots full</Badge>;
+  const gate = waits_for?.gate;
   return (
     <Badge tone={gate === "server" ? "bad" : "warn"}>{(gate && WAITS[gate]) ?? "Waiting"}</Badge>
   );
@@ -22,7 +30,7 @@ function State({ pool }: { pool: Pool }) {
     return <Badge tone="bad">Paused</Badge>;
   }
   if (pool.backoff_until) return <Badge tone="warn">Backing off</Badge>;
-  if (waits_for) return <WaitBadge {...waits_for} />;
+  if (waits_for) return <WaitBadge {...pool} />;
   if (window && window.used >= window.max) return <Badge tone="warn">At limit</Badge>;
   return <Badge tone="good">OK</Badge>;
 }

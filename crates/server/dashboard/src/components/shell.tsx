@@ -98,7 +98,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
             fermata
           </a>
           <nav class="tabs" aria-label="Main">
-            {["pools", "jobs", "events", "cluster", "system"].map((name) => (
+            {["pools", "quotas", "jobs", "events", "cluster", "system"].map((name) => (
               <a key={name} href={`#/${name}`} aria-current={name === section ? "page" : undefined}>
                 {words(name)}
               </a>

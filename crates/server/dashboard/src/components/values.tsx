@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job } from "../api/types";
 import { abbreviate, duration, isLarge, number, words } from "../format";
+import { parseQuotaBucket } from "../ids";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
 
@@ -40,6 +41,16 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
   );
 }
 
+/** Links to a window's page. A tenant's window has none, and is shown by its quota. */
+export function WindowLink({ id }: { id: string }) {
+  const bucket = parseQuotaBucket(id);
+  return (
+    <a class="id" href={bucket?.tenant ? href("quotas", bucket.quota) : href("pools", id)}>
+      {id}
+    </a>
+  );
+}
+
 /** A count that fits a table cell. The tooltip has all the digits. */
 export function Count({ value }: { value: number }) {
   return <span title={isLarge(value) ? number(value) : undefined}>{abbreviate(value)}</span>;
@@ -50,14 +61,21 @@ export function Costs({ cost }: { cost: Cost }) {
     <>
       {Object.entries(cost).map(([id, units]) => (
         <div key={id}>
-          <Count value={units} /> <span class="muted">in</span> <Link to="pools" id={id} />
+          <Count value={units} />{" "}
+          {id.includes(":") ? (
+            <>
+              <span class="muted">in</span> <WindowLink id={id} />
+            </>
+          ) : (
+            id
+          )}
         </div>
       ))}
     </>
   );
 }
 
-export function Ratio({ value, max }: { value: number; max?: number | null }) {
+export function Ratio({ value, max, unit }: { value: number; max?: number | null; unit?: string }) {
   return (
     <span class="nowrap">
       <b>
@@ -67,6 +85,7 @@ export function Ratio({ value, max }: { value: number; max?: number | null }) {
         <span class="muted">
           {" "}
           / <Count value={max} />
+          {unit && ` ${unit}`}
         </span>
       )}
     </span>
@@ -98,7 +117,7 @@ export function Bar({
   );
 }
 
-export function Usage(props: { label: string; value: number; max: number }) {
+export function Usage(props: { label: string; value: number; max: number; unit?: string }) {
   return (
     <div class="usage">
       <Ratio {...props} />

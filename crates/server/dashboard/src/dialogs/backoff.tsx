@@ -23,7 +23,11 @@ function BackoffDialog({ id }: { id: string }) {
         value={draft}
         onChange={setDraft}
         specs={{
-          for_s: { ...integer("Duration (seconds)"), hint: "Up to 86400 (1 day)", required: true },
+          for_s: {
+            ...integer("Duration (seconds)"),
+            hint: "Up to 2764800 (32 days)",
+            required: true,
+          },
         }}
       />
     </FormDialog>

@@ -3,7 +3,7 @@ import { ApiError, request } from "../api/http";
 import type { EventDefinition, Forecast, Job, Scalar } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
-import { Fields, integer } from "../components/form";
+import { Fields, integer, QUEUE_TIMEOUT } from "../components/form";
 import { INHERIT_RATES } from "../components/limit-editor";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
@@ -30,7 +30,7 @@ function body({ params, ...fields }: Draft) {
 // crypto.randomUUID is not available over plain HTTP.
 const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
 
-/** A cost field for each window of the dry run. A field stays for as long as it has a value. */
+/** A cost field for each unit or window of the dry run. A field stays while it has a value. */
 function CostFields({
   forecast,
   cost = {},
@@ -43,7 +43,9 @@ function CostFields({
   // The forecast is absent while it reloads, and its fields must keep the focus.
   const windows = useRef<string[]>([]);
   if (forecast?.gates.length) {
-    windows.current = forecast.gates.flatMap((it) => (it.gate === "rate" && it.max ? it.id : []));
+    windows.current = forecast.gates.flatMap((it) =>
+      it.gate === "rate" && it.max ? (it.unit ?? it.id) : [],
+    );
   }
   const ids = [...windows.current, ...Object.keys(cost)];
   function change(next: typeof cost) {
@@ -104,6 +106,8 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
           priority: integer("Priority", "From the event"),
           delay_s: integer("Delay (seconds)", "0"),
           tenant: { label: "Tenant", placeholder: "None" },
+          quota: { label: "Quota", placeholder: "From the event" },
+          queue_timeout_s: { ...QUEUE_TIMEOUT, placeholder: "From the event" },
           inherit_rates: canSetLimits && INHERIT_RATES,
           params: { label: "Parameters (JSON)", kind: "json", placeholder: "From the event" },
         }}

@@ -3,6 +3,7 @@ import { ApiError, request, resource } from "../api/http";
 import type { Override } from "../api/types";
 import { Confirm, FormDialog } from "../components/dialog";
 import { Fields, integer, type Options, windowOptions } from "../components/form";
+import { isBucket } from "../ids";
 import { inSeconds } from "../state/clock";
 import { useStream } from "../state/stream";
 
@@ -24,6 +25,7 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
   if (current?.expires_at) expiries.push([current.expires_at, "Keep the current time"]);
   // Overrides have no revision, so watch for a concurrent change, such as a pause.
   const live = useStream(["pool"], { pool: id, limit: 1 }).pool;
+  const unit = live?.row?.unit;
   const changed =
     live && JSON.stringify(live.row?.override ?? null) !== JSON.stringify(current ?? null);
   async function save() {
@@ -41,7 +43,7 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
       done="Override cleared"
       onSubmit={() => request("DELETE", path)}
     >
-      The jobs' own limits apply again immediately, which may release queued jobs.
+      The limits of the quota or the jobs apply again immediately, which may release queued jobs.
     </Confirm>
   );
   return (
@@ -58,9 +60,13 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
         value={draft}
         onChange={setDraft}
         specs={{
-          count: integer("Rate", "Unchanged", "Only for jobs that have a rate"),
+          count: integer(
+            "Rate",
+            "Unchanged",
+            unit ? `In ${unit}` : "Only for jobs that have a rate",
+          ),
           window_s: { label: "Window", options: windowOptions(current?.window_s, "Unchanged") },
-          amount: !id.startsWith("rate:") && integer("Max jobs", "Unchanged", "0 pauses the pool"),
+          amount: !isBucket(id) && integer("Max jobs", "Unchanged", "0 pauses the pool"),
           expires_at: { label: "Expires", options: expiries },
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}

@@ -2,6 +2,7 @@ import { request, resource } from "../api/http";
 import type { Pool } from "../api/stream-types";
 import { FormDialog } from "../components/dialog";
 import { plural } from "../format";
+import { isBucket } from "../ids";
 import { useStream } from "../state/stream";
 
 function Consequence({ starts }: { starts?: number }) {
@@ -14,7 +15,7 @@ function Consequence({ starts }: { starts?: number }) {
       </p>
       <p>
         More may follow as running jobs end. A reset restores the full allowance now, although the
-        service behind the limit still counts the earlier starts.
+        service behind the limit still counts what was used.
       </p>
     </>
   );
@@ -32,6 +33,9 @@ export function ResetDialog({ pool }: { pool: Pool }) {
       onSubmit={() => request("DELETE", resource("windows", pool.id))}
     >
       <Consequence starts={row?.starts_after_reset ?? 0} />
+      {pool.quota && !isBucket(pool.id) && (
+        <p>This resets every rate of the quota {pool.quota}, and those of its tenants.</p>
+      )}
       {row?.backoff_until && <p>A reset does not end the backoff.</p>}
     </FormDialog>
   );

@@ -1,5 +1,6 @@
 import { get } from "../api/http";
 import type { Session } from "../api/types";
+import { parseQuotaBucket } from "../ids";
 import { createStore } from "./store";
 
 export const session = createStore<Session | undefined>(undefined);
@@ -22,7 +23,8 @@ export function useCanBackOff(pool: string) {
     ...events.map((event) => `event:${event}`),
     ...capacity_keys.flatMap((key) => [`cap:${key}`, `rate:${key}`]),
   ];
-  return useCanSetLimits() && (!listed.length || listed.includes(pool));
+  const quota = parseQuotaBucket(pool)?.quota;
+  return useCanSetLimits() && (!listed.length || listed.includes(quota ? `cap:${quota}` : pool));
 }
 
 export function useCanSubmit(event?: string | null) {

@@ -1,28 +1,67 @@
-import type { AuditEntry } from "../api/types";
-import { Card, Empty } from "../components/layout";
+import type { AuditEntry, Cluster, QuotaRate } from "../api/types";
+import { Card, Empty, LoadState } from "../components/layout";
 import { type Column, PagedTable } from "../components/table";
-import { Badge, Time } from "../components/values";
-import { words } from "../format";
+import { Badge, Link, Time } from "../components/values";
+import { describeRate, describeRateOptions, number, words } from "../format";
+import { usePoll } from "../state/poll";
 
 function action({ operation, action }: AuditEntry) {
-  // Key changes are recorded as `put_settings`, which older clients understand.
+  // Keys and quotas are recorded as `put_settings`, which older clients understand.
   const name = operation ?? action;
   return <Badge>{words(name.replace(/^put_/, "save_"))}</Badge>;
+}
+
+function target({ operation, target }: AuditEntry) {
+  if (operation !== "put_quota") return target ?? "–";
+  return (
+    <>
+      quota:
+      <Link to="quotas" id={target?.replace(/^quota:/, "")} />
+    </>
+  );
+}
+
+function quotaValue(value: unknown) {
+  if (!Array.isArray(value)) return typeof value === "number" ? number(value) : "none";
+  const rates = (value as QuotaRate[]).map(
+    (it) => `${describeRate(it)} (${describeRateOptions(it)})`,
+  );
+  return rates.join(" · ") || "none";
+}
+
+function change({ operation, change, before, after }: AuditEntry) {
+  const sides = [before, after].filter((side) => side != null);
+  const fields = operation?.endsWith("_quota") ? Object.keys({ ...before, ...after }) : [];
+  return (
+    <>
+      {change ?? "–"}
+      {fields.map((field) => (
+        <small key={field}>
+          {field}: {sides.map((side) => quotaValue(side[field])).join(" → ")}
+        </small>
+      ))}
+    </>
+  );
 }
 
 const COLUMNS: Column<AuditEntry>[] = [
   { title: "Time", cell: ({ at }) => <Time at={at} /> },
   { title: "Actor", cell: ({ actor }) => actor ?? "–" },
   { title: "Action", cell: action },
-  { title: "Target", cell: ({ target }) => target ?? "–" },
-  { title: "Change", kind: "wide", cell: ({ change }) => change ?? "–" },
+  { title: "Target", cell: target },
+  { title: "Change", kind: "wide", cell: change },
 ];
 
 export function AuditView() {
+  const cluster = usePoll<Cluster>("cluster");
+  if (!cluster.data) return <LoadState {...cluster} />;
+  // Only quotas are shown with their values, which format 1 would reject.
+  const values = (cluster.data.format ?? 0) >= 3 ? "true" : undefined;
   return (
     <Card title="Audit log" aside="Newest first">
       <PagedTable
         path="audit"
+        query={{ values }}
         columns={COLUMNS}
         rowKey={(entry) => entry.number}
         empty={

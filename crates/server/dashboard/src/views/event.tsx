@@ -2,11 +2,14 @@ import { resource, withQuery } from "../api/http";
 import { fieldText } from "../api/json";
 import type { EventDefinition } from "../api/types";
 import { DocumentForm } from "../components/document-form";
-import { Fields, integer } from "../components/form";
+import { Fields, integer, QUEUE_TIMEOUT } from "../components/form";
 import { Card, PageHeader } from "../components/layout";
 import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
 import { LaunchButton } from "../dialogs/launch";
 import { usePoll } from "../state/poll";
+import { href } from "../state/route";
+
+const QUOTA = { label: "Quota", placeholder: "None" };
 
 function editor(event: EventDefinition, onChange: (event: EventDefinition) => void, text: string) {
   const params = fieldText(text, "params");
@@ -21,6 +24,8 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
               title: { label: "Title" },
               category: { label: "Category", placeholder: "None" },
               priority: integer("Priority", "0"),
+              quota: QUOTA,
+              queue_timeout_s: QUEUE_TIMEOUT,
               enabled: {
                 label: "Launches",
                 options: [
@@ -51,7 +56,14 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
           onChange={(limits) =>
             onChange({ ...event, nodes: nodes.with(index, { ...node, limits }) })
           }
-        />
+        >
+          <Fields
+            prefix={`nodes[${index}].`}
+            specs={{ quota: QUOTA }}
+            value={node}
+            onChange={(next) => onChange({ ...event, nodes: nodes.with(index, next) })}
+          />
+        </LimitEditor>
       ))}
       {params && (
         <Card title="Default parameters">
@@ -72,6 +84,11 @@ export function EventView({ id }: { id: string }) {
         parent="events"
         subtitle="Edits apply to future jobs. Queued jobs and open windows keep their limits unless the pool has an override."
       >
+        {stored?.quota && (
+          <a class="button" href={href("quotas", stored.quota)}>
+            Quota
+          </a>
+        )}
         <a class="button" href={withQuery("#/jobs", { event: id })}>
           All jobs
         </a>

@@ -7,7 +7,7 @@ import { Empty, PageHeader } from "../components/layout";
 import { byId, type Column, PagedTable } from "../components/table";
 import { Badge, Link } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
-import { describeLimit, plural } from "../format";
+import { describeLimit, describeQueueTimeout, plural } from "../format";
 import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
 
@@ -33,10 +33,18 @@ const COLUMNS: Column<EventDefinition>[] = [
   {
     title: "Limits",
     kind: "wide",
-    cell({ limits, category, inherit_rates }) {
-      const [first = "None of its own", ...others] = limits
-        .filter((limit) => limit.enabled)
-        .map(describeLimit);
+    cell({ limits, category, inherit_rates, quota, queue_timeout_s }) {
+      const others = limits.filter((limit) => limit.enabled).map(describeLimit);
+      const first = quota ? (
+        <>
+          Quota <Link to="quotas" id={quota} />
+        </>
+      ) : (
+        (others.shift() ?? "None of its own")
+      );
+      if (queue_timeout_s != null) {
+        others.push(`Queue timeout: ${describeQueueTimeout(queue_timeout_s).toLowerCase()}`);
+      }
       if (category) others.push(`Category ${category}`);
       if (inherit_rates === false) others.push("Drops inherited shared rates");
       return (

@@ -6,7 +6,7 @@ import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Table } from "../components/table";
 import { Badge, Costs, JobState, Link, Time } from "../components/values";
-import { describeLimit, words } from "../format";
+import { describeLimit, describeQueueTimeout, words } from "../format";
 import { usePoll } from "../state/poll";
 import { useCanSubmit } from "../state/session";
 
@@ -26,11 +26,14 @@ function Details({ job, params }: { job: Job; params?: string }) {
             items={{
               Event: <Link to="events" id={job.event} />,
               Pool: <Link to="pools" id={job.pool} />,
+              Quota: <Link to="quotas" id={job.quota} />,
               Priority: job.priority,
               Tenant: job.tenant,
               Cost: job.cost && <Costs cost={job.cost} />,
               Launched: <Time at={job.launched_at} />,
               Due: <Time at={job.due_at} />,
+              "Queue timeout":
+                job.queue_timeout_s == null ? undefined : describeQueueTimeout(job.queue_timeout_s),
               Workflow: job.workflow && (
                 <>
                   <Link to="jobs" id={job.workflow.job} />, node {job.workflow.node}
@@ -43,7 +46,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
           <Facts
             items={{
               "Latest attempt": job.attempt || "None yet",
-              Executor: job.server ?? words(job.executor),
+              Executor: job.take ? "None: a take or charge" : (job.server ?? words(job.executor)),
               Throttles: job.throttles ?? 0,
               "Exit code": job.code,
               Started: <Time at={job.started_at} />,
@@ -53,15 +56,23 @@ function Details({ job, params }: { job: Job; params?: string }) {
           />
         </Card>
         <Card title="Limits" aside={job.inherit_rates === false && "Drops inherited shared rates"}>
+          {job.quota && (
+            <p class="body">
+              The quota <Link to="quotas" id={job.quota} /> sets its concurrency, rates and queue
+              length.
+            </p>
+          )}
           <Table
             rows={job.limits}
             rowKey={(_, index) => index}
             empty={
-              <p class="body muted">
-                {job.pool
-                  ? "This job has no limits."
-                  : "Limits are resolved when the job becomes due."}
-              </p>
+              !job.quota && (
+                <p class="body muted">
+                  {job.pool
+                    ? "This job has no limits."
+                    : "Limits are resolved when the job becomes due."}
+                </p>
+              )
             }
             columns={[
               { title: "Limit", cell: ({ limit }) => describeLimit(limit) },

@@ -13,14 +13,20 @@ import { useStream } from "../state/stream";
 const UNFINISHED = ["delayed", "queued", "starting", "active"];
 const STATES = [...UNFINISHED, "complete", "aborted"];
 
+function describeServer({ take, server, executor }: Job) {
+  if (take) return "Take or charge";
+  return server ?? (executor === "caller" ? "Caller" : "–");
+}
+
 const COLUMNS: Column<Job>[] = [
   { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
   { title: "State", cell: (job) => <JobState job={job} /> },
   { title: "Event", cell: (job) => <Link to="events" id={job.event} /> },
   { title: "Pool", cell: (job) => <Link to="pools" id={job.pool} /> },
+  { title: "Quota", optional: true, cell: ({ quota }) => quota && <Link to="quotas" id={quota} /> },
   { title: "Tenant", optional: true, cell: (job) => job.tenant },
   { title: "Cost", optional: true, cell: ({ cost }) => cost && <Costs cost={cost} /> },
-  { title: "Server", cell: (job) => job.server ?? (job.executor === "caller" ? "Caller" : "–") },
+  { title: "Server", cell: describeServer },
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
   { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
   { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },

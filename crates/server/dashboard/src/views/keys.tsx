@@ -151,7 +151,7 @@ function NewKeyDialog() {
             hint: "To rotate a key, reuse its owner",
           },
           events: submitter && { label: "Events", ...many },
-          capacity_keys: submitter && { label: "Capacity keys", ...many },
+          capacity_keys: submitter && { label: "Quotas and capacity keys", ...many },
           limits: submitter && { label: "May set limits on a launch", kind: "checkbox" },
           server: worker && { label: "Server", placeholder: "Any" },
         }}

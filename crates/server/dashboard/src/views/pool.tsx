@@ -5,18 +5,20 @@ import { DialogButton } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { PoolStatus, WaitBadge } from "../components/pool-status";
 import { byId, Table } from "../components/table";
-import { Ago, Costs, Countdown, JobState, Link, Ratio } from "../components/values";
+import { Ago, Costs, Countdown, JobState, Link, Ratio, WindowLink } from "../components/values";
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, number, per, words } from "../format";
+import { isBucket, parseQuotaBucket } from "../ids";
+import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
 
 const JOBS_MAX = 25;
 
 function Summary({ pool }: { pool: Pool }) {
-  const { window, limits } = pool;
+  const { window, limits, unit, period } = pool;
   const rate = window ?? limits.rate;
   return (
     <>
@@ -31,12 +33,13 @@ function Summary({ pool }: { pool: Pool }) {
               <Ratio
                 value={window?.used ?? 0}
                 max={window?.max ?? limits.rate?.burst ?? limits.rate?.count}
+                unit={unit}
               />
             )
           }
         >
           {rate
-            ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s)}`
+            ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s, period)}`
             : noRate(pool.id)}
         </Tile>
         <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
@@ -44,11 +47,7 @@ function Summary({ pool }: { pool: Pool }) {
         </Tile>
         <Tile
           label="Running"
-          value={
-            pool.id.startsWith("rate:") ? undefined : (
-              <Ratio value={pool.running} max={limits.amount} />
-            )
-          }
+          value={isBucket(pool.id) ? undefined : <Ratio value={pool.running} max={limits.amount} />}
         />
         <Tile label="Queued" value={<Ratio value={pool.queued} max={limits.queue} />}>
           {number(pool.delayed)} delayed
@@ -64,10 +63,11 @@ function Charts({ history, row }: Topics["pool"]) {
     { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
   ];
   const rate = row?.window ?? row?.limits.rate;
+  const counted = row?.unit ?? (rate?.style === "token_bucket" && "tokens");
   // One sample per second says nothing about a one-second window.
   if (rate?.window_s !== 1) {
     series.unshift({
-      label: rate?.style === "token_bucket" ? "Tokens used" : "Used in window",
+      label: counted ? `${words(counted)} used` : "Used in window",
       values: history.used,
       tone: "info",
       shape: "area",
@@ -110,13 +110,13 @@ function Tenants({ tenant_queues: queues = [], row }: Topics["pool"]) {
           {
             title: "Status",
             kind: "wide",
-            cell: ({ waits_for }) => (
+            cell: ({ waits_for, waits_for_tenant_slot }) => (
               <>
-                <WaitBadge gate={waits_for?.gate} />
+                <WaitBadge waits_for={waits_for} waits_for_tenant_slot={waits_for_tenant_slot} />
                 {waits_for?.gate === "rate" && (
                   <span>
                     {" "}
-                    by <Link to="pools" id={waits_for.id} />
+                    by <WindowLink id={waits_for.id} />
                   </span>
                 )}
               </>
@@ -169,11 +169,17 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
 export function PoolView({ id }: { id: string }) {
   const admin = useIsAdmin();
   const { pool } = useStream(["pool"], { pool: id, limit: JOBS_MAX });
-  const isBucket = id.startsWith("rate:");
+  const bucket = parseQuotaBucket(id);
+  const quota = pool?.row?.quota ?? bucket?.quota;
   return (
     <>
       <PageHeader title={id} parent="pools">
-        {!isBucket && (
+        {quota && (
+          <a class="button" href={href("quotas", quota)}>
+            Quota
+          </a>
+        )}
+        {!isBucket(id) && (
           <a class="button" href={withQuery("#/jobs", { pool: id })}>
             All jobs
           </a>
@@ -195,6 +201,8 @@ export function PoolView({ id }: { id: string }) {
         <>
           {pool.row ? (
             <Summary pool={pool.row} />
+          ) : bucket?.tenant ? (
+            <p class="notice info">The quota's page shows the usage of its tenants.</p>
           ) : (
             <p class="notice info">
               This pool has no window, jobs, override or backoff now.{" "}
@@ -203,7 +211,7 @@ export function PoolView({ id }: { id: string }) {
           )}
           <Charts {...pool} />
           <Tenants {...pool} />
-          {isBucket ? (
+          {isBucket(id) ? (
             <Card title="Waiting pools">
               <Table
                 rows={pool.blocked_pools}

@@ -9,6 +9,7 @@ import { Countdown, Link, Ratio, Usage } from "../components/values";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, number, per, plural, words } from "../format";
+import { isBucket } from "../ids";
 import { route, setQuery } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -16,17 +17,30 @@ import { useStream } from "../state/stream";
 const SEARCH_BYTES_MAX = 256;
 
 const COLUMNS: Column<Pool>[] = [
-  { title: "Pool or key", sort: "id", cell: (pool) => <Link to="pools" id={pool.id} /> },
+  {
+    title: "Pool or key",
+    sort: "id",
+    cell: ({ id, quota }) => (
+      <>
+        <Link to="pools" id={id} />
+        {quota && (
+          <small>
+            Quota <Link to="quotas" id={quota} />
+          </small>
+        )}
+      </>
+    ),
+  },
   { title: "Event", sort: "event", cell: (pool) => <Link to="events" id={pool.event} /> },
   {
     title: "Usage",
     sort: "usage",
-    cell({ id, window, limits: { rate } }) {
+    cell({ id, unit, window, limits: { rate } }) {
       const max = window?.max ?? rate?.burst ?? rate?.count;
       return max == null ? (
         <span class="muted">{noRate(id)}</span>
       ) : (
-        <Usage label="Usage" value={window?.used ?? 0} max={max} />
+        <Usage label="Usage" value={window?.used ?? 0} max={max} unit={unit} />
       );
     },
   },
@@ -37,8 +51,8 @@ const COLUMNS: Column<Pool>[] = [
       const rate = pool.window ?? pool.limits.rate;
       return rate ? (
         <span class="nowrap">
-          {words(per(rate.window_s))}
-          <small>{words(rate.style)}</small>
+          {words(per(rate.window_s, pool.period))}
+          {!pool.period && <small>{words(rate.style)}</small>}
         </span>
       ) : (
         "–"
@@ -56,7 +70,7 @@ const COLUMNS: Column<Pool>[] = [
     sort: "running",
     kind: "numeric",
     cell: (pool) =>
-      pool.id.startsWith("rate:") ? "–" : <Ratio value={pool.running} max={pool.limits.amount} />,
+      isBucket(pool.id) ? "–" : <Ratio value={pool.running} max={pool.limits.amount} />,
   },
   {
     title: "Queued",

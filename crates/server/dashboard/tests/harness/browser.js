@@ -45,6 +45,7 @@ export const gone = (locator) => locator.waitFor({ state: "detached" });
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 export const field = (scope, label) => scope.getByLabel(label, { exact: true });
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
+export const cells = (scope, label) => scope.locator(`td[data-label="${label}"]`);
 export const row = (page, text) =>
   page.locator("tbody tr", { has: page.getByText(text, { exact: true }) });
 

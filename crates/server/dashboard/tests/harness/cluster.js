@@ -81,7 +81,7 @@ export class Cluster {
     await eventually(async () => {
       const { nodes, format } = await this.api("GET", "cluster");
       assert.equal(nodes.filter((node) => node.voter).length, size);
-      assert(format >= 2, "API keys need format 2");
+      assert(format >= 3, "quotas need format 3");
     });
   }
 
