@@ -148,6 +148,8 @@ pub(crate) enum CommandError {
         /// Absent if this version does not know the reason.
         reason: Option<AbortReason>,
     },
+    #[error("interrupted: the take was withdrawn, and nothing was charged")]
+    TakeWithdrawn,
     #[error("node {node} reports no quorum")]
     NoQuorum { node: u64 },
     #[error("shutdown forced by another signal")]

@@ -114,6 +114,7 @@ fn takes_and_charges_show_up_by_rate_and_tenant() {
         .assert_exit(0, "tokens=800/1h (700 used)");
     assert_eq!(quota(&cluster)["tenants"]["items"][0]["tenant"], "acme");
     ok(&cluster, "quota list").assert_exit(0, "9/1h (1 used); tokens=1000/1h (1200 used)");
+    ok(&cluster, "quota list").assert_exit(0, "tokens=800/1h");
     ok(&cluster, "pool windows").assert_exit(0, "1200/1000 tokens");
     ok(&cluster, "pool reset quota:q/tokens/3600s").assert_exit(0, "discarded 1200 tokens");
     ok(&cluster, "pool reset cap:q").assert_exit(0, "all its rates");
@@ -136,13 +137,59 @@ fn waiting_take_is_granted_by_an_edit_or_withdrawn_by_a_signal() {
         take
     };
     let mut take = start_waiting();
+    ok(&cluster, "job list --state queued").assert_exit(0, "queued  take");
     take.signal(Signal::INT);
     take.assert_exit(4);
+    let log = std::fs::read_to_string(cluster.path("take.log")).unwrap();
+    assert!(log.contains("the take was withdrawn"), "{log}");
     assert_eq!(quota(&cluster)["usage"]["queued"], 0);
     let mut take = start_waiting();
     ok(&cluster, "quota set q --rate 5/1h");
     take.assert_exit(0);
     assert_eq!(quota(&cluster)["usage"]["rates"][0]["used"], 2);
+}
+
+#[test]
+fn overrides_are_shown_and_set_warns_about_them() {
+    let cluster = Cluster::start();
+    ok(
+        &cluster,
+        "quota set q --max 2 --rate 9/1h --rate tokens=50/1h",
+    );
+    ok(&cluster, "override set cap:q --amount 0");
+    ok(&cluster, "override set quota:q/tokens/3600s --count 2");
+    for line in ["quota show q", "quota list"] {
+        ok(&cluster, line)
+            .assert_exit(0, " 0/0")
+            .assert_exit(0, "cap:q: amount 0, until it is cleared")
+            .assert_exit(0, "quota:q/tokens/3600s: count 2");
+    }
+    assert_eq!(quota(&cluster)["overrides"][0]["id"], "cap:q");
+    ok(&cluster, "quota set q --rate tokens=100/1h")
+        .assert_exit(0, "override of quota:q/tokens/3600s takes precedence");
+    let other = ok(&cluster, "quota set other --max 1");
+    assert!(!other.stderr.contains("warning"), "{other:?}");
+}
+
+#[test]
+fn set_names_the_jobs_that_exceed_a_lowered_rate() {
+    let cluster = Cluster::start();
+    ok(&cluster, "quota set q --rate tokens=1000/1h");
+    ok(&cluster, "quota take q --cost tokens=1000");
+    for flags in [
+        "--id a --cost tokens=700",
+        "--id b --cost tokens=600 --tenant acme",
+        "--id c --cost tokens=100 --tenant small",
+    ] {
+        ok(
+            &cluster,
+            &format!("job submit --quota q --executor caller {flags}"),
+        );
+    }
+    let set = ok(&cluster, "quota set q --rate tokens=500/1h")
+        .assert_exit(0, "job a needs 700 tokens, more than cap:q")
+        .assert_exit(0, "job b needs 600 tokens");
+    assert!(!set.stderr.contains("job c"), "{set:?}");
 }
 
 #[test]
@@ -197,6 +244,8 @@ fn quotas_survive_export_and_apply_in_every_syntax() {
             "{output:?}"
         );
     }
+    let shown = cluster.json(&["quota", "show", "a/b c"]).to_string();
+    apply(&target, &shown).assert_exit(0, "quota a/b c unchanged");
     apply(&target, &FILE.replace("900", "901")).assert_exit(0, "quota a/b c updated: rates\n");
     ok(&target, "event list").assert_exit(0, "quota a/b c");
     ok(&target, "event show flow").assert_exit(0, "quota plain");
@@ -216,6 +265,16 @@ fn quotas_in_files_are_checked_before_any_change() {
             "quotas: [{name: q, rates: [{count: 1}]}]",
             4,
             "rates[0].per_seconds",
+        ),
+        (
+            "quotas: [{name: a}, {name: q, rates: [{count: 1, period: day, time_zone: Europe/Berln}]}]",
+            4,
+            "invalid rates[0].time_zone",
+        ),
+        (
+            "quotas: [{name: a}, {name: q, per_tenant: {rates: [{count: 1, period: day, time_zone: X}]}}]",
+            4,
+            "invalid per_tenant.rates[0].time_zone",
         ),
         (
             "quotas: [{name: q}]\nevents: [{id: e, quota: x}]",

@@ -12,10 +12,12 @@ pub(super) const HEADING: [&str; 9] = [
 ];
 
 pub(super) fn row(job: &Job) -> [Cell; 9] {
+    let kind = job.take.then(|| "take".to_owned());
+    let outcome: Vec<_> = kind.into_iter().chain(result(job)).collect();
     [
         cell(&job.id),
         state(job),
-        result(job).map(cell).unwrap_or_default(),
+        cell(outcome.join(", ")),
         maybe(job.pool.as_ref()),
         cell(job.priority.get()),
         cell(job.attempt),

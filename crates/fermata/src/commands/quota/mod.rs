@@ -1,8 +1,10 @@
 //! `fermata quota`: manages named quotas, and takes from them (S78-S86).
 
+mod overrides;
 mod set;
 mod take;
 mod view;
+mod warnings;
 
 use clap::Subcommand;
 

@@ -7,6 +7,7 @@ use fermata_api::problem::ErrorCode;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
+use super::warnings;
 use crate::commands::apply::{Outcome, found};
 use crate::config::arguments::{key, number};
 use crate::config::quota_rate::{
@@ -121,6 +122,7 @@ pub(super) async fn run(
             warn(printer.format, &message);
         }
     }
+    warnings::after_edit(client, name, &quota, printer.format).await;
     let report = Report {
         result: match &old {
             None => Outcome::Created,

@@ -82,6 +82,7 @@ pub(super) async fn take(
     if let Some(priority) = args.priority {
         take = take.priority(priority);
     }
+    let mut is_interrupted = false;
     let outcome = match args.wait {
         None | Some(0) => take.send().await?,
         Some(wait_s) => {
@@ -89,6 +90,7 @@ pub(super) async fn take(
             let mut signals = ShutdownSignals::new()?;
             let interrupted = async {
                 signals.next().await;
+                is_interrupted = true;
             };
             let take = take.timeout(Duration::from_secs(wait_s));
             take.send_until(interrupted).await?
@@ -96,6 +98,7 @@ pub(super) async fn take(
     };
     match outcome {
         TakeOutcome::Granted(receipt) => show("took from", &receipt, printer),
+        TakeOutcome::Denied { .. } if is_interrupted => Err(CommandError::TakeWithdrawn),
         TakeOutcome::Denied { problem, .. } => Err(ClientError::from(*problem).into()),
     }
 }

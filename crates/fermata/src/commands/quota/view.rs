@@ -1,10 +1,12 @@
 //! `fermata quota list` and `show`: quotas with their usage by rate and tenant.
 
 use fermata_api::named_quotas::{Quota, QuotaRate, RateUsage, TenantLimits, TenantUsage};
+use fermata_api::pools::OverrideView;
 use fermata_api::query::Page;
 use fermata_client::Client;
 use serde::Serialize;
 
+use super::overrides::Overrides;
 use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
 use crate::config::quota_rate::format_rate;
 use crate::error::CommandError;
@@ -16,6 +18,7 @@ struct Shown {
     #[serde(flatten)]
     quota: Quota,
     tenants: Page<TenantUsage>,
+    overrides: Vec<OverrideView>,
 }
 
 pub(super) async fn list(
@@ -26,9 +29,18 @@ pub(super) async fn list(
     let page = list
         .fetch_unfiltered(async |query| client.list_quotas(&query).await)
         .await?;
+    let overrides = Overrides::read(client).await?;
     show_page(printer, &page, |printer| {
-        let rows: Vec<_> = page.items.iter().map(row).collect();
-        table(printer, ["QUOTA", "RUNNING", "WAITING", "RATES"], &rows)
+        let rows: Vec<_> = page.items.iter().map(|it| row(it, &overrides)).collect();
+        let heading = [
+            "QUOTA",
+            "RUNNING",
+            "WAITING",
+            "RATES",
+            "TENANT RATES",
+            "OVERRIDES",
+        ];
+        table(printer, heading, &rows)
     })
 }
 
@@ -43,29 +55,54 @@ pub(super) async fn show(
         tenants: list
             .fetch_unfiltered(async |query| client.quota_tenants(name, &query).await)
             .await?,
+        overrides: Overrides::read(client).await?.of(name).to_vec(),
     };
     printer.show(&shown, |printer| details(&shown, printer))?;
     show_next_cursor(printer, &shown.tenants);
     Ok(())
 }
 
-fn row(quota: &Quota) -> [Cell; 4] {
+fn row(quota: &Quota, overrides: &Overrides) -> [Cell; 6] {
+    let overrides = overrides.of(quota.name.as_deref().unwrap_or_default());
+    let each = quota.per_tenant.clone().unwrap_or_default();
     let usage = quota.usage.clone().unwrap_or_default();
     [
         maybe(quota.name.as_ref()),
-        of(usage.running, quota.max),
+        of(usage.running, max_in_effect(quota, overrides)),
         of(usage.queued, Some(quota.queue)),
         rates_in_use(&quota.rates, &usage.rates),
+        joined(each.rates.iter().map(format_rate)),
+        joined(overrides.iter().map(format_override)),
     ]
+}
+
+/// Only the pool's override can have an amount.
+fn max_in_effect(quota: &Quota, overrides: &[OverrideView]) -> Option<u64> {
+    let amount = overrides.iter().find_map(|it| it.r#override.amount);
+    amount.or(quota.max)
+}
+
+fn format_override(view: &OverrideView) -> String {
+    format!("{}: {}", view.id, view.r#override)
+}
+
+fn joined(parts: impl Iterator<Item = String>) -> Cell {
+    cell(parts.collect::<Vec<_>>().join("; "))
 }
 
 fn rates_in_use(rates: &[QuotaRate], usage: &[RateUsage]) -> Cell {
     let rates = rates.iter().zip(usage);
     let rates = rates.map(|(rate, usage)| format!("{} ({} used)", format_rate(rate), usage.used));
-    cell(Vec::from_iter(rates).join("; "))
+    joined(rates)
 }
 
-fn details(Shown { quota, tenants }: &Shown, printer: Printer) -> String {
+fn details(shown: &Shown, printer: Printer) -> String {
+    let Shown {
+        quota,
+        tenants,
+        overrides,
+    } = shown;
+    let max = max_in_effect(quota, overrides);
     let usage = quota.usage.clone().unwrap_or_default();
     let each = quota.per_tenant.clone().unwrap_or_default();
     let reserve = (quota.reserve_percent > 0).then(|| cell(format!("{}%", quota.reserve_percent)));
@@ -73,7 +110,11 @@ fn details(Shown { quota, tenants }: &Shown, printer: Printer) -> String {
         ("quota", quota.name.as_ref().map(cell)),
         ("revision", quota.revision.map(cell)),
         ("pool", quota.pool.as_ref().map(cell)),
-        ("running", Some(of(usage.running, quota.max))),
+        ("running", Some(of(usage.running, max))),
+        (
+            "defined max",
+            quota.max.filter(|_| max != quota.max).map(cell),
+        ),
         ("waiting", Some(of(usage.queued, Some(quota.queue)))),
         ("reserve", reserve),
         ("tenant max", each.max.map(cell)),
@@ -81,7 +122,10 @@ fn details(Shown { quota, tenants }: &Shown, printer: Printer) -> String {
     ];
     let of_tenants = each.rates.iter();
     let of_tenants = of_tenants.map(|rate| ("tenant rate", Some(cell(format_rate(rate)))));
-    let mut parts = vec![fields(printer, one.into_iter().chain(of_tenants))];
+    let overrides = overrides.iter();
+    let overrides = overrides.map(|view| ("override", Some(cell(format_override(view)))));
+    let lines = one.into_iter().chain(of_tenants).chain(overrides);
+    let mut parts = vec![fields(printer, lines)];
     if !quota.rates.is_empty() {
         let rows: Vec<_> = quota.rates.iter().zip(&usage.rates).map(rate_row).collect();
         let heading = [

@@ -11,6 +11,7 @@ mod render;
 mod size;
 mod syntax;
 mod tree;
+mod zones;
 
 use std::path::{Path, PathBuf};
 
@@ -23,6 +24,7 @@ pub(crate) use self::keys::Keys;
 pub(crate) use self::size::{FILE_BYTES_MAX, MIB, json_values};
 pub(crate) use self::syntax::Syntax;
 use self::tree::{Content, Tree};
+use self::zones::Zones;
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
@@ -87,7 +89,9 @@ pub(crate) fn load(paths: &[PathBuf], format: Format) -> Result<Vec<Entry>, Comm
         each(read(file))
             .flat_map(move |document| each(document.and_then(|it| parts(file, it, format))))
     });
-    all_valid(parts.map(|part| validate(part?, format)), format)
+    let mut zones = Zones::default();
+    let entries = parts.map(|part| validate(part?, &mut zones, format));
+    all_valid(entries, format)
 }
 
 /// The items, or the error as the only item.
@@ -191,9 +195,16 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
     };
     let has = |name| document.get(name).is_some() && document.get("id").is_none();
     let (has_sections, is_settings) = (SECTIONS.into_iter().any(has), has("universal_limits"));
+    let (is_shown_quota, line) = (has("usage"), document.line);
     let sections = match document.content {
         Content::List(items) => return Ok(list(Kind::Event, items)),
         Content::Map(sections) if has_sections => sections,
+        Content::Map(mut fields) if is_shown_quota => {
+            // `quota show` adds these to the quota.
+            fields.retain(|(name, _)| !matches!(name.as_str(), "tenants" | "overrides"));
+            let content = Content::Map(fields);
+            return Ok(one(Kind::Quota, Tree { line, content }));
+        }
         _ if is_settings => return Ok(one(Kind::Settings, document)),
         _ => return Ok(one(Kind::Event, document)),
     };
@@ -227,10 +238,15 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
     Ok(parts)
 }
 
-fn validate((kind, mut origin): (Kind, Origin), format: Format) -> Result<Entry, CommandError> {
+fn validate(
+    (kind, mut origin): (Kind, Origin),
+    zones: &mut Zones,
+    format: Format,
+) -> Result<Entry, CommandError> {
     let decoded = Definition::decode(kind, &mut origin.tree);
     let decoded = decoded.map_err(|problem| origin.invalid(problem))?;
     let definition = decoded.normalize().map_err(|it| origin.rejected(it))?;
+    zones.check(&definition).map_err(|it| origin.rejected(it))?;
     for field in lint::unlimited_nulls(&origin.tree) {
         let place = origin.place_of(&field);
         warn(

@@ -1,0 +1,76 @@
+//! Warns when an edited quota does not act as its numbers suggest.
+
+use std::collections::BTreeSet;
+
+use fermata_api::named_quotas::Quota;
+use fermata_api::query::PageQuery;
+use fermata_api::why::{GateDetail, GateStatus};
+use fermata_client::{Client, ClientError};
+
+use super::overrides::Overrides;
+use crate::commands::impact::unless_refused;
+use crate::output::logging::warn;
+use crate::output::printer::Format;
+
+/// Each tenant's head costs one request.
+const TENANTS_MAX: u32 = 100;
+
+/// The edit is already stored, so a failed lookup must not fail the command.
+pub(super) async fn after_edit(client: &Client, name: &str, quota: &Quota, format: Format) {
+    if let Err(error) = check(client, name, quota, format).await {
+        let message = format!("cannot check the overrides and queue of quota {name}: {error}");
+        warn(format, &message);
+    }
+}
+
+async fn check(
+    client: &Client,
+    name: &str,
+    quota: &Quota,
+    format: Format,
+) -> Result<(), ClientError> {
+    let overrides = Overrides::read(client).await?;
+    for view in overrides.of(name) {
+        let (id, sizes) = (&view.id, &view.r#override);
+        let message = format!("the override of {id} takes precedence over the quota: {sizes}");
+        warn(format, &message);
+    }
+    if quota.usage.as_ref().is_some_and(|usage| usage.queued == 0) {
+        return Ok(());
+    }
+    for job in heads(client, &format!("cap:{name}")).await? {
+        let why = unless_refused(client.explain_job(&job).await)?;
+        let gates = why.map(|why| why.gates).unwrap_or_default();
+        if let Some(excess) = gates.iter().find_map(excess) {
+            let message = format!(
+                "job {job} {excess}, and blocks the jobs behind it; raise the rate or cancel the job"
+            );
+            warn(format, &message);
+        }
+    }
+    Ok(())
+}
+
+/// The heads of the pool and of its tenants' queues.
+async fn heads(client: &Client, pool: &str) -> Result<BTreeSet<String>, ClientError> {
+    let query = PageQuery {
+        limit: Some(TENANTS_MAX),
+        ..PageQuery::default()
+    };
+    let head = unless_refused(client.get_pool(pool).await)?.and_then(|pool| pool.head);
+    let tenants = unless_refused(client.tenants(pool, &query).await)?;
+    let tenants = tenants.into_iter().flat_map(|page| page.items);
+    Ok(tenants.map(|tenant| tenant.head).chain(head).collect())
+}
+
+fn excess(gate: &GateStatus) -> Option<String> {
+    let GateDetail::Rate { id, .. } = &gate.what else {
+        return None;
+    };
+    let (cost, unit) = (
+        gate.cost.unwrap_or(1),
+        gate.unit.as_deref().unwrap_or("units"),
+    );
+    gate.oversized
+        .then(|| format!("needs {cost} {unit}, more than {id} can give it"))
+}
