@@ -15,9 +15,13 @@ const WARNINGS_MAX: usize = 20;
 const CAP_KEY: &str = "cap_key";
 const RATE_KEY: &str = "key";
 
-/// The spellings in use, by field and appearance, each with its first user.
+/// The first user of each spelling. Spellings of definitions that the files replace sort last, since
+/// another definition is the more useful one to name.
+type Spellings = BTreeMap<(bool, String), String>;
+
+/// The spellings in use, by field and appearance.
 #[derive(Default)]
-pub(crate) struct Keys(BTreeMap<(&'static str, String), BTreeMap<String, String>>);
+pub(crate) struct Keys(BTreeMap<(&'static str, String), Spellings>);
 
 impl Keys {
     /// Adds the keys of a definition in the cluster. `is_replaced` says that the files have it too.
@@ -33,16 +37,23 @@ impl Keys {
         for (field, key) in keys.chain(quota_name(definition).map(|name| (CAP_KEY, name))) {
             // Correcting a key deserves no warning.
             if !(is_replaced && has_invisible_part(key)) {
-                self.add(field, key, || {
+                self.add(field, (is_replaced, key), || {
                     format!("{} in the cluster", definition.name())
                 });
             }
         }
     }
 
-    fn add(&mut self, field: &'static str, key: &str, user: impl FnOnce() -> String) {
+    fn add(
+        &mut self,
+        field: &'static str,
+        (is_replaced, key): (bool, &str),
+        user: impl FnOnce() -> String,
+    ) {
         let spellings = self.0.entry((field, appearance(key))).or_default();
-        spellings.entry(key.to_owned()).or_insert_with(user);
+        spellings
+            .entry((is_replaced, key.to_owned()))
+            .or_insert_with(user);
     }
 
     /// Compares the keys in the files with each other and with the stored ones.
@@ -53,7 +64,7 @@ impl Keys {
             if let Some(name) = quota_name(definition)
                 && seen.insert((CAP_KEY, name.to_owned()))
             {
-                self.add(CAP_KEY, name, || definition.name().to_string());
+                self.add(CAP_KEY, (false, name), || definition.name().to_string());
                 uses.push((origin, "name".to_owned(), CAP_KEY, name.to_owned()));
             }
             for (path, limit) in lint::limits(&origin.tree) {
@@ -64,7 +75,7 @@ impl Keys {
                     let key = value.string().unwrap_or_default();
                     // Once per spelling, so that many correct uses cannot hide a wrong one.
                     if key.is_empty() || seen.insert((field, key.clone())) {
-                        self.add(field, &key, || definition.name().to_string());
+                        self.add(field, (false, &key), || definition.name().to_string());
                         uses.push((origin, format!("{path}{field}"), field, key));
                     }
                 }
@@ -92,10 +103,10 @@ impl Keys {
         let spellings = self.0.get(&(field, appearance(key)))?;
         let twin = spellings
             .iter()
-            .find(|(other, _)| !other.is_empty() && *other != key);
+            .find(|((_, other), _)| !other.is_empty() && *other != key);
         let quoted = key.escape_default();
         match twin {
-            Some((other, user)) => Some(format!(
+            Some(((_, other), user)) => Some(format!(
                 "\"{quoted}\" looks like \"{}\" of {user}, but they share no limit",
                 other.escape_default()
             )),
