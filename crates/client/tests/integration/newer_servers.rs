@@ -52,6 +52,7 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
         "event" => client.get_event("e").await.map(json),
         "category" => client.category("c").await.map(json),
         "settings" => client.settings().await.map(json),
+        "quota" => client.get_quota("q").await.map(json),
         "override" => client.override_of("p").await.map(json),
         _ => panic!("no call returns {kind}"),
     };
@@ -75,6 +76,8 @@ pub(crate) fn samples() -> Value {
     samples["network"] = json!([status]);
     remove(&mut samples, "/problem");
     remove(&mut samples, "/quotas");
+    samples["quota"] = samples["named_quotas"]["quota"].take();
+    remove(&mut samples, "/named_quotas");
     // The client never asks for minimal responses.
     remove(&mut samples, "/minimal_batch");
     samples
