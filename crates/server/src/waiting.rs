@@ -44,7 +44,9 @@ fn serve_unavailable(
     let router = Router::new()
         .route(LIVEZ, get(|| async { "alive\n" }))
         .fallback(|| async {
-            ApiError::no_leader("this node is starting or waiting for its cluster")
+            ApiError::no_leader(
+                "this node is starting or waiting for its cluster; if that lasts, its log says what to do",
+            )
         });
     let (close, _) = watch::channel(false);
     let never = Box::pin(std::future::pending());

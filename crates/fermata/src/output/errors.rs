@@ -69,6 +69,10 @@ impl CommandError {
                 "forbidden",
                 "`fermata key create --help` describes the roles and rights of keys",
             )),
+            error if error.is_tls() && error.to_string().contains("certificate expired") => Some((
+                "tls",
+                "renew the node's certificate, for example with `fermata certs --renew`",
+            )),
             error if error.is_tls() => Some((
                 "tls",
                 "check --url, and pass the cluster's CA with --ca-cert or FERMATA_CA_CERT",
