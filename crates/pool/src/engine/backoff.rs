@@ -12,14 +12,20 @@ use crate::state::Pool;
 impl Pool {
     pub(super) fn back_off(&mut self, name: &str, for_s: u64) -> Result<Outcome, Refusal> {
         check_backoff(name, for_s).map_err(Refusal::Invalid)?;
+        self.check_window_id(name)?;
         let scope = self.index.scope_names.get(name);
-        let before = scope.and_then(|scope| self.backoffs.get(scope)).copied();
-        check_count(before.is_some(), self.backoffs.len(), BACKOFFS_MAX)?;
-        let until = self.now().plus_s(for_s);
-        if before.is_some_and(|before| before >= until) {
-            return Ok(Outcome::Done);
-        }
+        let is_known = scope.is_some_and(|scope| self.backoffs.get(scope).is_some());
+        check_count(is_known, self.backoffs.len(), BACKOFFS_MAX)?;
+        self.extend_backoff(name, self.now().plus_s(for_s));
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn extend_backoff(&mut self, name: &str, until: Instant) {
         let scope = self.scope_of(name);
+        let before = self.backoffs.get(&scope).copied();
+        if before.is_some_and(|before| before >= until) {
+            return;
+        }
         if let Some(before) = before {
             self.index.backoff_ends.remove(&(before, scope));
         }
@@ -27,7 +33,6 @@ impl Pool {
         self.index_backoff(scope, until);
         self.refresh_rate(scope);
         self.recheck_own_gates(scope);
-        Ok(Outcome::Done)
     }
 
     pub(super) fn index_backoff(&mut self, scope: ScopeNumber, until: Instant) {
@@ -54,7 +59,7 @@ impl Pool {
         }
     }
 
-    fn remove_backoff(&mut self, scope: ScopeNumber) {
+    pub(super) fn remove_backoff(&mut self, scope: ScopeNumber) {
         if let Some(until) = self.backoffs.remove(&scope) {
             self.index.backoff_ends.remove(&(until, scope));
             if let Some(row) = self.scopes.get(&scope) {

@@ -313,9 +313,9 @@ impl Pool {
     /// Skips large states, partial copies and entries that exhausted their budget.
     #[cfg(debug_assertions)]
     pub(crate) fn assert_invariants_if_small(&self, context: &super::context::ApplyContext) {
-        const JOBS_AND_SERVERS_MAX: usize = 64;
-        let size = self.jobs.len() + self.servers.len();
-        if !self.is_partial && size <= JOBS_AND_SERVERS_MAX && context.budget > 0 {
+        const ROWS_MAX: usize = 64;
+        let size = self.jobs.len() + self.servers.len() + self.quotas.len();
+        if !self.is_partial && size <= ROWS_MAX && context.budget > 0 {
             let holds = self.check_invariants();
             assert!(holds.is_ok(), "{holds:?}");
         }

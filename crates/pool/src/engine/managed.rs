@@ -124,7 +124,7 @@ impl Pool {
     }
 
     /// Returns the previous status.
-    fn set_status(&mut self, job: JobNumber, status: &Status) -> Option<Status> {
+    pub(super) fn set_status(&mut self, job: JobNumber, status: &Status) -> Option<Status> {
         let (gate, key) = (status.gate(), &self.index.managed.get(job)?.job.queue);
         self.queues.change(key, |queue| queue.gate = gate);
         let before = self.index.managed.set_status(job, status)?;
@@ -141,9 +141,10 @@ impl Pool {
         if lines.held_back_by(self.rank_of(it)).is_some() {
             return;
         }
+        let gate = self.gate_to_wait_at(it, gate);
         let status = self.status_at(it, gate);
         if let Status::Holds(_, resource) = &status
-            && let Some(later) = lines.holder(resource)
+            && let Some(later) = self.index.managed.lines.holder(resource)
         {
             self.set_status(later.job, &Status::Due);
         }

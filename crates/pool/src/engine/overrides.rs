@@ -22,6 +22,8 @@ impl Pool {
         let mut sizes = sizes.clone();
         sizes.count = large_count.map(|_| 0).or(sizes.count);
         sizes.check(name).map_err(Refusal::Invalid)?;
+        self.check_window_id(name)?;
+        self.check_override_length(name, &sizes)?;
         if let Some(count) = large_count {
             within("count", count, 0, COUNT_MAX).map_err(Refusal::Invalid)?;
             sizes.count = Some(saturate(count));
@@ -53,6 +55,7 @@ impl Pool {
     /// Discards the scope's window, if it has one, and all windows of its quota (S32, S78).
     pub(crate) fn reset(&mut self, name: &str) -> Result<Outcome, Refusal> {
         check_scope_name("id", name).map_err(Refusal::Invalid)?;
+        self.check_window_id(name)?;
         if let Some(scope) = self.index.scope_names.get(name).copied() {
             for bucket in self.quota_buckets(scope) {
                 self.reset_scope(bucket);

@@ -26,7 +26,7 @@ impl Pool {
             return Opening::Open;
         };
         let sizes = self.rate_override(number, scope);
-        if sizes.count.is_some_and(|count| count < cost) {
+        if sizes.count.is_some_and(|count| count < cost.max(1)) {
             return Opening::Never;
         }
         let window = self.live_window(number, scope, at);
@@ -43,7 +43,7 @@ impl Pool {
         };
         let sizes = self.rate_override(number, scope);
         let window = self.live_window(number, scope, at);
-        sizes.count.is_none_or(|count| cost <= count)
+        sizes.count.is_none_or(|count| cost.max(1) <= count)
             && self.backoff_of(number, at).is_none()
             && window.is_none_or(|it| it.is_open(cost, sizes, at, &self.history))
     }

@@ -177,6 +177,7 @@ impl Pool {
         for window in windows.rates.iter().filter(is_meant) {
             first_charged.get_or_insert(window.cost);
             if cost.amount > window.cost {
+                self.claim_take_windows(&windows.job);
                 let scope = self.scope_of(&window.name);
                 let overrun = Charge {
                     job: Some(number),

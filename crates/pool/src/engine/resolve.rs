@@ -71,8 +71,12 @@ fn pool_name<'a>(interned: &'a InternedSpec, parent: Option<&Parent>, id: &str) 
 
 /// Rejects invalid combinations of resolved limits (S4).
 fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
-    if limits.len() > LIMITS_MAX {
-        let given = format!("{} limits from all sources", limits.len());
+    let count = limits
+        .iter()
+        .filter(|it| it.limit.quota_name().is_none())
+        .count();
+    if count > LIMITS_MAX {
+        let given = format!("{count} limits from all sources");
         let allowed = format!("at most {LIMITS_MAX} limits per job");
         return Err(Refusal::Invalid(InvalidField::new(
             "limits", given, allowed,

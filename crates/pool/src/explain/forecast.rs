@@ -266,7 +266,7 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
         let first = self.opening_for(it, number, at).time(at);
-        let mut later = match self.need_at(it, number) {
+        let later = match self.need_at(it, number) {
             None => self.backoff_opens(number, at),
             Some(need) => match need.units(RateOverride::default()) {
                 Some(units) => self.rate_opens(number, units, at, calendar),
@@ -274,12 +274,10 @@ impl Pool {
             },
         };
         let mut of_tenant = self.tenant_needs_of(it).filter(|_| number == it.pool);
-        if of_tenant.any(|need| {
-            need.units(self.named_rate_override(&need.window)).is_none() && need.scope.is_none()
-        }) {
-            later = later.not_before(None);
+        match of_tenant.any(|need| need.exceeds_unused_rate()) {
+            true => OpenIntervals::always(None),
+            false => OpenIntervals { first, ..later },
         }
-        OpenIntervals { first, ..later }
     }
 
     /// When a bucket that only takes use is open, once it has the job's settings (S89). An override

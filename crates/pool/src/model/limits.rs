@@ -33,7 +33,7 @@ pub const WEIGHT_MAX: u64 = 100_000;
 /// Maximum duration in seconds: 366 days.
 pub const DURATION_S_MAX: u64 = 366 * 86_400;
 
-/// Maximum number of limits per list and per job.
+/// Maximum number of limits per list and per job, apart from a quota.
 pub const LIMITS_MAX: usize = 16;
 
 /// Maximum number of retries (S49).
@@ -316,13 +316,10 @@ pub(crate) fn within(field: &str, given: u64, least: u64, most: u64) -> Result<(
 /// # Errors
 /// Returns the first invalid field.
 pub fn validate(path: &str, limits: &[Limit]) -> Result<(), InvalidField> {
-    if limits.len() > LIMITS_MAX {
+    let count = limits.len() - usize::from(limits.iter().any(|it| it.quota_name().is_some()));
+    if count > LIMITS_MAX {
         let allowed = format!("at most {LIMITS_MAX} limits");
-        return Err(InvalidField::new(
-            path,
-            format!("{} limits", limits.len()),
-            allowed,
-        ));
+        return Err(InvalidField::new(path, format!("{count} limits"), allowed));
     }
     for (position, limit) in limits.iter().enumerate() {
         let here = format!("{path}[{position}]");

@@ -44,8 +44,8 @@ impl RateOverride {
         })
     }
 
-    pub(crate) fn sets_length(self) -> bool {
-        self.window_s.is_some()
+    pub(crate) fn changes_length_of(self, rate: &Rate) -> bool {
+        self.window_s.is_some_and(|it| it != rate.window_s)
     }
 
     /// Whether the override sets the count or window, not just the concurrency.
@@ -97,7 +97,7 @@ impl Rate {
             }
             self.burst = count;
         }
-        if let Some(window_s) = sizes.window_s {
+        if let Some(window_s) = sizes.window_s.filter(|it| *it != self.window_s) {
             self.window_s = window_s;
             if !matches!(window_s, 1 | 60 | 3_600 | 86_400) {
                 self.align = Align::Utc;

@@ -31,7 +31,8 @@ impl Pool {
     }
 
     /// When the queue timeout of a job ends, unless the job has been active (S88).
-    pub(crate) fn queue_deadline(&self, number: JobNumber) -> Option<Instant> {
+    #[must_use]
+    pub fn queue_deadline(&self, number: JobNumber) -> Option<Instant> {
         let deadline = *find_attribute!(self.job_attributes(number), QueueDeadline)?;
         let mut meta = self.jobs.get(&number)?.meta.iter();
         // The log drops lines only after many attempts.

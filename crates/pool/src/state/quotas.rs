@@ -53,6 +53,11 @@ pub(crate) struct Need<'a> {
 }
 
 impl Need<'_> {
+    /// Whether this exceeds a tenant's rate that has no scope, and so no gate of its own.
+    pub(crate) fn exceeds_unused_rate(&self) -> bool {
+        self.scope.is_none() && self.units(RateOverride::default()).is_none()
+    }
+
     /// The units that must stay unused (S85).
     pub(crate) fn reserve(&self, sizes: RateOverride) -> u64 {
         let capacity = self.rate.settings().under(sizes).capacity();
@@ -138,17 +143,14 @@ impl Pool {
         it.quota.is_some() && (scope == it.pool || is_bucket())
     }
 
-    /// Whether a governed job can never pass this gate as things stand (S81). A tenant's rate
-    /// without a scope has no gate, so the pool's stands in for it.
+    /// Whether a governed job can never pass this gate as things stand (S81).
     pub(crate) fn exceeds_quota_at(&self, it: &Applicant, scope: ScopeNumber) -> bool {
-        let exceeds = |need: Need<'_>| {
+        let need = it.quota.as_ref().and_then(|_| self.need_at(it, scope));
+        need.is_some_and(|need| {
             let sizes = self.named_rate_override(&need.window);
             // A count of 0 blocks every job, so the first one may as well hold the gate.
             need.units(sizes).is_none() && sizes.count != Some(0)
-        };
-        it.quota.is_some()
-            && (self.need_at(it, scope).is_some_and(exceeds)
-                || scope == it.pool && self.tenant_needs_of(it).any(exceeds))
+        })
     }
 
     /// All windows of a job whose pool has this name, in gate order (S12, S80).
@@ -210,8 +212,9 @@ impl Pool {
     /// of the next day, if it has a period that no override replaces.
     pub(crate) fn stamp_for(&self, window: &str, sizes: RateOverride, mut stamp: Stamp) -> Stamp {
         if self.calendars.len() > 0
-            && !sizes.sets_length()
-            && let Some(period) = self.quota_rate_of(window).and_then(QuotaRate::period)
+            && let Some(rate) = self.quota_rate_of(window)
+            && !sizes.changes_length_of(&rate.settings())
+            && let Some(period) = rate.period()
         {
             stamp.boundaries.day = self.period_end(period, stamp.at);
         }

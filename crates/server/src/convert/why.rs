@@ -3,9 +3,7 @@
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Submission;
-use fermata_pool::job::Note;
 use fermata_pool::outcome::Standing;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::quota::LaunchOptions;
@@ -33,19 +31,12 @@ pub(crate) fn of_job(
     why: &Why<'_>,
     seen: (Instant, Calendar<'_>),
 ) -> Explanation {
-    // The queue timeout does not apply to a job that has been active (S88).
-    let mut meta = view.job.meta.iter();
-    let has_run = meta.any(|it| matches!(it.note, Note::Confirmed { .. } | Note::LinesLeftOut));
-    let mut attributes = pool.job_attributes(view.number).iter();
     let subject = Subject {
         id: &view.job.id,
         options: pool.launch_options(view.number),
         rates: pool.job_rates(view, seen.0),
         priority: view.job.priority,
-        times_out_at: attributes.find_map(|attribute| match attribute {
-            Attribute::QueueDeadline(at) if !has_run => Some(*at),
-            _ => None,
-        }),
+        times_out_at: pool.queue_deadline(view.number),
     };
     explain(pool, &subject, why, seen)
 }

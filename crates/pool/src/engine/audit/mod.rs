@@ -142,18 +142,8 @@ impl Pool {
             Command::Reset { scope } => (Action::Reset, scope.clone(), Change::Reset),
             Command::ResetAll => (Action::ResetAll, "".into(), Change::Reset),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
-            Command::CreateKey(key) if self.key(&key.id).is_none() => (
-                Action::CreateKey,
-                Box::from(&*key.id),
-                Change::Key(None, Some(key)),
-            ),
-            Command::RevokeKey { key } => {
-                let change = Change::Key(Some(&self.key(key)?.key), None);
-                (Action::RevokeKey, key.clone(), change)
-            }
-            Command::RequireKeys(required) if *required != self.requires_keys() => {
-                let change = Change::KeysRequired(self.requires_keys(), *required);
-                (Action::PutSettings, "auth".into(), change)
+            Command::CreateKey(_) | Command::RevokeKey { .. } | Command::RequireKeys(_) => {
+                self.access_change(command)?
             }
             Command::MembersChanged(change) => membership_change(change),
             Command::Takeover
@@ -162,8 +152,6 @@ impl Pool {
             | Command::Take(_)
             | Command::UseQuota(_)
             | Command::SetCalendar(_)
-            | Command::CreateKey(_)
-            | Command::RequireKeys(_)
             | Command::ClaimServer { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
@@ -181,6 +169,26 @@ impl Pool {
             | Command::By { .. }
             | Command::With { .. }
             | legacy_command!() => return None,
+        })
+    }
+
+    /// What a command about API keys changes, if anything.
+    fn access_change<'a>(&'a self, command: &'a Command) -> Option<Audited<'a>> {
+        Some(match command {
+            Command::CreateKey(key) if self.key(&key.id).is_none() => (
+                Action::CreateKey,
+                Box::from(&*key.id),
+                Change::Key(None, Some(key)),
+            ),
+            Command::RevokeKey { key } => {
+                let change = Change::Key(Some(&self.key(key)?.key), None);
+                (Action::RevokeKey, key.clone(), change)
+            }
+            Command::RequireKeys(required) if *required != self.requires_keys() => {
+                let change = Change::KeysRequired(self.requires_keys(), *required);
+                (Action::PutSettings, "auth".into(), change)
+            }
+            _ => return None,
         })
     }
 

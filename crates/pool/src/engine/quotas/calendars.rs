@@ -71,8 +71,10 @@ impl Pool {
         }
         for number in scopes {
             let scope = self.scopes.get(&number);
-            let scope = scope.filter(|it| !self.rate_override(number, it).sets_length());
-            if let Some(mut window) = scope.and_then(|it| self.live_window(number, it, now)) {
+            let sizes = scope.map(|it| self.rate_override(number, it));
+            if let Some(mut window) = scope.and_then(|it| self.live_window(number, it, now))
+                && sizes.is_some_and(|it| !it.changes_length_of(&window.settings))
+            {
                 window.end_at(ends_at);
                 self.store_window(number, window);
             }

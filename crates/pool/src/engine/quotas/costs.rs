@@ -45,7 +45,8 @@ impl Quota {
         if let Some(rate) = spec.pool_rate
             && rates.all(|it| unaligned(it) != unaligned(rate))
         {
-            let first = self.rates.first().map(QuotaRate::settings);
+            let requests = self.rates.iter().find(|it| *it.unit == *UNIT_DEFAULT);
+            let first = requests.or(self.rates.first()).map(QuotaRate::settings);
             warn(
                 mismatch::RATE,
                 mismatch::rate(Some(rate)),

@@ -30,6 +30,9 @@ impl Pool {
             .map(|(_, it)| Arc::clone(it));
         let revision = self.next_revision(old.as_ref().map(|it| it.revision), if_revision)?;
         check_count(old.is_some(), self.quotas.len(), QUOTAS_MAX)?;
+        if let Some(old) = &old {
+            self.check_overrides_stay(&old.quota, quota)?;
+        }
 
         let pool = self.scope_of(&pool_of(&quota.name));
         let mut windows = Vec::new();
@@ -67,6 +70,7 @@ impl Pool {
             }
         }
         self.refresh_head(pool);
+        self.move_backoff_to_pool(quota);
         if let Some(old) = old {
             self.release_quota(pool, &old);
         }

@@ -10,7 +10,7 @@ use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::lines::Resource;
 use crate::state::index::managed::Status;
-use crate::state::quotas::queues_of;
+use crate::state::quotas::{Need, queues_of};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -47,28 +47,33 @@ impl Pool {
         if !self.has_tenant_slot(it) {
             return Err(self.blocked_at(it, Gate::TenantSlot));
         }
-        self.check_rates(
-            it,
-            self.tenant_needs_of(it).filter_map(|need| need.scope),
-            at,
-        )
+        let closed = self.first_closed_tenant_rate(it, at);
+        // The pool's rate stands in for one without a scope.
+        let gate = closed.map(|need| Gate::Rate(need.scope.unwrap_or(it.pool)));
+        gate.map_or(Ok(()), |gate| Err(self.blocked_at(it, gate)))
+    }
+
+    fn first_closed_tenant_rate<'a>(&'a self, it: &'a Applicant, at: Instant) -> Option<Need<'a>> {
+        self.tenant_needs_of(it).find(|need| match need.scope {
+            Some(scope) => !self.is_open_for(it, scope, at),
+            None => need.exceeds_unused_rate(),
+        })
+    }
+
+    /// The gate at which a blocked head waits. A tenant's rate gets a scope for this if it has none.
+    pub(crate) fn gate_to_wait_at(&mut self, it: &Applicant, gate: Gate) -> Gate {
+        if gate != Gate::Rate(it.pool) {
+            return gate;
+        }
+        let closed = self.first_closed_tenant_rate(it, self.now());
+        let window = closed.map(|need| need.window.into_owned());
+        window.map_or(gate, |window| Gate::Rate(self.scope_of(&window)))
     }
 
     /// Checks the rates of a job's quota after the first, which is its pool's window.
     pub(crate) fn check_quota_buckets(&self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
-        let scopes = it
-            .quota
-            .iter()
-            .flat_map(|stored| stored.scopes(it.pool).skip(1));
-        self.check_rates(it, scopes, at)
-    }
-
-    fn check_rates(
-        &self,
-        it: &Applicant,
-        mut scopes: impl Iterator<Item = ScopeNumber>,
-        at: Instant,
-    ) -> Result<(), Blocked> {
+        let stored = it.quota.iter();
+        let mut scopes = stored.flat_map(|stored| stored.scopes(it.pool).skip(1));
         let closed = scopes.find(|scope| !self.is_open_for(it, *scope, at));
         closed.map_or(Ok(()), |scope| Err(self.blocked_at(it, Gate::Rate(scope))))
     }
@@ -116,25 +121,22 @@ impl Pool {
                 status => matches!(status, Status::Holds(..)),
             };
             if holds_shared && self.check_tenant_gates(&head.job, self.now()).is_err() {
-                self.wake_managed(job);
+                self.set_status(job, &Status::Due);
             }
         }
     }
 
-    /// Wakes the heads that a change of this scope's override may concern, beyond its own waiters.
+    /// Wakes the heads that a change of this scope's override concerns, beyond its own waiters: those
+    /// of a tenant whose rate it closes, and a take that a hold blocked.
     pub(crate) fn wake_quota_waiters(&mut self, scope: ScopeNumber) {
-        let mut heads = match self.tenant_at(scope) {
-            Some((pool, tenant)) => self.heads_of(pool, &tenant),
-            None => Vec::new(),
-        };
-        let holder = self
-            .index
-            .managed
-            .lines
-            .holder(&Resource::QuotaRates(scope, None));
-        heads.extend(holder.map(|it| it.job));
-        for job in heads {
-            self.wake_managed(job);
+        if let Some((pool, tenant)) = self.tenant_at(scope) {
+            return self.recheck_tenant(pool, &tenant);
+        }
+        let managed = &self.index.managed;
+        let holder = managed.lines.holder(&Resource::QuotaRates(scope, None));
+        let holder = holder.and_then(|it| managed.get(it.job));
+        if let Some(take) = holder.filter(|it| it.status.gate() == Gate::Slot) {
+            self.wake_managed(take.rank.job);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Named quotas (S78–S86).
+//! Named quotas (S78–S86, S90).
 //!
 //! A quota is a pool whose limits come from its row instead of its jobs. Its rates are ordinary
 //! windows and its heads are managed heads, so the scheduler has no other code for it.
@@ -7,5 +7,6 @@ mod calendars;
 mod costs;
 mod definitions;
 mod gates;
+mod overrides;
 mod uses;
 mod windows;

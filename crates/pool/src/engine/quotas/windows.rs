@@ -16,16 +16,21 @@ use core::ops::Bound;
 struct Detached {
     meter: Meter,
     sizes: RateOverride,
+    used: u64,
 }
 
 impl Pool {
     /// Gives the windows of a quota's old rates to its new ones. The new row must be stored.
     pub(super) fn move_windows(&mut self, old: Option<&Quota>, new: &Quota) {
         let mut old = old.cloned().unwrap_or_else(|| Quota::new(&new.name));
-        if old.rates.is_empty() {
-            old.rates.extend(self.rate_of_pool_window(new));
+        let has_changed = old.rates != new.rates;
+        if old.rates.is_empty()
+            && let Some(rate) = self.rate_of_pool_window(new)
+        {
+            self.merge_into_pool_window(new, &rate);
+            old.rates.push(rate);
         }
-        if old.rates != new.rates || self.has_foreign_window(new) {
+        if has_changed {
             self.move_windows_of((&old, &old.rates), (new, &new.rates), None);
         }
         let (before, after) = (&old.per_tenant.rates, &new.per_tenant.rates);
@@ -56,12 +61,23 @@ impl Pool {
         ))
     }
 
-    /// Whether the pool's window differs from the first rate in more than a [`QuotaRate`] shows.
-    fn has_foreign_window(&self, new: &Quota) -> bool {
-        let both = self
-            .named_window(&pool_of(&new.name))
-            .zip(new.rates.first());
-        both.is_some_and(|((_, window), rate)| window.settings != rate.settings())
+    /// Adds what a removed rate left to the pool's window, which now counts as that rate's.
+    fn merge_into_pool_window(&mut self, new: &Quota, rate: &QuotaRate) {
+        let bucket = rate.bucket_id(&new.name, None);
+        let Some(((scope, left), (pool, window))) =
+            (self.named_window(&bucket)).zip(self.named_window(&pool_of(&new.name)))
+        else {
+            return;
+        };
+        let charge = Charge {
+            job: None,
+            settings: window.settings,
+            cost: left.used(self.named_rate_override(&bucket), self.now(), &self.history),
+        };
+        self.close_window(scope);
+        if charge.cost > 0 {
+            self.charge(pool, &charge);
+        }
     }
 
     fn move_windows_of(
@@ -75,24 +91,31 @@ impl Pool {
         for rate in before {
             windows.push((rate, self.detach_window(&old.window_id(rate, tenant))));
         }
+        let used = Vec::from_iter(windows.iter().map(|(_, it)| it.map_or(0, |it| it.used)));
+        let known = Vec::from_iter(after.iter().map(|rate| match is_in(before, rate) {
+            true => 0,
+            false => self.known_usage(rate, &windows),
+        }));
         // A rate that was removed earlier may have left a window.
         for rate in after.iter().filter(|rate| !is_in(before, rate)) {
             windows.push((rate, self.detach_window(&rate.bucket_id(&new.name, tenant))));
         }
-        for rate in after {
+        for (rate, mut used_min) in after.iter().zip(known) {
             let own = windows.iter_mut().find(|(it, _)| it.has_window_of(rate));
             let mut own = own.and_then(|(_, window)| window.take());
             let is_replaced =
                 |it| !is_in(before, rate) && !is_in(after, it) && it.unit == rate.unit;
-            let replaced = windows.iter_mut().find(|(it, _)| is_replaced(it));
-            let mut used_min = 0;
-            if let Some((_, replaced)) = replaced {
+            if let Some(replaced) = before.iter().position(is_replaced) {
                 let slides = |it: &mut Detached| {
                     [it.meter.settings.style, rate.settings().style] == [Style::Sliding; 2]
                 };
-                own = own.or_else(|| replaced.take_if(slides));
-                used_min =
-                    replaced.map_or(0, |it| it.meter.used(it.sizes, self.now(), &self.history));
+                match windows[replaced]
+                    .1
+                    .take_if(|it| own.is_none() && slides(it))
+                {
+                    Some(continued) => own = Some(continued),
+                    None => used_min = used_min.max(used[replaced]),
+                }
             }
             self.attach_window(&new.window_id(rate, tenant), rate, own, used_min);
         }
@@ -114,11 +137,24 @@ impl Pool {
         }
     }
 
+    /// The most that an earlier rate of its unit is known to have used within an added rate's length.
+    fn known_usage(&self, added: &QuotaRate, earlier: &[(&QuotaRate, Option<Detached>)]) -> u64 {
+        let (length_us, now) = (added.settings().length_us(), self.now());
+        let of_unit = earlier.iter().filter(|(rate, _)| rate.unit == added.unit);
+        let windows = of_unit.filter_map(|(_, window)| *window);
+        let used = windows.map(|it| {
+            it.meter
+                .used_within(length_us, it.sizes, now, &self.history)
+        });
+        used.max().unwrap_or(0)
+    }
+
     fn detach_window(&mut self, name: &str) -> Option<Detached> {
         let (scope, meter) = self.named_window(name)?;
         self.scopes.change(&scope, |scope| scope.window = None);
         let sizes = self.named_rate_override(name);
-        Some(Detached { meter, sizes })
+        let used = meter.used(sizes, self.now(), &self.history);
+        Some(Detached { meter, sizes, used })
     }
 
     /// Gives a rate its window, and charges it up to `used_min`.
@@ -135,7 +171,9 @@ impl Pool {
             let scope = self.scope_of(name);
             self.convert_window(scope, (own.meter, own.sizes), settings, None);
         }
-        if let Some(period) = rate.period().filter(|_| !sizes.sets_length())
+        if let Some(period) = rate
+            .period()
+            .filter(|_| !sizes.changes_length_of(&settings))
             && let Some((scope, mut window)) = self.named_window(name)
         {
             window.end_at(self.period_end(period, now));
@@ -163,7 +201,7 @@ impl Pool {
     }
 
     /// Keeps the window of a removed rate until it expires.
-    fn park_window(&mut self, name: &str, Detached { meter, sizes }: Detached) {
+    fn park_window(&mut self, name: &str, Detached { meter, sizes, .. }: Detached) {
         let scope = self.scope_of(name);
         self.convert_window(scope, (meter, sizes), meter.settings, None);
     }

@@ -16,6 +16,25 @@ impl Meter {
         }
     }
 
+    /// The units that are known to have been used within the last `length_us`.
+    pub(crate) fn used_within(
+        &self,
+        length_us: i64,
+        sizes: RateOverride,
+        now: Instant,
+        history: &History,
+    ) -> u64 {
+        let effective = self.settings.under(sizes);
+        match &self.counter {
+            Counter::Sliding(sliding) => {
+                let after = now.plus_us(-length_us.min(self.kept_us(&effective)));
+                sliding.since(self.number, after, history)
+            }
+            _ if effective.length_us() <= length_us => self.used(sizes, now, history),
+            _ => 0,
+        }
+    }
+
     /// The same window with other settings and override, or `None` if the style differs.
     pub(crate) fn continued(
         mut self,

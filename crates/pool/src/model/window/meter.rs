@@ -68,7 +68,7 @@ impl Meter {
     }
 
     /// How long a sliding window retains its history (S33, S89).
-    fn kept_us(&self, effective: &Rate) -> i64 {
+    pub(super) fn kept_us(&self, effective: &Rate) -> i64 {
         let own = effective.length_us().max(self.settings.length_us());
         own.max(self.retention.map_or(0, |it| it.length_us))
     }

@@ -71,6 +71,11 @@ impl SlidingCounter {
         newest.map(|(at, _)| at)
     }
 
+    /// The retained units that are later than `after`.
+    pub(super) fn since(&self, window: u64, after: Instant, history: &History) -> u64 {
+        sum(history.between(window, after.max(self.forgotten), END))
+    }
+
     pub(super) fn open(effective: &Rate, now: Instant) -> SlidingCounter {
         let horizon = now.plus_us(-effective.length_us());
         SlidingCounter {
