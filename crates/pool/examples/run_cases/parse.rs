@@ -117,7 +117,7 @@ pub(crate) fn launch(value: &Value) -> Result<Launch, Error> {
             .get("params")
             .map(|params| params.to_string().into_bytes().into()),
         request_hash: None,
-        limits: limits(&value["limits"])?,
+        limits: limits_and_quota(value)?,
         targets: value.get("targets").map(texts).transpose()?,
         delay_s: value["delay_s"].as_u64(),
         parent,
@@ -150,7 +150,7 @@ pub(crate) fn event(value: &Value) -> Result<Event, Error> {
             id: text(&value["id"])?,
             title: optional_text(&value["title"])?.unwrap_or_default(),
             event: optional_text(&value["event"])?,
-            limits: limits(&value["limits"])?,
+            limits: limits_and_quota(value)?,
         })
     };
     Ok(Event {
@@ -159,7 +159,7 @@ pub(crate) fn event(value: &Value) -> Result<Event, Error> {
         kind,
         enabled: value["enabled"].as_bool().unwrap_or(true),
         category: optional_text(&value["category"])?,
-        limits: limits(&value["limits"])?,
+        limits: limits_and_quota(value)?,
         targets: texts(&value["targets"])?,
         algo,
         priority: priority(&value["priority"])?.unwrap_or(0),
@@ -215,14 +215,25 @@ pub(crate) fn limits(value: &Value) -> Result<Vec<Limit>, Error> {
     list(value).map(limit).collect()
 }
 
+/// The `limits` of a launch, event or node, followed by its `quota`.
+fn limits_and_quota(value: &Value) -> Result<Vec<Limit>, Error> {
+    let mut limits = limits(&value["limits"])?;
+    limits.extend(value["quota"].as_str().map(Limit::quota));
+    Ok(limits)
+}
+
+pub(crate) fn style(value: &Value) -> Result<Option<Style>, Error> {
+    match value.as_str() {
+        None => Ok(None),
+        Some("fixed") => Ok(Some(Style::Fixed)),
+        Some("sliding") => Ok(Some(Style::Sliding)),
+        Some("token_bucket") => Ok(Some(Style::TokenBucket)),
+        Some(other) => Err(format!("unknown style {other:?}")),
+    }
+}
+
 pub(crate) fn limit(value: &Value) -> Result<Limit, Error> {
-    let style = match value["style"].as_str() {
-        None => None,
-        Some("fixed") => Some(Style::Fixed),
-        Some("sliding") => Some(Style::Sliding),
-        Some("token_bucket") => Some(Style::TokenBucket),
-        Some(other) => return Err(format!("unknown style {other:?}")),
-    };
+    let style = style(&value["style"])?;
     let align = match value["align"].as_str() {
         None => None,
         Some("local") => Some(Align::Local),

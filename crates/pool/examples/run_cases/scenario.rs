@@ -5,10 +5,11 @@
 
 #[path = "parse.rs"]
 mod parse;
+#[path = "quotas.rs"]
+mod quotas;
 
 use fermata_calendar::Zone;
 use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry, Holder, ServerDefinition};
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::job::Note;
@@ -19,6 +20,7 @@ use parse::{
     Error, attempt, category, event, instant, launch, list, object, optional_u32, settings, sizes,
     text, texts,
 };
+use quotas::{attributes, calendar, put_quota, take_bucket, use_quota};
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -118,11 +120,11 @@ impl Scenario {
                 if_revision: None,
             });
         }
+        for it in list(&given["quotas"]) {
+            commands.push(put_quota(it)?);
+        }
         for it in list(&given["events"]) {
-            commands.push(Command::PutEvent {
-                event: Box::new(event(it)?),
-                if_revision: None,
-            });
+            commands.push(put_event(it)?);
         }
         for it in list(&given["servers"]) {
             commands.extend(scenario.put_server(it)?);
@@ -170,7 +172,7 @@ impl Scenario {
             return Err("a step has more than one action".to_string());
         }
         let commands = match key.as_str() {
-            "launch" => vec![Command::Launch(Box::new(launch(value)?))],
+            "launch" => vec![Command::Launch(Box::new(launch(value)?)).with(attributes(value)?)],
             "started" => {
                 let (job, attempt) = attempt(value)?;
                 vec![Command::Started {
@@ -190,16 +192,10 @@ impl Scenario {
                     description: "".into(),
                     from: None,
                 };
-                vec![completed.with(flag(value, "interrupted", Attribute::Interrupted))]
+                vec![completed.with(attributes(value)?)]
             }
             "cancel" => vec![Command::Cancel { job: text(value)? }],
-            "put_event" => {
-                let event = Box::new(event(value)?);
-                vec![Command::PutEvent {
-                    event,
-                    if_revision: None,
-                }]
-            }
+            "put_event" => vec![put_event(value)?],
             "delete_event" => {
                 vec![Command::DeleteEvent {
                     event: text(value)?,
@@ -229,7 +225,7 @@ impl Scenario {
                 vec![Command::Takeover]
             }
             "tick" => Vec::new(),
-            other => return Err(format!("unknown step {other:?}")),
+            other => vec![quota_step(other, value)?],
         };
         self.apply(at, commands)
     }
@@ -261,7 +257,7 @@ impl Scenario {
             server: definition,
             if_revision: None,
         };
-        let put = put.with(flag(value, "self_registered", Attribute::SelfRegistered));
+        let put = put.with(attributes(value)?);
         match online {
             None => commands.push(put),
             Some(true) => commands.extend([put, Command::ServerSeen(holder(&id))]),
@@ -282,7 +278,7 @@ impl Scenario {
                 differences.push(format!("{what}: expected {expected}, got {actual}"));
             }
         };
-        if is_exhaustive || !expect["rejected"].is_null() {
+        if is_exhaustive || expect.get("rejected").is_some() {
             check("rejected", &expect["rejected"], &json!(rejected));
         }
         if let Some(jobs) = expect["jobs"].as_object() {
@@ -336,6 +332,17 @@ impl Scenario {
                 &json!(self.warnings(id)),
             );
         }
+        for (name, expected) in expect["quotas"].as_object().into_iter().flatten() {
+            let actual = self.quota(name);
+            for (key, expected) in expected.as_object().into_iter().flatten() {
+                check(&format!("quota {name} {key}"), expected, &actual[key]);
+            }
+        }
+        if let Some(expected) = expect.get("backoffs") {
+            let backoffs = self.pool.backoffs("", Instant::EPOCH);
+            let actual = backoffs.map(|(id, until)| (id, until.to_string()));
+            check("backoffs", expected, &actual.collect());
+        }
         if let Some(expected) = expect.get("servers") {
             let actual: Vec<&str> = self.pool.servers("").map(|it| &*it.definition.id).collect();
             check("servers", expected, &json!(actual));
@@ -379,11 +386,24 @@ impl Scenario {
             })
     }
 
+    fn quota(&self, name: &str) -> Value {
+        let usage = self.pool.quota_usage(name, None, self.pool.stamp().at);
+        usage.map_or(Value::Null, |usage| {
+            let tenants = self.pool.quota_tenants(name, "");
+            json!({
+                "running": usage.running,
+                "queued": usage.queued,
+                "used": usage.rates.iter().map(|rate| rate.used).collect::<Value>(),
+                "tenants": tenants.map(|tenant| tenant.to_string()).collect::<Value>(),
+            })
+        })
+    }
+
     fn warnings(&self, id: &str) -> usize {
         let meta = self.pool.job(id).map(|view| &view.job.meta);
         let lines = meta.into_iter().flatten();
         lines
-            .filter(|line| matches!(line.note, Note::Differs(_)))
+            .filter(|line| matches!(line.note, Note::Differs(_) | Note::DiffersFromQuota(_)))
             .count()
     }
 }
@@ -392,9 +412,32 @@ fn zone(name: &str) -> Result<Zone, Error> {
     Zone::named(name).map_err(|error| error.to_string())
 }
 
-/// The attribute, if `key` is true.
-fn flag(value: &Value, key: &str, attribute: Attribute) -> Vec<Attribute> {
-    Vec::from_iter((value[key] == true).then_some(attribute))
+fn put_event(value: &Value) -> Result<Command, Error> {
+    let put = Command::PutEvent {
+        event: Box::new(event(value)?),
+        if_revision: None,
+    };
+    Ok(put.with(attributes(value)?))
+}
+
+/// The command of a step about quotas, takes or backoffs.
+fn quota_step(key: &str, value: &Value) -> Result<Command, Error> {
+    match key {
+        "put_quota" => put_quota(value),
+        "delete_quota" => Ok(Command::DeleteQuota {
+            quota: text(value)?,
+            if_revision: None,
+        }),
+        "set_calendar" => calendar(value).map(Command::SetCalendar),
+        "take" => use_quota(value, false),
+        "charge" => use_quota(value, true),
+        "take_bucket" => take_bucket(value),
+        "back_off" => Ok(Command::BackOff {
+            scope: text(&value["id"])?,
+            for_s: value["for_s"].as_u64().ok_or("back_off has no for_s")?,
+        }),
+        other => Err(format!("unknown step {other:?}")),
+    }
 }
 
 fn holder(server: &str) -> Holder {

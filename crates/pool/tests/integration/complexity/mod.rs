@@ -1,6 +1,7 @@
 //! Complexity tests, based on the pool's step counter.
 
 mod backlog;
+mod named_quotas;
 mod tenants;
 mod workload;
 

@@ -62,6 +62,7 @@ impl Model {
         self.schedule();
         self.consider_due();
         self.schedule();
+        self.enforce_queue_timeouts();
     }
 
     pub(crate) fn unfinished(&self) -> Vec<Number> {
@@ -70,15 +71,15 @@ impl Model {
         unfinished.map(|job| job.number).collect()
     }
 
-    fn is_format_2_or_later(&self) -> bool {
-        self.facts
-            .iter()
-            .any(|fact| matches!(fact, Fact::Configured(Command::RaiseFormat { to: 2.. })))
+    pub(crate) fn has_format(&self, format: u32) -> bool {
+        self.facts.iter().any(
+            |fact| matches!(fact, Fact::Configured(Command::RaiseFormat { to }) if *to >= format),
+        )
     }
 
     fn time_out(&mut self, number: Number) {
         let server = self.job(number).server().map(Box::from);
-        if let Some(server) = server.filter(|_| self.is_format_2_or_later()) {
+        if let Some(server) = server.filter(|_| self.has_format(2)) {
             self.push(Fact::Offline(server));
         }
         let timeouts = self.job(number).timeouts + 1;
@@ -100,6 +101,30 @@ impl Model {
                 });
             }
         }
+    }
+
+    /// Aborts the queued jobs whose timeout has passed, one at a time (S88).
+    fn enforce_queue_timeouts(&mut self) {
+        loop {
+            let jobs = self.jobs();
+            let queued = jobs.iter().filter(|job| job.in_queue);
+            let deadlines = queued.filter_map(|job| Some((job.queue_deadline?, job.number)));
+            let Some((_, number)) = deadlines.min().filter(|it| it.0 <= self.now()) else {
+                return;
+            };
+            self.time_out_in_queue(number);
+            self.schedule();
+        }
+    }
+
+    pub(crate) fn time_out_in_queue(&mut self, number: Number) {
+        let head = || self.first_blocked(*self.ahead_of(&self.job(number)).first()?);
+        let blocked = self.first_blocked(number).or_else(head);
+        self.push(Fact::Ended {
+            job: number,
+            result: Err(blocked.map_or(Reason::ConcurrencyLimited, |it| it.reason())),
+            code: None,
+        });
     }
 
     fn consider_due(&mut self) {
@@ -134,12 +159,15 @@ impl Model {
     fn refund(&mut self, number: Number) {
         let job = self.job(number);
         let start = job.start.expect("a starting job").clone();
-        for (scope, window) in start.taken {
-            if self.window(&scope).is_some_and(|it| it.number == window) {
+        let rates = job_spec::rates(&job);
+        for (scope, window, units) in start.taken {
+            let is_open = self.window(&scope).is_some_and(|it| it.number == window);
+            if is_open && rates.iter().any(|it| it.0 == scope) {
                 self.push(Fact::Refunded {
                     job: number,
                     attempt: start.attempt,
                     scope,
+                    units,
                 });
             }
         }
@@ -159,7 +187,7 @@ impl Model {
         let starting = job.phase == Phase::Starting;
         let code = result
             .ok()
-            .filter(|_| job.stop.is_none() || self.is_format_2_or_later());
+            .filter(|_| job.stop.is_none() || self.has_format(2));
         let result = match job.stop.filter(|_| job.phase == Phase::Active) {
             Some(reason) => Err(reason),
             None => result,

@@ -4,7 +4,7 @@ use super::history::{Fact, Job, Lease, Model, Number, Phase, Plan};
 use super::job_spec;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
-use fermata_pool::limits::DURATION_S_MAX;
+use fermata_pool::limits::{DURATION_S_MAX, Limit};
 use fermata_pool::outcome::{Reason, Standing};
 use fermata_pool::quota::{LaunchOptions, Report};
 
@@ -26,10 +26,10 @@ type JobResult = Result<(Number, bool), &'static str>;
 impl Model {
     pub(crate) fn command(&mut self, command: &Command) -> Response {
         let result = match command {
-            Command::Launch(launch) => self.launch(launch, &LaunchOptions::NONE),
+            Command::Launch(launch) => self.launch(launch, &LaunchOptions::NONE, &[]),
             Command::LaunchWithOptions {
                 launch, options, ..
-            } => self.launch(launch, options),
+            } => self.launch(launch, options, &[]),
             Command::Started { job, attempt, from } => self.started(job, *attempt, from.as_ref()),
             Command::Completed {
                 job,
@@ -57,6 +57,21 @@ impl Model {
                 command,
                 attributes,
             } => match &**command {
+                Command::Launch(launch) => {
+                    let options = LaunchOptions {
+                        costs: find_attribute!(attributes, Costs)
+                            .cloned()
+                            .unwrap_or_default(),
+                        tenant: find_attribute!(attributes, Tenant).cloned(),
+                        drops_inherited_rates: attributes.contains(&Attribute::NoInheritedRates),
+                    };
+                    let mut rest = attributes.clone();
+                    rest.retain(|it| matches!(it, Attribute::Confirm | Attribute::QueueTimeout(_)));
+                    self.launch(launch, &options, &rest)
+                }
+                Command::PutEvent { event, .. } => {
+                    return self.put_event_with(&event.id, command, attributes);
+                }
                 Command::PutServer { server, .. } => return self.register(&server.id, command),
                 Command::Completed {
                     job,
@@ -75,6 +90,13 @@ impl Model {
                     self.completed(job, *attempt, *code, from.as_ref(), &report, is_interrupted)
                 }
                 other => panic!("the model knows no attributes of {other:?}"),
+            },
+            Command::UseQuota(request) => match self.use_quota(request).transpose() {
+                Some(result) => result,
+                None => {
+                    self.schedule();
+                    return Response::Done;
+                }
             },
             Command::Cancel { job } => self.cancel(job),
             Command::AttemptMissing { job, attempt, from } => {
@@ -102,9 +124,17 @@ impl Model {
         self.job_named(id).ok_or("unknown_job")
     }
 
-    fn launch(&mut self, launch: &Launch, options: &LaunchOptions) -> JobResult {
+    fn launch(
+        &mut self,
+        launch: &Launch,
+        options: &LaunchOptions,
+        attributes: &[Attribute],
+    ) -> JobResult {
         if let Some(job) = self.job_named(&launch.id) {
-            let same = job.request == launch && job.plan.options == *options;
+            let same = job.request == launch
+                && job.plan.options == *options
+                && job.plan.attributes == attributes
+                && !job.is_take();
             return if same {
                 Ok((job.number, true))
             } else {
@@ -117,19 +147,25 @@ impl Model {
         if self.unfinished().len() >= self.settings().unfinished_max as usize {
             return Err("cluster_full");
         }
-        let plan = self.plan(launch, options)?;
+        let mut plan = self.plan(launch, options)?;
+        plan.attributes = attributes.to_vec();
+        let timeout_s = find_attribute!(attributes, QueueTimeout).copied();
+        plan.queue_timeout_s = timeout_s.or(plan.queue_timeout_s);
+        if plan.confirms() && plan.executor != Executor::Caller {
+            return Err("invalid_request");
+        }
         let limits = self.resolve(launch, &plan);
+        if self.names_missing_quota(&limits) {
+            return Err("unknown_quota");
+        }
         let queue_alone =
             job_spec::non_zero_queue(&limits).is_some() && job_spec::queue(&limits).is_none();
         if queue_alone && !plan.first_start {
             return Err("invalid_request");
         }
         let number = self.jobs().len();
-        let mut job = Job::launched(number, launch, &plan, Lease::default());
-        job.limits = Some(&limits);
-        let rates = job_spec::rates(&job);
-        let mut named = options.costs.iter().map(|cost| &*cost.window);
-        if !job_spec::costs_fit(&job) || named.any(|name| rates.iter().all(|it| *it.0 != *name)) {
+        let job = self.applicant(launch, &plan, &limits);
+        if !job_spec::costs_fit(&job) || !job_spec::costs_are_known(&job) {
             return Err("invalid_request");
         }
         let resolves_now = !plan.first_start;
@@ -149,6 +185,19 @@ impl Model {
             }
         }
         Ok((number, false))
+    }
+
+    /// The job that a launch would create.
+    pub(crate) fn applicant<'a>(
+        &'a self,
+        launch: &'a Launch,
+        plan: &'a Plan,
+        limits: &'a [Limit],
+    ) -> Job<'a> {
+        let mut job = Job::launched(self.jobs().len(), launch, plan, Lease::default());
+        job.limits = Some(limits);
+        job.quota = job_spec::governing(&self.quotas(), job.limits);
+        job
     }
 
     /// The snapshot of a launch's definition (S9, S10).
@@ -201,8 +250,11 @@ impl Model {
             first_start: event.is_some_and(|event| event.resolve == ResolveLimits::FirstStart),
             workflow,
             lease_s: lease_s.unwrap_or(self.settings().lease_s),
+            queue_timeout_s: name.as_deref().and_then(|id| self.queue_timeout_of(id)),
             event: name,
             options: options.clone(),
+            attributes: Vec::new(),
+            take: None,
         })
     }
 
@@ -330,7 +382,7 @@ impl Model {
             return Err("final");
         }
         Some(job)
-            .filter(|job| job.plan.executor == Executor::Caller)
+            .filter(|job| job.plan.executor == Executor::Caller && !job.is_take())
             .ok_or("unknown_job")
     }
 
@@ -353,4 +405,5 @@ fn is_valid(launch: &Launch) -> bool {
     (-100..=100).contains(&priority)
         && launch.delay_s.unwrap_or(0) <= DURATION_S_MAX
         && fermata_pool::limits::validate("limits", &launch.limits).is_ok()
+        && !job_spec::has_conflict(&launch.limits)
 }

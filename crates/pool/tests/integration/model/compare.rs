@@ -1,8 +1,9 @@
 //! Compares the pool with the model.
 
 use super::commands::Response;
-use super::history::{Fact, Gate, Lease, Model, Scope};
+use super::history::{Fact, Gate, Job, Lease, Model, Scope};
 use super::job_spec;
+use super::named_quotas::{rates_of, settings_of, tenant_of};
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::job::Note;
@@ -58,6 +59,7 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
     jobs(model, pool)?;
     queues(model, pool)?;
     windows(model, pool)?;
+    quotas(model, pool)?;
     servers(model, pool)?;
     leases(model, pool)?;
     stats(model, pool)?;
@@ -82,6 +84,11 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
         let standing = Some(model.standing(job.number));
         same(format!("standing of {id}"), standing, pool.standing(id))?;
         let view = pool.job(id).ok_or("a job has a status but no view")?;
+        same(
+            format!("{id} is a take"),
+            job.is_take(),
+            pool.is_take(&view),
+        )?;
         same(format!("attempts of {id}"), job.attempt, view.job.attempt)?;
         same(format!("code of {id}"), job.code, view.job.exit_code())?;
         same(
@@ -95,7 +102,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
             pool.throttles(view.number),
         )?;
         same(format!("retries of {id}"), job.retries, view.job.retries)?;
-        if !job.is_final() {
+        if !job.is_final() && !job.is_take() {
             same(format!("timeouts of {id}"), job.timeouts, view.job.timeouts)?;
             same(
                 format!("limits of {id}"),
@@ -124,6 +131,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
                         ));
                     }
                 }
+                Note::DiffersFromQuota(difference) => warned.push(&difference.what),
                 Note::LinesLeftOut => is_truncated = true,
                 _ => {}
             }
@@ -163,6 +171,7 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
                 pool_scope::Gate::Due => None,
+                pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot),
                 pool_scope::Gate::Slot => Some(Gate::Slot),
                 pool_scope::Gate::Server => Some(Gate::Server),
                 pool_scope::Gate::Rate(number) => {
@@ -234,6 +243,46 @@ fn windows(model: &Model, pool: &Pool) -> Check {
     same("overrides", overrides, found)
 }
 
+/// Compares the definitions and the usage of each quota and tenant.
+fn quotas(model: &Model, pool: &Pool) -> Check {
+    let mut quotas = model.quotas();
+    quotas.sort_by_key(|quota| &quota.name);
+    let found: Vec<_> = pool.quotas("").map(|it| it.definition).collect();
+    same("quotas", &quotas, &found)?;
+    let (jobs, now) = (model.jobs(), model.now());
+    for quota in quotas {
+        let name = &*quota.name;
+        let is_member = |job: &&Job<'_>| job.quota == Some(quota) && !job.is_final();
+        let members: Vec<_> = jobs.iter().filter(is_member).collect();
+        let busy = members.iter().filter(|it| it.in_queue || it.is_running());
+        let mut tenants: Vec<&str> = busy.filter_map(|job| job.tenant()).collect();
+        let scopes = model.scopes();
+        tenants.extend(scopes.iter().filter_map(|scope| tenant_of(name, scope)));
+        tenants.sort_unstable();
+        tenants.dedup();
+        for tenant in tenants.into_iter().map(Some).chain([None]) {
+            let own = members
+                .iter()
+                .filter(|it| tenant.is_none() || it.tenant() == tenant);
+            let running = own.clone().filter(|job| job.is_running()).count() as u64;
+            let queued = own.filter(|job| job.in_queue).count() as u64;
+            let rates = rates_of(quota, tenant).into_iter().map(|(scope, rate)| {
+                let unused = || model.unused_window(&scope, settings_of(rate));
+                let window = model.window(&scope).unwrap_or_else(unused);
+                (scope.to_string(), window.used(), window.max())
+            });
+            let found = pool.quota_usage(name, tenant, now).map(|usage| {
+                let rates = usage.rates.into_iter();
+                let rates = rates.map(|it| (it.window, it.used, it.limit));
+                (usage.running, usage.queued, Vec::from_iter(rates))
+            });
+            let expected = Some((running, queued, rates.collect()));
+            same(format!("usage of {name} by {tenant:?}"), expected, found)?;
+        }
+    }
+    Ok(())
+}
+
 fn servers(model: &Model, pool: &Pool) -> Check {
     let servers = model.servers();
     let jobs = model.jobs();
@@ -245,7 +294,7 @@ fn servers(model: &Model, pool: &Pool) -> Check {
         let held: Vec<&str> = jobs
             .iter()
             .filter(|job| job.server() == Some(id))
-            .map(super::history::Job::id)
+            .map(Job::id)
             .collect();
         let found: Vec<&str> = pool.held_by(id).map(|view| &*view.job.id).collect();
         same(format!("held by {id}"), held, found)?;
@@ -271,7 +320,7 @@ fn leases(model: &Model, pool: &Pool) -> Check {
         .jobs()
         .iter()
         .filter(|job| !job.is_final())
-        .filter(|job| job.plan.executor == Executor::Caller)
+        .filter(|job| job.plan.executor == Executor::Caller && !job.is_take())
         .map(|job| {
             let Lease {
                 heard_at,
@@ -295,8 +344,12 @@ fn stats(model: &Model, pool: &Pool) -> Check {
     let facts = &model.facts[since..];
     let count =
         |counts: &dyn Fn(&Fact) -> bool| facts.iter().filter(|fact| counts(fact)).count() as u64;
+    let jobs = model.jobs();
     let ended = |wanted: &dyn Fn(&Result<i32, Reason>) -> bool| {
-        count(&|fact| matches!(fact, Fact::Ended { result, .. } if wanted(result)))
+        count(&|fact| match fact {
+            Fact::Ended { job, result, .. } => wanted(result) && !jobs[*job].is_take(),
+            _ => false,
+        })
     };
     let stats = pool.stats();
     let taken = |fact: &Fact| match fact {
@@ -307,7 +360,7 @@ fn stats(model: &Model, pool: &Pool) -> Check {
     let counted = [
         (
             "launched",
-            count(&|it| matches!(it, Fact::Launched { .. })),
+            count(&|it| matches!(it, Fact::Launched { plan, .. } if plan.take.is_none())),
             stats.launched,
         ),
         (

@@ -2,6 +2,8 @@
 
 use super::commands::Response;
 use super::history::{Fact, Model, Phase};
+use super::job_spec;
+use super::named_quotas::limit_lists;
 use fermata_pool::command::{Command, Holder, Override};
 use fermata_pool::outcome::Reason;
 
@@ -11,8 +13,13 @@ impl Model {
         let response = match command {
             Command::PutEvent { event, if_revision } => {
                 let category = event.category.as_deref();
-                if category.is_some_and(|id| self.category(id).is_none()) {
+                if category.is_some_and(|id| self.category(id).is_none())
+                    || limit_lists(event).any(job_spec::has_conflict)
+                {
                     return Response::Refused("invalid_request");
+                }
+                if limit_lists(event).any(|list| self.names_missing_quota(list)) {
+                    return Response::Refused("unknown_quota");
                 }
                 let revision = self.event(&event.id).map_or(0, |(_, revision)| revision);
                 self.store(command, *if_revision, revision)
@@ -69,9 +76,22 @@ impl Model {
                     self.acknowledge(command)
                 }
             },
-            Command::Reset { scope } => self.reset(|name| *name == **scope),
+            Command::Reset { scope }
+            | Command::BackOff { scope, .. }
+            | Command::PutOverride { scope, .. }
+                if self.is_bucket_of_first_rate(scope) =>
+            {
+                Response::Refused("invalid_request")
+            }
+            Command::Reset { scope } => {
+                let prefix = self.bucket_prefix_of_pool(scope);
+                let is_bucket = |name: &str| prefix.as_ref().is_some_and(|it| name.starts_with(it));
+                self.reset(|name| *name == **scope || is_bucket(name))
+            }
             Command::ResetAll => self.reset(|_| true),
-            Command::PutOverride { scope, sizes } if !is_valid_override(scope, sizes) => {
+            Command::PutOverride { scope, sizes }
+                if !is_valid_override(scope, sizes) || self.resizes_fixed_rate(scope, sizes) =>
+            {
                 Response::Refused("invalid_request")
             }
             // Deleting a missing override does nothing.
@@ -162,7 +182,12 @@ impl Model {
         Response::Done
     }
 
-    fn store(&mut self, command: &Command, expected: Option<u64>, revision: u64) -> Response {
+    pub(crate) fn store(
+        &mut self,
+        command: &Command,
+        expected: Option<u64>,
+        revision: u64,
+    ) -> Response {
         if expected.is_some_and(|it| it != revision) {
             return Response::Refused("revision_conflict");
         }
@@ -218,10 +243,14 @@ impl Model {
     }
 }
 
+pub(crate) fn is_pool(scope: &str) -> bool {
+    !scope.starts_with("rate:") && !scope.starts_with("quota:")
+}
+
 fn is_valid_override(scope: &str, sizes: &Override) -> bool {
     let some = sizes.count.is_some() || sizes.window_s.is_some() || sizes.amount.is_some();
     let bounded = sizes.count.is_none_or(|count| count <= 1_000_000)
         && sizes.window_s.is_none_or(|it| (1..=604_800).contains(&it))
         && sizes.amount.is_none_or(|amount| amount <= 10_000_000);
-    some && bounded && (sizes.amount.is_none() || !scope.starts_with("rate:"))
+    some && bounded && (sizes.amount.is_none() || is_pool(scope))
 }

@@ -1,8 +1,9 @@
-//! The model's admission and scheduling (S12, S16–S21).
+//! The model's admission and scheduling (S12, S16–S21, S80).
 
-use super::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Start, override_change};
+use super::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, override_change};
 use super::job_spec;
-use super::turns::{Head, queue_of, queues_by_snapshot};
+use super::named_quotas::{is_tenant_window, reserve};
+use super::turns::{Head, queue_of};
 use super::windows::Opening;
 use fermata_pool::command::{Algo, Command, Executor};
 use fermata_pool::limits::Mode;
@@ -18,7 +19,7 @@ pub(crate) struct Blocked {
 impl Blocked {
     pub(crate) fn reason(&self) -> Reason {
         match self.gate {
-            Gate::Slot => Reason::ConcurrencyLimited,
+            Gate::TenantSlot | Gate::Slot => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
             Gate::Server => Reason::NoServer,
         }
@@ -28,8 +29,26 @@ impl Blocked {
 fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
     let mut rates = job_spec::rates(job).into_iter();
     let rate = rates.find(|(scope, ..)| gate == Gate::Rate(scope.clone()));
-    let mode = rate.and_then(|(_, _, mode)| mode);
+    let is_backoff = job.quota.is_some() && gate == Gate::Rate(job_spec::pool_of(job));
+    let mode = match rate {
+        None if is_backoff => job_spec::pool_mode(job.limits.expect("resolved")),
+        rate => rate.and_then(|(_, _, mode)| mode),
+    };
     Blocked { gate, mode }
+}
+
+/// A job's gates in the order in which they are checked (S12, S80).
+pub(crate) fn gates_of(job: &Job<'_>) -> Vec<Gate> {
+    let pool = job_spec::pool_of(job);
+    let rates = job_spec::rates(job).into_iter().map(|(scope, ..)| scope);
+    let rates = rates.filter(|scope| *scope != pool);
+    let (of_tenant, others): (Vec<Scope>, _) = rates.partition(|it| is_tenant_window(it));
+    let mut gates = Vec::from_iter(job.quota.map(|_| Gate::TenantSlot));
+    gates.extend(of_tenant.into_iter().map(Gate::Rate));
+    gates.extend([Gate::Slot, Gate::Rate(pool)]);
+    gates.extend(others.into_iter().map(Gate::Rate));
+    gates.push(Gate::Server);
+    gates
 }
 
 /// The members of a pool among these jobs.
@@ -47,7 +66,7 @@ pub(crate) fn wakes(fact: &Fact, gate: &Gate, pool: &str) -> bool {
     changed.is_some_and(|scope| match gate {
         Gate::Rate(rate) => **rate == *scope,
         Gate::Slot => *pool == *scope,
-        Gate::Server => false,
+        Gate::TenantSlot | Gate::Server => false,
     })
 }
 
@@ -71,7 +90,10 @@ impl Model {
     /// The effective concurrency limit, if any.
     pub(crate) fn effective_amount(&self, job: &Job<'_>) -> Option<u32> {
         let sizes = self.override_of(&job_spec::pool_of(job));
-        let own = job_spec::amount(job.limits.expect("resolved"));
+        let own = match job.quota {
+            Some(quota) => quota.max.unwrap_or(0) as u32,
+            None => job_spec::amount(job.limits.expect("resolved")),
+        };
         sizes
             .and_then(|sizes| sizes.amount)
             .or(Some(own).filter(|own| *own > 0))
@@ -79,8 +101,24 @@ impl Model {
 
     fn slot_is_open(&self, job: &Job<'_>) -> bool {
         let running = self.running(&job_spec::pool_of(job));
-        self.effective_amount(job)
-            .is_none_or(|amount| running < amount as usize)
+        match self.effective_amount(job).map(u64::from) {
+            Some(amount) if job.is_take() => amount > 0,
+            Some(amount) => running as u64 + reserve(job, amount) < amount,
+            None => true,
+        }
+    }
+
+    /// How many jobs and takes of this job's tenant in its pool match.
+    fn of_tenant(&self, job: &Job<'_>, matches: impl Fn(&Job<'_>) -> bool) -> u64 {
+        let (jobs, pool) = (self.jobs(), job_spec::pool_of(job));
+        let own = members(&jobs, &pool).filter(|other| other.tenant() == job.tenant());
+        own.filter(|other| matches(other)).count() as u64
+    }
+
+    pub(crate) fn tenant_slot_is_open(&self, job: &Job<'_>) -> bool {
+        let max = job.quota.and_then(|quota| quota.per_tenant.max);
+        max.filter(|_| job.tenant().is_some() && !job.is_take())
+            .is_none_or(|max| self.of_tenant(job, |it| it.is_running()) < max)
     }
 
     /// The servers that could take a job now, by id (S18).
@@ -115,9 +153,11 @@ impl Model {
             .iter()
             .rev()
             .take_while(|fact| !matches!(fact, Fact::Entry { .. }));
-        of_entry
-            .filter(|fact| matches!(fact, Fact::Started(_)))
-            .count() as u64
+        let is_start = |fact: &&Fact| match fact {
+            Fact::Ended { job, result, .. } => result.is_ok() && self.job(*job).is_take(),
+            other => matches!(other, Fact::Started(_)),
+        };
+        of_entry.filter(is_start).count() as u64
     }
 
     /// The event's last `round_robin` pick.
@@ -171,19 +211,17 @@ impl Model {
 
     /// The first gate that blocks the job (S12).
     pub(crate) fn first_blocked(&self, number: Number) -> Option<Blocked> {
-        let job = self.job(number);
-        let pool = job_spec::pool_of(&job);
-        let buckets = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);
-        let buckets = buckets.filter(|scope| *scope != pool);
-        let rates = [pool.clone()].into_iter().chain(buckets).map(Gate::Rate);
-        let mut gates = [Gate::Slot].into_iter().chain(rates).chain([Gate::Server]);
-        let closed = gates.find(|gate| !self.is_open(&job, gate));
+        self.blocked(&self.job(number))
+    }
+
+    pub(crate) fn blocked(&self, job: &Job<'_>) -> Option<Blocked> {
+        let closed = gates_of(job).into_iter().find(|it| !self.is_open(job, it));
         let held = || {
-            self.held_against(&job)
+            self.held_against(job)
                 .into_iter()
                 .find(|it| *it != Gate::Server)
         };
-        Some(blocked_at(&job, closed.or_else(held)?))
+        Some(blocked_at(job, closed.or_else(held)?))
     }
 
     /// The gate that last blocked a head, or `None` if it is due for evaluation (S20, S32, S33).
@@ -214,6 +252,7 @@ impl Model {
     /// Whether a gate is open for the job, apart from any hold.
     pub(crate) fn is_open(&self, job: &Job<'_>, gate: &Gate) -> bool {
         match gate {
+            Gate::TenantSlot => self.tenant_slot_is_open(job),
             Gate::Slot => self.slot_is_open(job),
             Gate::Server => self.has_server(job),
             Gate::Rate(scope) => self.opening_for(job, scope) == Opening::Open,
@@ -255,6 +294,7 @@ impl Model {
         if self.event_is_missing(number) {
             return self.end(number, Err(Reason::EventMissing));
         }
+        self.claim_windows(number);
         match self.first_blocked(number) {
             None => {
                 self.start(number);
@@ -285,54 +325,66 @@ impl Model {
         }
         if self.job(number).limits.is_none() {
             self.resolve_limits(number);
-            if !job_spec::costs_fit(&self.job(number)) {
+            let job = self.job(number);
+            if self.names_missing_quota(job.limits.expect("resolved")) || !job_spec::costs_fit(&job)
+            {
                 return self.end(number, Err(Reason::RateLimited));
             }
         }
-        let blocked = self.first_blocked(number);
+        self.claim_windows(number);
         let job = self.job(number);
-        let pool = job_spec::pool_of(&job);
-        let jobs = self.jobs();
-        let ahead: Vec<Number> = self
-            .queue(&pool)
-            .into_iter()
-            .filter(|other| *other != number && jobs[*other].order() < job.order())
-            .filter(|other| queue_of(&jobs[*other]) == queue_of(&job) && !queues_by_snapshot(&job))
-            .collect();
-        if job.was_requeued {
-            return match blocked {
-                None if ahead.is_empty() => self.start(number),
-                blocked => self.enqueue(number, blocked),
-            };
-        }
-        let skipped = blocked
-            .as_ref()
-            .is_some_and(|it| it.mode == Some(Mode::Skip));
-        if skipped {
-            return self.end(number, Err(Reason::RateLimited));
-        }
-        if blocked.is_none() && ahead.is_empty() {
+        let blocked = self.blocked(&job);
+        if blocked.is_none() && self.ahead_of(&job).is_empty() {
             return self.start(number);
         }
-        let waiting = self.queue(&pool);
-        let waiting = waiting.iter().filter(|other| **other != number).count();
-        match job_spec::queue(job.limits.expect("resolved")) {
-            Some(max) if waiting < max as usize => self.enqueue(number, blocked),
-            Some(_) => self.end(number, Err(Reason::QueueFull)),
-            None => match blocked {
-                Some(blocked) if blocked.mode == Some(Mode::Wait) => {
-                    self.enqueue(number, Some(blocked));
-                }
-                Some(blocked) => self.end(number, Err(blocked.reason())),
-                None => {
-                    let head = self.first_blocked(ahead[0]).expect("the head cannot start");
-                    match blocked_at(&job, head.gate.clone()).mode {
-                        Some(Mode::Wait) => self.enqueue(number, None),
-                        _ => self.end(number, Err(head.reason())),
-                    }
-                }
-            },
+        if job.was_requeued {
+            return self.enqueue(number, blocked);
         }
+        match self.refusal(&job) {
+            _ if job.plan.queue_timeout_s == Some(0) => self.time_out_in_queue(number),
+            Some(reason) => self.end(number, Err(reason)),
+            None => self.enqueue(number, blocked),
+        }
+    }
+
+    /// The waiting jobs that precede a job in its queue and pool (S17).
+    pub(crate) fn ahead_of(&self, job: &Job<'_>) -> Vec<Number> {
+        let jobs = self.jobs();
+        let mut ahead = self.queue(&job_spec::pool_of(job));
+        ahead.retain(|other| {
+            let other = &jobs[*other];
+            other.order() < job.order() && queue_of(other) == queue_of(job)
+        });
+        ahead
+    }
+
+    /// Why a new job that cannot start is not queued either (S16, S80, S84).
+    pub(crate) fn refusal(&self, job: &Job<'_>) -> Option<Reason> {
+        let limits = job.limits.expect("resolved");
+        let own = self.blocked(job);
+        if own.as_ref().is_some_and(|it| it.mode == Some(Mode::Skip)) {
+            return Some(Reason::RateLimited);
+        }
+        let head = || self.first_blocked(self.ahead_of(job)[0]);
+        let gate = own.or_else(head).map(|blocked| blocked.gate);
+        let blocked = || blocked_at(job, gate.clone().expect("the head cannot start"));
+        let own_max = job_spec::queue(limits).map(u64::from);
+        let waits = own_max.is_some()
+            || job_spec::quota_name(limits).is_some()
+            || blocked().mode == Some(Mode::Wait);
+        let max = job.quota.map(|quota| quota.queue).or(own_max);
+        if !waits || max == Some(0) {
+            return Some(blocked().reason());
+        }
+        let waiting = self.queue(&job_spec::pool_of(job));
+        let waiting = waiting.iter().filter(|other| **other != job.number).count();
+        let tenant_max = job
+            .tenant()
+            .and(job.quota)
+            .and_then(|it| it.per_tenant.queue);
+        let is_full = max.is_some_and(|max| waiting as u64 >= max)
+            || tenant_max.is_some_and(|max| self.of_tenant(job, |it| it.in_queue) >= max);
+        is_full.then_some(Reason::QueueFull)
     }
 
     fn enqueue(&mut self, number: Number, blocked: Option<Blocked>) {
@@ -348,13 +400,17 @@ impl Model {
     /// Starts a job whose gates are all open, and takes everything at once (S12).
     pub(crate) fn start(&mut self, number: Number) {
         let job = self.job(number);
+        let (charges, confirms) = (job_spec::charges(&job), job.plan.confirms());
+        if job.is_take() {
+            self.charge_all(charges);
+            return self.end(number, Ok(0));
+        }
         let server = self.pick(&job);
         let attempt = job.attempt + 1;
-        let rates = job_spec::rates(&job);
         let mut taken = Vec::new();
-        for (scope, settings, _) in rates {
+        for (scope, settings, units) in charges {
             let window = self.prepare_window(&scope, settings, number);
-            taken.push((scope, window));
+            taken.push((scope, window, units));
         }
         let at = self.now();
         let deadline = at.plus_s(u64::from(self.settings().start_timeout_s));
@@ -365,6 +421,9 @@ impl Model {
             taken,
             deadline,
         }));
+        if confirms {
+            self.push(Fact::Confirmed(number));
+        }
     }
 
     /// The next instant at which time alone changes something.
@@ -375,7 +434,8 @@ impl Model {
                 Phase::Delayed(due) => instants.push(due),
                 Phase::Starting => instants.extend(job.start.map(|start| start.deadline)),
                 Phase::Active if job.stop.is_none() => instants.extend(self.time_limit_at(&job)),
-                Phase::Active | Phase::Queued | Phase::Ended(_) => {}
+                Phase::Queued => instants.extend(job.queue_deadline),
+                Phase::Active | Phase::Ended(_) => {}
             }
         }
         for scope in self.scopes() {

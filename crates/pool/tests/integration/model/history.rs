@@ -1,11 +1,15 @@
 //! The model's only state: a list of facts. Every query scans it from the start.
 
+use super::job_spec;
 use super::turns::Queue;
+use super::windows::Window;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
     Settings,
 };
 use fermata_pool::limits::Limit;
+use fermata_pool::named_quota::{Quota, QuotaUse, ZoneCalendar};
 use fermata_pool::outcome::Reason;
 use fermata_pool::quota::{LaunchOptions, Rate};
 use fermata_pool::time::{Boundaries, Instant};
@@ -20,6 +24,7 @@ pub(crate) type Scope = Rc<str>;
 /// The gate that blocks the head of a queue (S20).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Gate {
+    TenantSlot,
     Slot,
     Rate(Scope),
     Server,
@@ -40,15 +45,26 @@ pub(crate) struct Plan {
     pub(crate) workflow: bool,
     pub(crate) lease_s: u32,
     pub(crate) options: LaunchOptions,
+    /// The launch's `Confirm` and `QueueTimeout`.
+    pub(crate) attributes: Vec<Attribute>,
+    pub(crate) queue_timeout_s: Option<u64>,
+    /// The request, if this is a take or a charge (S86).
+    pub(crate) take: Option<QuotaUse>,
 }
 
-/// One start, with the windows that it was charged to.
+impl Plan {
+    pub(crate) fn confirms(&self) -> bool {
+        self.attributes.contains(&Attribute::Confirm)
+    }
+}
+
+/// One start, with the ID and number of each window that it was charged to, and the units.
 #[derive(Clone, Debug)]
 pub(crate) struct Start {
     pub(crate) job: Number,
     pub(crate) attempt: u32,
     pub(crate) server: Option<Box<str>>,
-    pub(crate) taken: Vec<(Scope, usize)>,
+    pub(crate) taken: Vec<(Scope, usize, u64)>,
     pub(crate) deadline: Instant,
 }
 
@@ -130,6 +146,12 @@ pub(crate) enum Fact {
     SelfRegistered(Box<str>, bool),
     /// The latest version of an event drops inherited rates (S73).
     DropsRates(Box<str>),
+    /// The latest version of an event has this queue timeout (S88).
+    QueueTimeout(Box<str>, u64),
+    /// The leader supplied the boundaries of a period (S83).
+    Calendar(ZoneCalendar),
+    /// An edit or a job gave a window a new state, or moved it away (S82, S89).
+    Rewritten(Scope, Option<Box<Window>>),
     /// A job had to wait for a rate (S44).
     Throttled,
     /// A window opened. Windows are numbered in this order.
@@ -149,6 +171,7 @@ pub(crate) enum Fact {
         job: Number,
         attempt: u32,
         scope: Scope,
+        units: u64,
     },
     Requeued {
         job: Number,
@@ -188,7 +211,11 @@ pub(crate) struct Job<'a> {
     pub(crate) request: &'a Launch,
     pub(crate) plan: &'a Plan,
     pub(crate) limits: Option<&'a [Limit]>,
+    /// The quota that governs the job at present (S80).
+    pub(crate) quota: Option<&'a Quota>,
     pub(crate) phase: Phase,
+    /// When its queue timeout ends, unless it has been active (S88).
+    pub(crate) queue_deadline: Option<Instant>,
     /// Requeued and retried jobs are exempt from queue limits and `skip`.
     pub(crate) was_requeued: bool,
     /// False while a new job awaits admission, although its phase is `Queued`.
@@ -239,12 +266,15 @@ impl<'a> Job<'a> {
         plan: &'a Plan,
         lease: Lease,
     ) -> Job<'a> {
+        let due = lease.heard_at.plus_s(request.delay_s.unwrap_or(0));
         Job {
             number,
             request,
             plan,
             limits: None,
+            quota: None,
             phase: Phase::Queued,
+            queue_deadline: plan.queue_timeout_s.map(|timeout_s| due.plus_s(timeout_s)),
             was_requeued: false,
             in_queue: false,
             attempt: 0,
@@ -264,6 +294,14 @@ impl<'a> Job<'a> {
 
     pub(crate) fn id(&self) -> &str {
         &self.request.id
+    }
+
+    pub(crate) fn is_take(&self) -> bool {
+        self.plan.take.is_some()
+    }
+
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.plan.options.tenant.as_deref()
     }
 
     pub(crate) fn is_final(&self) -> bool {
@@ -314,8 +352,22 @@ fn edited(command: &Command) -> Option<(&'static str, &str, bool)> {
         Command::PutServer { server, .. } => ("server", &server.id, true),
         Command::DeleteServer { server, .. } => ("server", server, false),
         Command::PutSettings { .. } => ("settings", "", true),
+        Command::PutQuota { quota, .. } => ("quota", &quota.name, true),
+        Command::DeleteQuota { quota, .. } => ("quota", quota, false),
         _ => return None,
     })
+}
+
+/// Applies a command to the list of quotas.
+pub(crate) fn update_quotas<'a>(quotas: &mut Vec<&'a Quota>, command: &'a Command) {
+    match command {
+        Command::PutQuota { quota, .. } => {
+            quotas.retain(|it| it.name != quota.name);
+            quotas.push(quota);
+        }
+        Command::DeleteQuota { quota, .. } => quotas.retain(|it| it.name != *quota),
+        _ => {}
+    }
 }
 
 /// The naive implementation: a list.
@@ -358,6 +410,7 @@ impl Model {
     /// Every job that was ever launched, in launch order.
     pub(crate) fn jobs(&self) -> Vec<Job<'_>> {
         let mut jobs: Vec<Job<'_>> = Vec::new();
+        let mut quotas: Vec<&Quota> = Vec::new();
         let mut now = Instant::EPOCH;
         let mut takeovers = 0;
         for fact in &self.facts {
@@ -369,6 +422,7 @@ impl Model {
                         job.lease.take_over(now, takeovers);
                     }
                 }
+                Fact::Configured(command) => update_quotas(&mut quotas, command),
                 Fact::CallerSeen(job) => jobs[*job].lease.hear(now, takeovers),
                 Fact::Launched { job, request, plan } => {
                     let heard = Lease {
@@ -396,9 +450,11 @@ impl Model {
                     job.stop = None;
                 }
                 Fact::Confirmed(job) => {
-                    jobs[*job].phase = Phase::Active;
-                    jobs[*job].confirmed_at = now;
-                    jobs[*job].lease.hear(now, takeovers);
+                    let job = &mut jobs[*job];
+                    (job.phase, job.confirmed_at, job.queue_deadline) = (Phase::Active, now, None);
+                    if !job.plan.confirms() {
+                        job.lease.hear(now, takeovers);
+                    }
                 }
                 Fact::Requeued { job, timeout } => {
                     let job = &mut jobs[*job];
@@ -422,6 +478,11 @@ impl Model {
                 }
                 Fact::Evicted(job) => jobs[*job].evicted = true,
                 _ => {}
+            }
+        }
+        if !quotas.is_empty() {
+            for job in &mut jobs {
+                job.quota = job_spec::governing(&quotas, job.limits);
             }
         }
         jobs

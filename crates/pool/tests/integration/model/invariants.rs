@@ -67,12 +67,13 @@ fn refunds_are_valid(model: &Model) -> Check {
                 job,
                 attempt,
                 scope,
+                ..
             } => {
                 let refund = (*job, *attempt, scope);
                 let taken = started
                     .iter()
                     .find(|start| start.job == *job && start.attempt == *attempt)
-                    .is_some_and(|start| start.taken.iter().any(|(it, _)| it == scope));
+                    .is_some_and(|start| start.taken.iter().any(|it| it.0 == *scope));
                 if refunded.contains(&refund) || !taken || confirmed.contains(&(*job, *attempt)) {
                     return Err(format!("{refund:?} was wrongly refunded"));
                 }
@@ -98,7 +99,6 @@ fn stable_windows(model: &Model) -> Vec<StableWindow> {
     let mut openings: Vec<Option<StableWindow>> = Vec::new();
     let mut overridden: Vec<&str> = Vec::new();
     let mut now = Instant::EPOCH;
-    let jobs = model.jobs();
     for fact in &model.facts {
         if let Some((scope, _)) = override_change(fact) {
             overridden.push(scope);
@@ -111,23 +111,24 @@ fn stable_windows(model: &Model) -> Vec<StableWindow> {
                 starts: Vec::new(),
                 has_refund: false,
             })),
-            Fact::SettingsChanged { scope, .. } => {
+            Fact::SettingsChanged { scope, .. } | Fact::Rewritten(scope, _) => {
                 let same = |window: &&mut Option<StableWindow>| {
                     window.as_ref().is_some_and(|window| window.scope == *scope)
                 };
                 openings.iter_mut().filter(same).for_each(|it| *it = None);
             }
             Fact::Started(start) => {
-                for (scope, opening) in &start.taken {
-                    let cost = jobs[start.job].plan.options.cost_of(scope);
+                for (scope, opening, cost) in &start.taken {
+                    let cost = *cost;
                     let charge = (start.job, start.attempt, scope);
                     let returned = model.facts.iter().find_map(|fact| match fact {
                         Fact::Refunded {
                             job,
                             attempt,
                             scope,
-                        } if (*job, *attempt, scope) == charge => Some(cost),
-                        Fact::Surplus {
+                            units,
+                        }
+                        | Fact::Surplus {
                             job,
                             attempt,
                             scope,
@@ -211,7 +212,7 @@ fn gates_were_open(before: &Model, start: &Start) -> Check {
     let job = before.job(start.job);
     let running = before.running(&job_spec::pool_of(&job));
     let amount = before.effective_amount(&job);
-    if amount.is_some_and(|amount| running >= amount as usize) {
+    if amount.is_some_and(|it| running >= it as usize) || !before.tenant_slot_is_open(&job) {
         return Err(format!("{} exceeds its concurrency limit", job.id()));
     }
     let rates = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);

@@ -1,9 +1,11 @@
-//! The model's limit resolution (S7) and mismatch warnings (S35).
+//! The model's limit resolution (S7, S79) and mismatch warnings (S35, S80).
 
 use super::history::{Job, Model, Number, Plan, Scope};
+use super::named_quotas::{governed_rates, reserve_at, settings_of};
 use fermata_pool::command::Launch;
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, RateLimit, RetryLimit, Style};
-use fermata_pool::quota::Rate;
+use fermata_pool::named_quota::Quota;
+use fermata_pool::quota::{Cost, Rate};
 
 /// The first enabled limit of each type, for `rate` of each key, in the order of the lists.
 pub(crate) fn first_of_each(lists: &[&[Limit]]) -> Vec<Limit> {
@@ -24,6 +26,7 @@ pub(crate) fn same_type(one: &LimitKind, two: &LimitKind) -> bool {
         (LimitKind::Rate(one), LimitKind::Rate(two)) => one.key == two.key,
         (LimitKind::Job(_), LimitKind::Job(_))
         | (LimitKind::Queue(_), LimitKind::Queue(_))
+        | (LimitKind::Quota(_), LimitKind::Quota(_))
         | (LimitKind::Time(_), LimitKind::Time(_))
         | (LimitKind::Retry(_), LimitKind::Retry(_)) => true,
         _ => false,
@@ -39,6 +42,35 @@ fn job_limit(limits: &[Limit]) -> Option<&JobLimit> {
         LimitKind::Job(job) => Some(job),
         _ => None,
     })
+}
+
+pub(crate) fn quota_name(limits: &[Limit]) -> Option<&str> {
+    limits.iter().find_map(Limit::quota_name)
+}
+
+fn own_key(limits: &[Limit]) -> Option<&str> {
+    let key = job_limit(limits).and_then(|job| job.cap_key.as_deref());
+    key.filter(|key| !key.is_empty())
+}
+
+/// Whether a list names a quota and another capacity key (S79).
+pub(crate) fn has_conflict(limits: &[Limit]) -> bool {
+    let enabled = first_of_each(&[limits]);
+    quota_name(&enabled)
+        .zip(own_key(&enabled))
+        .is_some_and(|(quota, key)| quota != key)
+}
+
+/// The quota of the job's pool (S80).
+pub(crate) fn governing<'a>(quotas: &[&'a Quota], limits: Option<&[Limit]>) -> Option<&'a Quota> {
+    let key = quota_name(limits?).or(own_key(limits?))?;
+    quotas.iter().copied().find(|quota| *quota.name == *key)
+}
+
+/// The mode of the pool's own rates (S2, S80).
+pub(crate) fn pool_mode(limits: &[Limit]) -> Option<Mode> {
+    let own = job_limit(limits).and_then(|job| job.mode);
+    own.filter(|_| quota_name(limits).is_none())
 }
 
 /// A job's concurrency limit, or 0 if it has none.
@@ -77,9 +109,12 @@ pub(crate) fn bucket_rate(rate: &RateLimit) -> Rate {
 pub(crate) fn rates(job: &Job<'_>) -> Vec<(Scope, Rate, Option<Mode>)> {
     let limits = job.limits.expect("resolved");
     let mut rates = Vec::new();
-    if let Some(settings) = pool_rate(limits) {
-        let mode = job_limit(limits).and_then(|job| job.mode);
-        rates.push((pool_of(job), settings, mode));
+    if job.quota.is_some() {
+        for (scope, rate) in governed_rates(job) {
+            rates.push((scope, settings_of(rate), pool_mode(limits)));
+        }
+    } else if let Some(settings) = pool_rate(limits) {
+        rates.push((pool_of(job), settings, pool_mode(limits)));
     }
     for limit in limits {
         if let LimitKind::Rate(rate) = &limit.kind {
@@ -98,17 +133,52 @@ pub(crate) fn capacity(rate: &Rate) -> u64 {
     }
 }
 
-/// Whether each cost is within the declared capacity (S62).
+/// The amount that a list gives for one of the job's windows, by its ID or else its unit (S81).
+pub(crate) fn amount_for(job: &Job<'_>, costs: &[Cost], scope: &str) -> Option<u64> {
+    let named = |name: &str| costs.iter().find(|cost| *cost.window == *name);
+    let by_unit = || {
+        let rates = governed_rates(job);
+        named(&rates.iter().find(|it| *it.0 == *scope)?.1.unit)
+    };
+    named(scope).or_else(by_unit).map(|cost| cost.amount)
+}
+
+pub(crate) fn cost(job: &Job<'_>, scope: &str) -> u64 {
+    amount_for(job, &job.plan.options.costs, scope).unwrap_or(1)
+}
+
+/// What a start takes from each window. A cost of 0 takes nothing (S81).
+pub(crate) fn charges(job: &Job<'_>) -> Vec<(Scope, Rate, u64)> {
+    let with_cost = |(scope, rate, _): (Scope, Rate, _)| {
+        let units = cost(job, &scope);
+        (units > 0).then_some((scope, rate, units))
+    };
+    rates(job).into_iter().filter_map(with_cost).collect()
+}
+
+/// Whether each cost is within the declared capacity, less any reserve (S62, S81).
 pub(crate) fn costs_fit(job: &Job<'_>) -> bool {
-    let fits =
-        |(scope, rate, _): &(Scope, Rate, _)| job.plan.options.cost_of(scope) <= capacity(rate);
-    rates(job).iter().all(fits)
+    rates(job).iter().all(|(scope, rate, _)| {
+        cost(job, scope) + reserve_at(job, scope, capacity(rate)) <= capacity(rate)
+    })
+}
+
+/// Whether each cost names a window of the job or a unit of its quota (S62, S81).
+pub(crate) fn costs_are_known(job: &Job<'_>) -> bool {
+    let is_unit = |name: &str| {
+        let counts = |quota: &Quota| quota.all_rates().any(|rate| *rate.unit == *name);
+        job.quota
+            .is_some_and(|it| name == "requests" || *pool_of(job) == *name || counts(it))
+    };
+    let is_window = |name: &str| rates(job).iter().any(|it| *it.0 == *name);
+    let mut costs = job.plan.options.costs.iter();
+    costs.all(|cost| is_unit(&cost.window) || cost.amount > 0 && is_window(&cost.window))
 }
 
 /// The queue limit, if it applies (S4).
 pub(crate) fn queue(limits: &[Limit]) -> Option<u32> {
     let names_a_gate = |limit: &Limit| matches!(limit.kind, LimitKind::Job(_) | LimitKind::Rate(_));
-    if !limits.iter().any(names_a_gate) {
+    if !limits.iter().any(names_a_gate) && quota_name(limits).is_none() {
         return None;
     }
     non_zero_queue(limits)
@@ -138,9 +208,7 @@ pub(crate) fn retry(limits: &[Limit]) -> Option<&RetryLimit> {
 /// The name of a resolved job's pool (S9).
 pub(crate) fn pool_of(job: &Job<'_>) -> Scope {
     let limits = job.limits.expect("resolved");
-    let key = job_limit(limits)
-        .and_then(|job| job.cap_key.as_deref())
-        .filter(|key| !key.is_empty());
+    let key = quota_name(limits).or(own_key(limits));
     let name = match (key, &job.request.parent, &job.plan.event) {
         (Some(key), _, _) => format!("cap:{key}"),
         (None, Some(parent), _) => format!("node:{}@{}", parent.node, parent.job),
@@ -165,6 +233,29 @@ fn differences(ours: &[Limit], theirs: &[Limit]) -> Vec<&'static str> {
         differ.push("queue amount");
     }
     differ
+}
+
+/// The settings of a job's own limits that its quota does not have (S80).
+fn differences_from(quota: &Quota, limits: &[Limit]) -> Vec<&'static str> {
+    let has = |own: Rate| {
+        let mut rates = quota.rates.iter().map(settings_of);
+        rates.any(|it| {
+            own == Rate {
+                align: own.align,
+                ..it
+            }
+        })
+    };
+    let amount = u64::from(amount(limits));
+    let differ = [
+        ("amount", amount > 0 && quota.max != Some(amount)),
+        ("rate", pool_rate(limits).is_some_and(|own| !has(own))),
+        (
+            "queue amount",
+            queue(limits).is_some_and(|own| u64::from(own) != quota.queue),
+        ),
+    ];
+    differ.iter().filter(|it| it.1).map(|it| it.0).collect()
 }
 
 impl Model {
@@ -195,6 +286,12 @@ impl Model {
         for list in &mut lists[with_rates..] {
             list.retain(|limit| !matches!(limit.kind, LimitKind::Rate(_)));
         }
+        for place in 1..lists.len() {
+            let earlier: Vec<&[Limit]> = lists[..place].iter().map(Vec::as_slice).collect();
+            if let Some(key) = own_key(&first_of_each(&earlier)) {
+                lists[place].retain(|limit| limit.quota_name().is_none_or(|name| name == key));
+            }
+        }
         first_of_each(&lists.each_ref().map(Vec::as_slice))
     }
 
@@ -203,6 +300,10 @@ impl Model {
         let jobs = self.jobs();
         let job = &jobs[number];
         let ours = job.limits.expect("resolved");
+        if let Some(quota) = job.quota {
+            let differ = differences_from(quota, ours).into_iter();
+            return differ.map(|what| (what, Vec::new())).collect();
+        }
         let others: Vec<&Job<'_>> = jobs
             .iter()
             .filter(|other| other.number != number && !other.is_final() && other.limits.is_some())

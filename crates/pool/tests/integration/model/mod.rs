@@ -5,10 +5,11 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`turns`], [`quotas`], [`workers`], [`apply`], [`commands`] and [`definitions`]. [`scenarios`],
-//! [`contention`] and [`quota_scenarios`] generate scenarios from [`strategies`], [`proposer`]
-//! turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
-//! [`predictions`] check the results.
+//! [`turns`], [`quotas`], [`named_quotas`], [`workers`], [`apply`], [`commands`] and
+//! [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`] and
+//! [`named_quota_scenarios`] generate scenarios from [`strategies`], [`proposer`] turns them into
+//! entries, and [`run`] applies those. [`compare`], [`invariants`] and [`predictions`] check the
+//! results.
 //!
 //! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes two thirds of those that reach
 //! format 2 on to the newest format.
@@ -25,6 +26,8 @@ mod gates;
 mod history;
 mod invariants;
 mod job_spec;
+mod named_quota_scenarios;
+mod named_quotas;
 mod predictions;
 mod proposer;
 mod quota_scenarios;
@@ -54,12 +57,16 @@ const CONTENTION_SCENARIOS: u64 = 500;
 const MIXED_GATE_SCENARIOS: u64 = 400;
 /// Default number of scenarios with costs, backoffs and tenants.
 const QUOTA_SCENARIOS: u64 = 200;
+/// Default number of scenarios with named quotas.
+const NAMED_QUOTA_SCENARIOS: u64 = 120;
 /// Default number of scenarios with jobs that keep failing.
 const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
 const ENTRIES_PER_PREDICTION: usize = 25;
 /// The same interval for mixed-gate scenarios.
 const MIXED_GATE_ENTRIES_PER_PREDICTION: usize = 6;
+/// The same interval for scenarios with named quotas.
+const NAMED_QUOTA_ENTRIES_PER_PREDICTION: usize = 13;
 
 /// When a scenario that has reached format 2 is raised to the newest format.
 #[derive(Clone, Copy)]
@@ -118,6 +125,7 @@ fn run_scenario(
 fn run_scenarios(test: &str, strategy: &impl Strategy<Value = Scenario>, seed: u64, count: u64) {
     let check_interval = match test {
         "random_mixed_gates" => MIXED_GATE_ENTRIES_PER_PREDICTION,
+        "random_named_quotas" => NAMED_QUOTA_ENTRIES_PER_PREDICTION,
         _ => ENTRIES_PER_PREDICTION,
     };
     let config = Config {
@@ -240,6 +248,19 @@ fn fixed_seed_quotas_match_the_model() {
 fn random_quotas_match_the_model() {
     let (seed, count) = seed_and_count(QUOTA_SCENARIOS);
     run_scenarios("random_quotas", &quota_scenario(), seed, count);
+}
+
+#[test]
+fn fixed_seed_named_quotas_match_the_model() {
+    let scenarios = named_quota_scenarios::scenario();
+    run_scenarios("random_named_quotas", &scenarios, 1, NAMED_QUOTA_SCENARIOS);
+}
+
+#[test]
+fn random_named_quotas_match_the_model() {
+    let (seed, count) = seed_and_count(NAMED_QUOTA_SCENARIOS);
+    let scenarios = named_quota_scenarios::scenario();
+    run_scenarios("random_named_quotas", &scenarios, seed, count);
 }
 
 #[test]

@@ -10,10 +10,11 @@ use super::history::{Fact, Model};
 use super::run::restore_copy;
 use super::windows::Opening;
 use fermata_pool::Pool;
-use fermata_pool::command::{Command, Entry, Launch};
+use fermata_pool::command::{Command, Entry, Launch, Submission};
+use fermata_pool::format::ATTRIBUTES;
+use fermata_pool::job::Note;
 use fermata_pool::outcome::{Applied, JobOutcome, Move, Outcome, Reason, Refusal, Standing};
 use fermata_pool::query::{JobFilter, StateKind};
-use fermata_pool::quota::LaunchOptions;
 use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use std::collections::BTreeMap;
@@ -148,12 +149,22 @@ impl<'a> Simulation<'a> {
         true
     }
 
-    /// Runs until the job stops waiting, and returns the time and its status.
-    fn follow(&mut self, id: &str) -> Option<(Instant, Standing)> {
+    /// Runs until the job stops waiting, and returns the time and its status. A queue timeout
+    /// need not be predicted, since a slot or server may become free before it.
+    fn follow(&mut self, id: &str, predicted: &Prediction) -> Option<(Instant, Standing)> {
         for _ in 0..ENTRIES_MAX {
             match self.pool.standing(id)? {
                 Standing::Queued | Standing::Delayed => {}
                 Standing::Active { attempt, server } => {
+                    let started = Standing::Starting { attempt, server };
+                    return Some((self.pool.stamp().at, started));
+                }
+                Standing::Aborted { .. } if predicted.aborts.is_none() && self.timed_out(id) => {
+                    return None;
+                }
+                // A take completes when it passes.
+                Standing::Complete { .. } => {
+                    let (attempt, server) = (1, None);
                     let started = Standing::Starting { attempt, server };
                     return Some((self.pool.stamp().at, started));
                 }
@@ -164,6 +175,15 @@ impl<'a> Simulation<'a> {
             }
         }
         None
+    }
+
+    fn timed_out(&self, id: &str) -> bool {
+        let mut meta = self
+            .pool
+            .job(id)
+            .into_iter()
+            .flat_map(|view| &view.job.meta);
+        meta.any(|line| matches!(line.note, Note::QueueTimeout { .. }))
     }
 
     /// Cancels all other delayed jobs, so that they cannot interfere.
@@ -247,7 +267,7 @@ fn alone(mut simulation: Simulation<'_>, id: &str, waiting: &[Box<str>]) -> Chec
         return Ok(());
     }
     let predicted = predict(&simulation, id).ok_or("no prediction for a waiting job")?;
-    let actual = simulation.follow(id);
+    let actual = simulation.follow(id, &predicted);
     let is_correct = if predicted.is_fixed {
         came_true(&predicted, actual.as_ref())
             && (predicted.is_exact || predicted.earliest.is_none())
@@ -277,7 +297,7 @@ fn among_waiting(mut simulation: Simulation<'_>, id: &str) -> Check {
     if !predicted.is_exact && predicted.aborts.is_none() {
         return Ok(());
     }
-    let actual = simulation.follow(id);
+    let actual = simulation.follow(id, &predicted);
     if simulation.others_were_delayed(id) || came_true(&predicted, actual.as_ref()) {
         return Ok(());
     }
@@ -295,7 +315,7 @@ fn among_others(mut simulation: Simulation<'_>, id: &str) -> Check {
     }
     let predicted = predict(&simulation, id).ok_or("no prediction for a waiting job")?;
     let settings = simulation.settings();
-    let actual = simulation.follow(id);
+    let actual = simulation.follow(id, &predicted);
     // A retry's due time was unknown at the time of the prediction.
     let is_known = !simulation.others_were_delayed(id);
     let is_certain = predicted.is_exact || predicted.aborts.is_some();
@@ -373,15 +393,20 @@ fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<
 /// Dry-runs an entry's launches. Returns `None` if the entry has other commands, follows a pending
 /// deadline, or is late.
 pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing, Refusal>>> {
-    let none = LaunchOptions::NONE;
-    let launches = entry.commands.iter().map(|command| match command {
-        Command::Launch(launch) => Some((&**launch, &none)),
-        Command::LaunchWithOptions {
-            launch, options, ..
-        } => Some((&**launch, &**options)),
+    let commands = entry.commands.iter().cloned();
+    let commands: Vec<Command> = commands.map(|it| it.for_format(ATTRIBUTES)).collect();
+    let launches = commands.iter().map(|command| match command {
+        Command::Launch(launch) => Some(Submission::new(launch, &[])),
+        Command::With {
+            command,
+            attributes,
+        } => match &**command {
+            Command::Launch(launch) => Some(Submission::new(launch, attributes)),
+            _ => None,
+        },
         _ => None,
     });
-    let launches: Vec<(&Launch, &LaunchOptions)> = launches.collect::<Option<_>>()?;
+    let launches: Vec<Submission<'_>> = launches.collect::<Option<_>>()?;
     let at = entry.stamp.at;
     let has_pending_tick = pool.next_deadline().is_some_and(|next| next <= at);
     if launches.is_empty()
@@ -392,16 +417,12 @@ pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing,
         return None;
     }
     let calendar = |_| entry.stamp.boundaries;
-    let rehearsal = pool.rehearse_with(&launches, at, &calendar);
+    let rehearsal = pool.dry_run_batch(&launches, at, &calendar);
     let mut rehearsal = rehearsal.expect("a small batch");
     let mut predicted = Vec::new();
-    for (launch, options) in launches {
-        predicted.push(
-            rehearsal
-                .would_with(launch, options)
-                .map(|why| why.standing),
-        );
-        rehearsal.launch_with(launch, options);
+    for launch in &launches {
+        predicted.push(rehearsal.predict(launch).map(|why| why.standing));
+        rehearsal.submit(launch);
     }
     Some(predicted)
 }

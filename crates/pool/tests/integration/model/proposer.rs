@@ -76,9 +76,7 @@ impl Proposer {
         let at = self.instant(&step.advance, model);
         let launched = model.jobs().len();
         for operation in &step.operations {
-            let ahead = commands
-                .iter()
-                .filter(|it| matches!(it, Command::Launch(_) | Command::LaunchWithOptions { .. }));
+            let ahead = commands.iter().filter(|it| is_launch(it));
             let next = launched + ahead.count();
             commands.extend(command(operation, model, next, at));
         }
@@ -108,6 +106,16 @@ impl Proposer {
         ahead
             .filter(near)
             .map_or(now, |ahead| ahead.plus_us(offset_us))
+    }
+}
+
+fn is_launch(command: &Command) -> bool {
+    match command {
+        Command::With { command, .. } => is_launch(command),
+        other => matches!(
+            other,
+            Command::Launch(_) | Command::LaunchWithOptions { .. }
+        ),
     }
 }
 
@@ -174,6 +182,10 @@ fn command(operation: &Operation, model: &Model, next: usize, at: Instant) -> Op
         Operation::Plain(command) => command.clone(),
         Operation::WithQuotas(plain, additions) => {
             additions.apply(command(plain, model, next, at)?, model)
+        }
+        Operation::Named(operation) => {
+            let plain = |operation: &Operation| command(operation, model, next, at);
+            operation.command(model, at.max(model.now()), plain)?
         }
         Operation::Launch(_, _) if next >= JOBS_MAX => return None,
         Operation::Launch(launch, parent) => {

@@ -1,6 +1,6 @@
 //! Adds tenants, costs, reports, backoffs, takes and large counts to any generated scenario.
 
-use super::history::{Job, Lease, Model, Scope};
+use super::history::{Job, Model, Scope};
 use super::job_spec;
 use super::scenarios::{Operation, Scenario};
 use super::strategies::{rate_limit, scope};
@@ -76,8 +76,7 @@ impl Additions {
         });
         if let Ok(plan) = model.plan(&launch, &options) {
             let limits = model.resolve(&launch, &plan);
-            let mut job = Job::launched(0, &launch, &plan, Lease::default());
-            job.limits = Some(&limits);
+            let job = model.applicant(&launch, &plan, &limits);
             options.costs = self.costs(&job, |capacity, eighths| (capacity * eighths / 8).max(1));
         }
         Command::LaunchWithOptions {
@@ -176,7 +175,7 @@ fn any_scope() -> impl Strategy<Value = Box<str>> {
     prop_oneof![4 => scope(), 1 => Just("rate:r3".into())]
 }
 
-fn new_command() -> impl Strategy<Value = Command> {
+pub(crate) fn new_command() -> impl Strategy<Value = Command> {
     let take = (rate_limit(), 1_u64..5).prop_filter_map("a rate", |(limit, cost)| match limit {
         LimitKind::Rate(limit) => Some(Command::Take(Box::new(Take { limit, cost }))),
         _ => None,

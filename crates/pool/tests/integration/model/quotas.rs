@@ -4,12 +4,13 @@ use super::commands::Response;
 use super::history::{Fact, Gate, Model, Number, Scope};
 use super::job_spec;
 use super::windows::Opening;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
 use fermata_pool::quota::{Rate, Report, Take};
 use fermata_pool::time::Instant;
 
 impl Model {
-    /// Executes a command of this module. Any other has no effect.
+    /// Executes a command of this module, or one about named quotas.
     pub(crate) fn quota_command(&mut self, command: &Command) -> Response {
         match command {
             Command::PutEventWith {
@@ -17,14 +18,12 @@ impl Model {
                 if_revision,
                 inherit_rates,
             } => {
-                let response = self.non_job_command(&Command::PutEvent {
+                let put = Command::PutEvent {
                     event: event.clone(),
                     if_revision: *if_revision,
-                });
-                if matches!(response, Response::Stored(_)) && !inherit_rates {
-                    self.push(Fact::DropsRates(event.id.clone()));
-                }
-                response
+                };
+                let drops = (!inherit_rates).then_some(Attribute::NoInheritedRates);
+                self.put_event_with(&event.id, &put, drops.as_slice())
             }
             Command::BackOff { scope, for_s } => self.back_off(scope, *for_s),
             Command::ClearBackoff { scope } => {
@@ -36,8 +35,35 @@ impl Model {
                 Response::Done
             }
             Command::Take(take) => self.take(take),
-            _ => Response::Done,
+            other => self.named_quota_command(other),
         }
+    }
+
+    pub(crate) fn put_event_with(
+        &mut self,
+        id: &str,
+        put: &Command,
+        attributes: &[Attribute],
+    ) -> Response {
+        let response = self.non_job_command(put);
+        if matches!(response, Response::Stored(_)) {
+            if attributes.contains(&Attribute::NoInheritedRates) {
+                self.push(Fact::DropsRates(id.into()));
+            }
+            if let Some(timeout_s) = find_attribute!(attributes, QueueTimeout) {
+                self.push(Fact::QueueTimeout(id.into(), *timeout_s));
+            }
+        }
+        response
+    }
+
+    pub(crate) fn queue_timeout_of(&self, id: &str) -> Option<u64> {
+        let last = self.facts.iter().rev().find_map(|fact| match fact {
+            Fact::QueueTimeout(event, timeout_s) if **event == *id => Some(Some(*timeout_s)),
+            Fact::Configured(Command::PutEvent { event, .. }) => (*event.id == *id).then_some(None),
+            _ => None,
+        });
+        last.flatten()
     }
 
     /// The end of a backoff that is in effect.
@@ -50,7 +76,8 @@ impl Model {
     }
 
     fn back_off(&mut self, scope: &str, for_s: u64) -> Response {
-        if !(1..=86_400).contains(&for_s) {
+        let days = if self.has_format(3) { 32 } else { 1 };
+        if !(1..=days * 86_400).contains(&for_s) {
             return Response::Refused("invalid_request");
         }
         let until = self.backoff(scope).max(Some(self.now().plus_s(for_s)));
@@ -85,13 +112,31 @@ impl Model {
         if is_awaited || self.opening(&scope, take.cost) != Opening::Open {
             return Response::Refused("rate_limited");
         }
-        self.prepare_window(&scope, settings, Number::MAX);
+        let is_used_by_jobs = self.window(&scope).is_some_and(|it| it.newest.is_some());
+        if !(is_used_by_jobs && self.has_format(3)) {
+            self.prepare_window(&scope, settings, Number::MAX);
+        }
         self.push(Fact::Charged {
             scope,
             units: take.cost,
             job: None,
         });
         Response::Done
+    }
+
+    /// Gives a job's settings to the windows of its buckets that only takes use (S89).
+    pub(crate) fn claim_windows(&mut self, number: Number) {
+        if !self.has_format(3) {
+            return;
+        }
+        for (scope, settings, _) in job_spec::rates(&self.job(number)) {
+            let window = self.window(&scope).filter(|_| scope.starts_with("rate:"));
+            if let Some(window) = window.filter(|it| it.newest.is_none()) {
+                let mut next = window.continued_in(self.unused_window(&scope, settings), false);
+                next.newest = Some(number);
+                self.rewrite(&scope, Some(next));
+            }
+        }
     }
 
     /// Ends an active attempt with a report.
@@ -102,8 +147,10 @@ impl Model {
         report: &Report,
         is_interrupted: bool,
     ) {
-        for cost in &report.costs {
-            self.settle(number, &cost.window, cost.amount);
+        for (scope, settings, _) in job_spec::rates(&self.job(number)) {
+            if let Some(actual) = job_spec::amount_for(&self.job(number), &report.costs, &scope) {
+                self.settle(number, scope, settings, actual);
+            }
         }
         let Some(throttle) = &report.throttle else {
             return self.end_attempt(number, code, is_interrupted);
@@ -114,6 +161,10 @@ impl Model {
         let mut scopes: Vec<Scope> = job_spec::rates(&job).into_iter().map(|it| it.0).collect();
         match throttle.window.as_deref().map(Scope::from) {
             Some(named) if named == pool || scopes.contains(&named) => scopes = vec![named],
+            _ if job.quota.is_some() => {
+                scopes.retain(|scope| scope.starts_with("rate:"));
+                scopes.push(pool);
+            }
             _ if scopes.is_empty() => scopes = vec![pool],
             _ => {}
         }
@@ -130,25 +181,24 @@ impl Model {
         });
     }
 
-    fn settle(&mut self, number: Number, name: &str, actual: u64) {
+    fn settle(&mut self, number: Number, scope: Scope, settings: Rate, actual: u64) {
         let job = self.job(number);
-        let mut rates = job_spec::rates(&job).into_iter();
-        let Some((scope, settings, _)) = rates.find(|it| *it.0 == *name) else {
-            return;
-        };
-        let charged = job.plan.options.cost_of(name);
+        let charged = job_spec::cost(&job, &scope);
         let start = job.start.expect("an active job");
-        let open = self
-            .window(name)
-            .map(|window| (scope.clone(), window.number));
+        let open = self.window(&scope).map(|window| window.number);
         if actual > charged {
+            self.claim_windows(number);
             self.prepare_window(&scope, settings, number);
             self.push(Fact::Charged {
                 scope,
                 units: actual - charged,
                 job: Some(number),
             });
-        } else if open.is_some_and(|open| start.taken.contains(&open)) {
+        } else if start
+            .taken
+            .iter()
+            .any(|it| it.0 == scope && Some(it.1) == open)
+        {
             self.push(Fact::Surplus {
                 job: number,
                 attempt: start.attempt,

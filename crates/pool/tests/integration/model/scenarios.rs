@@ -3,6 +3,7 @@
 //! Steps refer to jobs by position and to times by upcoming deadlines, so a scenario stays
 //! meaningful while it is shrunk.
 
+use super::named_quota_scenarios::QuotaOperation;
 use super::quota_scenarios::Additions;
 use super::strategies::{
     holder, id, limits, priority, put_event, put_server, revision_guard, scope, settings, targets,
@@ -91,6 +92,8 @@ pub(crate) enum Operation {
     LeaseExpired(u8),
     /// Another operation with costs, a tenant, a report or large counts added.
     WithQuotas(Box<Operation>, Additions),
+    /// An operation of format 3 on named quotas.
+    Named(QuotaOperation),
     /// An override with a relative expiry in milliseconds.
     Override {
         scope: Box<str>,
@@ -107,7 +110,7 @@ pub(crate) enum Sender {
     Other(u8),
 }
 
-fn launch() -> impl Strategy<Value = Operation> {
+pub(crate) fn launch() -> impl Strategy<Value = Operation> {
     let event = weighted(
         0.95,
         prop_oneof![20 => 0_u8..3, 10 => Just(0), 1 => Just(9)],
@@ -170,7 +173,7 @@ pub(crate) fn attempt() -> impl Strategy<Value = i8> {
     prop_oneof![8 => Just(0_i8), 1 => Just(-1), 1 => Just(1)]
 }
 
-fn operation() -> impl Strategy<Value = Operation> {
+pub(crate) fn operation() -> impl Strategy<Value = Operation> {
     let job = any::<u8>;
     let started = (job(), attempt(), sender());
     let completed = (job(), attempt(), select(vec![0, 1, -1]), sender());
@@ -252,7 +255,7 @@ fn operation() -> impl Strategy<Value = Operation> {
     ]
 }
 
-fn advance() -> impl Strategy<Value = Advance> {
+pub(crate) fn advance() -> impl Strategy<Value = Advance> {
     let offset_us = || select(vec![0_i64, 0, 0, -1, 1, -1_000, 1_000]);
     prop_oneof![
         10 => Just(Advance::Us(0)),
@@ -345,6 +348,10 @@ pub(crate) struct Scenario {
 }
 
 pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
+    scenario_of(ENTRIES_MAX)
+}
+
+pub(crate) fn scenario_of(entries_max: usize) -> impl Strategy<Value = Scenario> {
     let zone = select(ZONES.to_vec());
     // An ordinary noon, and just before DST changes in the two zones that have them.
     let begins_us = select(vec![
@@ -353,7 +360,7 @@ pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
         1_775_311_000_000_001,
         1_790_000_399_999_000,
     ]);
-    let steps = prop::collection::vec(step(), 1..ENTRIES_MAX);
+    let steps = prop::collection::vec(step(), 1..entries_max);
     (zone, begins_us, setup(), steps).prop_map(|(zone, begins_us, setup, steps)| Scenario {
         zone,
         begins_us,

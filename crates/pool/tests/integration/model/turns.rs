@@ -1,13 +1,14 @@
 //! The model's tenant queues, turns and holds (S64, S69, S70).
 
-use super::gates::{Blocked, wakes};
+use super::gates::{Blocked, gates_of, wakes};
 use super::history::{Fact, Gate, Job, Model, Number, Scope};
 use super::job_spec;
-use fermata_pool::command::Executor;
+use super::named_quotas::is_tenant_window;
+use fermata_pool::command::{Command, Executor};
 use std::sync::Arc;
 
-/// A pool or a snapshot, and a tenant.
-pub(crate) type Queue = (Scope, Option<Arc<str>>);
+/// A pool or a snapshot, a tenant, and whether the queue is that of takes (S86).
+pub(crate) type Queue = (Scope, Option<Arc<str>>, bool);
 
 /// Priority, then the last job launched before the turn, the turn's place in the history, and the
 /// job. Without a turn, the job stands for itself.
@@ -24,7 +25,7 @@ fn rank(turns: &[Turn], job: &Job<'_>) -> Rank {
 }
 
 /// Whether the job shares its queue with jobs of other pools.
-pub(crate) fn queues_by_snapshot(job: &Job<'_>) -> bool {
+fn queues_by_snapshot(job: &Job<'_>) -> bool {
     job.plan.options.tenant.is_some() && job_spec::pool_of(job).starts_with("job:")
 }
 
@@ -36,7 +37,37 @@ pub(crate) fn queue_of(job: &Job<'_>) -> Queue {
     } else {
         job_spec::pool_of(job)
     };
-    (owner, job.plan.options.tenant.clone())
+    (owner, job.plan.options.tenant.clone(), job.is_take())
+}
+
+/// The gates of a pool that are held as one (S64, S80).
+#[derive(PartialEq, Eq)]
+enum Hold<'a> {
+    Pool,
+    QuotaSlot,
+    QuotaRates,
+    TenantSlot,
+    TenantRates,
+    Bucket(&'a str),
+    Server,
+}
+
+fn hold_of<'a>(job: &Job<'_>, gate: &'a Gate) -> Hold<'a> {
+    match gate {
+        Gate::Server => Hold::Server,
+        Gate::Rate(scope) if scope.starts_with("rate:") => Hold::Bucket(scope),
+        _ if job.quota.is_none() => Hold::Pool,
+        Gate::TenantSlot => Hold::TenantSlot,
+        // Only a hold blocks a take here (S86).
+        Gate::Slot if job.is_take() => Hold::QuotaRates,
+        Gate::Slot => Hold::QuotaSlot,
+        Gate::Rate(scope) if is_tenant_window(scope) => Hold::TenantRates,
+        Gate::Rate(_) => Hold::QuotaRates,
+    }
+}
+
+fn is_tenant_gate(job: &Job<'_>, gate: &Gate) -> bool {
+    matches!(hold_of(job, gate), Hold::TenantSlot | Hold::TenantRates)
 }
 
 /// Whether two jobs would meet at the gate that the first one holds.
@@ -45,19 +76,25 @@ fn shares(holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
         let weight = job_spec::weight(job.limits.expect("resolved"));
         (job.plan.executor, job.plan.targets.clone(), weight)
     };
-    match gate {
-        Gate::Rate(scope) if scope.starts_with("rate:") => uses(other, scope),
-        Gate::Slot | Gate::Rate(_) => job_spec::pool_of(holder) == job_spec::pool_of(other),
-        Gate::Server => servers(holder) == servers(other),
+    let same_pool = || job_spec::pool_of(holder) == job_spec::pool_of(other);
+    let same_tenant = || same_pool() && holder.tenant() == other.tenant();
+    match hold_of(holder, gate) {
+        Hold::Bucket(scope) => uses(other, scope),
+        Hold::Pool | Hold::QuotaRates => same_pool(),
+        Hold::QuotaSlot => same_pool() && !other.is_take(),
+        Hold::TenantRates => same_tenant(),
+        Hold::TenantSlot => same_tenant() && !other.is_take(),
+        Hold::Server => servers(holder) == servers(other),
     }
 }
 
-fn uses(job: &Job<'_>, scope: &Scope) -> bool {
-    job_spec::rates(job).iter().any(|(it, ..)| it == scope)
+fn uses(job: &Job<'_>, scope: &str) -> bool {
+    job_spec::rates(job).iter().any(|(it, ..)| **it == *scope)
 }
 
+/// Takes count as jobs with a tenant (S86).
 fn tenants_wait_in(jobs: &[Job<'_>], pool: &Scope) -> bool {
-    let has_tenant = |job: &&Job<'_>| job.in_queue && job.plan.options.tenant.is_some();
+    let has_tenant = |job: &&Job<'_>| job.in_queue && (job.tenant().is_some() || job.is_take());
     let mut waiting = jobs.iter().filter(has_tenant);
     waiting.any(|job| job_spec::pool_of(job) == *pool)
 }
@@ -78,11 +115,12 @@ pub(crate) struct Head {
 }
 
 impl Model {
-    /// Without options there are no turns or holds, and the searches for them can be skipped.
+    /// Without options or quotas there are no turns or holds, and the searches for them can be skipped.
     fn has_options(&self) -> bool {
-        let has_some =
-            |it: &Fact| matches!(it, Fact::Launched { plan, .. } if !plan.options.is_default());
-        self.facts.iter().any(has_some)
+        self.facts.iter().any(|fact| match fact {
+            Fact::Launched { plan, .. } => !plan.options.is_default(),
+            other => matches!(other, Fact::Configured(Command::PutQuota { .. })),
+        })
     }
 
     /// Records a fact, and what it means for turns and holds.
@@ -157,6 +195,7 @@ impl Model {
                     rank: rank(&turns, job),
                     job: job.number,
                     is_managed: !job.plan.options.costs.is_empty()
+                        || job.quota.is_some()
                         || tenants_wait_in(&jobs, &job_spec::pool_of(job)),
                 });
             }
@@ -165,13 +204,13 @@ impl Model {
         heads
     }
 
-    /// Whether the job's cost exceeds the override at this gate (S62).
+    /// Whether the job's cost exceeds the capacity in effect at this gate (S62, S81).
     pub(crate) fn is_oversized(&self, job: &Job<'_>, gate: &Gate) -> bool {
         let Gate::Rate(scope) = gate else {
             return false;
         };
-        let is_too_small = |count| (1..job.plan.options.cost_of(scope)).contains(&count);
-        uses(job, scope) && self.override_count(scope).is_some_and(is_too_small)
+        let demand = self.demand(job, scope);
+        matches!(demand, Some((needed, Some(capacity))) if (1..needed).contains(&capacity))
     }
 
     /// The heads that hold a gate, by rank.
@@ -217,13 +256,9 @@ impl Model {
             }
             if !self.is_oversized(&job, &gate) {
                 displaced = self.holds();
-                let is_own = |gate: &Gate| match gate {
-                    Gate::Rate(scope) => !scope.starts_with("rate:"),
-                    other => *other == Gate::Slot,
-                };
                 displaced.retain(|(head, held)| {
-                    (*held == gate || is_own(held) && is_own(&gate))
-                        && shares(&self.job(head.job), held, &job)
+                    let holder = self.job(head.job);
+                    hold_of(&holder, held) == hold_of(&job, &gate) && shares(&holder, held, &job)
                 });
             }
         }
@@ -235,9 +270,14 @@ impl Model {
 
     pub(crate) fn wake_holders(&mut self) {
         for (head, gate) in self.holds() {
-            if self.is_open(&self.job(head.job), &gate) {
+            let job = self.job(head.job);
+            let is_closed = |own: &Gate| is_tenant_gate(&job, own) && !self.is_open(&job, own);
+            if self.is_open(&job, &gate) {
                 self.push(Fact::Due(head.job));
                 self.push(Fact::Contended(gate));
+            } else if !is_tenant_gate(&job, &gate) && gates_of(&job).iter().any(is_closed) {
+                // A tenant at its own limit holds nothing that others need (S84).
+                self.push(Fact::Due(head.job));
             }
         }
     }
@@ -258,7 +298,7 @@ impl Model {
             (Gate::Server, Some(server)) => {
                 other.plan.executor == Executor::Server && other.targets(server.definition)
             }
-            (Gate::Slot | Gate::Server, _) => false,
+            (Gate::TenantSlot | Gate::Slot | Gate::Server, _) => false,
         };
         contended.filter(is_shared).collect()
     }

@@ -2,9 +2,10 @@
 
 use super::history::{Fact, Job, Model, Number, Scope, override_change};
 use super::job_spec;
+use super::named_quotas::{period_end, reserve_at};
 use fermata_pool::command::{Command, Override};
 use fermata_pool::limits::{Align, Style};
-use fermata_pool::quota::{LaunchOptions, Rate};
+use fermata_pool::quota::Rate;
 use fermata_pool::time::{Boundaries, Instant};
 
 /// Units that a window counts.
@@ -36,7 +37,9 @@ pub(crate) struct Window {
     /// The tokens of a bucket, in units of 1/(length in µs) of a token.
     tokens: i128,
     /// The most recently launched job that started in it.
-    newest: Option<Number>,
+    pub(crate) newest: Option<Number>,
+    /// A former, longer length of a sliding window, and when it has passed (S89).
+    retention: Option<(u32, Instant)>,
 }
 
 /// When one more start is allowed.
@@ -63,11 +66,39 @@ fn boundary(at: Instant, window_s: u32, align: Align, boundaries: &Boundaries) -
         (Align::Local, 1) => boundaries.second,
         (Align::Local, 60) => boundaries.minute,
         (Align::Local, 3_600) => boundaries.hour,
-        (Align::Local, 86_400) => boundaries.day,
+        (Align::Local, 86_400..) => boundaries.day,
         _ => {
             let length = i64::from(window_s) * 1_000_000;
             Instant::from_us((at.us() / length + 1) * length)
         }
+    }
+}
+
+/// What determines where a fixed window ends.
+struct Ends<'a> {
+    name: &'a str,
+    /// The history so far.
+    facts: &'a [Fact],
+    boundaries: Boundaries,
+}
+
+impl Ends<'_> {
+    /// The next boundary of a window that counts a calendar period (S83).
+    fn of_period(&self, window: &Window) -> Option<Instant> {
+        let has_own_length = window.window_s() == window.settings.window_s;
+        period_end(self.facts, self.name, window.at).filter(|_| has_own_length)
+    }
+
+    fn of(&self, window: &Window) -> Instant {
+        let window_s = window.window_s();
+        let is_local = window_s <= 86_400 || window_s == window.settings.window_s;
+        let align = if is_local {
+            window.settings.align
+        } else {
+            Align::Utc
+        };
+        let end = self.of_period(window);
+        end.unwrap_or_else(|| boundary(window.at, window_s, align, &self.boundaries))
     }
 }
 
@@ -110,13 +141,95 @@ impl Window {
     /// A sliding window retains starts for the longer of its own and its effective length (S33).
     fn prune_charges(&mut self) {
         if self.settings.style == Style::Sliding {
-            let keep_us = i64::from(self.window_s().max(self.settings.window_s)) * 1_000_000;
+            let keep_us = i64::from(self.window_s().max(self.retained_s())) * 1_000_000;
             self.pruned_until = self.pruned_until.max(self.at.plus_us(-keep_us));
             self.charges.retain(|it| it.counts_from > self.pruned_until);
         }
     }
 
+    /// The length for which a sliding window retains starts, apart from any override.
+    fn retained_s(&self) -> u32 {
+        let former = self.retention.map_or(0, |(window_s, _)| window_s);
+        former.max(self.settings.window_s)
+    }
+
+    /// Changes the settings. A shorter length keeps the history of the longer one (S89).
+    fn adopt(&mut self, settings: Rate) {
+        if settings.style == Style::Sliding && settings.window_s < self.settings.window_s {
+            let longer = self.retained_s();
+            self.retention = Some((longer, self.at.plus_s(longer.into())));
+        }
+        self.retention.take_if(|it| it.0 <= settings.window_s);
+        self.settings = settings;
+    }
+
+    /// The units in use: those counted, or the missing tokens, rounded up.
+    pub(crate) fn used(&self) -> u64 {
+        if self.settings.style != Style::TokenBucket {
+            return self.count();
+        }
+        let whole = self.tokens.div_euclid(length_us(self.window_s()));
+        let missing = i128::from(self.burst()) - whole;
+        missing.try_into().expect("no more tokens than the burst")
+    }
+
+    /// The units that are known to have been used within the last `length_s` (S82).
+    pub(crate) fn used_within(&self, length_s: u32) -> u64 {
+        if self.settings.style != Style::Sliding {
+            return if self.window_s() <= length_s {
+                self.used()
+            } else {
+                0
+            };
+        }
+        let is_within = |it: &&Charge| it.counts_from.plus_s(length_s.into()) > self.at;
+        self.charges
+            .iter()
+            .filter(is_within)
+            .map(|it| it.units)
+            .sum()
+    }
+
+    /// Charges a window now until `units` are in use, and a token bucket at most until it is empty.
+    pub(crate) fn top_up(&mut self, units: u64) {
+        let mut missing = units.saturating_sub(self.used());
+        if self.settings.style == Style::TokenBucket {
+            missing = missing.min(self.count());
+        }
+        self.add(missing);
+    }
+
+    pub(crate) fn add(&mut self, units: u64) {
+        if units > 0 {
+            self.charge(None, units, None);
+        }
+    }
+
+    /// Puts what this window has used into an unused one (S82, first row). A window of a calendar
+    /// period keeps the end that it has.
+    pub(crate) fn continued_in(&self, mut next: Window, is_period: bool) -> Window {
+        if self.settings.style != next.settings.style {
+            next.add(self.used());
+            return next;
+        }
+        let (before, now) = (length_us(self.window_s()), length_us(next.window_s()));
+        let missing = ((self.capacity() - self.tokens) * now + before - 1) / before;
+        next.tokens = (next.capacity() - missing).max(-1_000_000_000_000 * now);
+        if before == now && !is_period {
+            next.end = self.end;
+        }
+        let settings = std::mem::replace(&mut next.settings, self.settings);
+        (next.charges, next.pruned_until) = (self.charges.clone(), self.pruned_until);
+        (next.number, next.retention) = (self.number, self.retention);
+        next.adopt(settings);
+        next.prune_charges();
+        next
+    }
+
     fn charge(&mut self, start: Option<(Number, u32)>, units: u64, newest: Option<Number>) {
+        if self.retention.take_if(|it| it.1 <= self.at).is_some() {
+            self.prune_charges();
+        }
         let ahead = self.charges.iter().map(|it| it.counts_from).max();
         let slice_us = i64::from(self.window_s()) * 10;
         let counts_from = match ahead.filter(|ahead| *ahead >= self.at) {
@@ -147,12 +260,12 @@ impl Window {
     }
 
     /// Changes the settings or the override at the window's current time.
-    fn resize(&mut self, boundaries: &Boundaries, change: impl FnOnce(&mut Window)) {
+    fn resize(&mut self, ends: &Ends<'_>, change: impl FnOnce(&mut Window)) {
         let before = self.window_s();
         change(self);
         let now = self.window_s();
         if before != now {
-            self.end = boundary(self.at, now, self.settings.align, boundaries);
+            self.end = ends.of(self);
             self.tokens = (self.tokens * length_us(now)).div_euclid(length_us(before));
         }
         self.tokens = self.tokens.min(self.capacity());
@@ -165,7 +278,7 @@ impl Window {
         self.sizes.as_ref().is_some_and(sets_rate)
     }
 
-    fn is_expired(&self) -> bool {
+    pub(crate) fn is_expired(&self) -> bool {
         match self.settings.style {
             Style::Fixed => self.end <= self.at,
             Style::Sliding => self.charges.is_empty(),
@@ -245,6 +358,50 @@ impl Window {
         }
     }
 
+    /// Applies a fact that changes an open window. Returns whether it may have expired.
+    fn note(&mut self, fact: &Fact, ends: &Ends<'_>, retains: bool) -> bool {
+        let name = ends.name;
+        match fact {
+            Fact::SettingsChanged { scope, settings } if **scope == *name && retains => {
+                self.resize(ends, |it| it.adopt(*settings));
+            }
+            Fact::SettingsChanged { scope, settings } if **scope == *name => {
+                self.resize(ends, |it| it.settings = *settings);
+            }
+            Fact::Calendar(calendar) => {
+                let end = ends
+                    .of_period(self)
+                    .filter(|it| calendar.boundaries.contains(it));
+                self.end = end.unwrap_or(self.end);
+            }
+            Fact::Started(start) => {
+                if let Some((.., units)) = start.taken.iter().find(|it| *it.0 == *name) {
+                    self.charge(Some((start.job, start.attempt)), *units, Some(start.job));
+                }
+            }
+            Fact::Charged { scope, units, job } if **scope == *name => {
+                self.charge(None, *units, *job);
+            }
+            Fact::Refunded {
+                job,
+                attempt,
+                scope,
+                units,
+            }
+            | Fact::Surplus {
+                job,
+                attempt,
+                scope,
+                units,
+            } if **scope == *name => {
+                self.refund((*job, *attempt), *units);
+                return true;
+            }
+            _ => {}
+        }
+        false
+    }
+
     /// Whether a start by this job changes the settings (S26).
     pub(crate) fn takes_settings_of(&self, job: Number, settings: Rate) -> bool {
         self.settings.style != Style::Fixed
@@ -259,17 +416,21 @@ impl Model {
     pub(crate) fn window(&self, name: &str) -> Option<Window> {
         let mut window: Option<Window> = None;
         let mut sizes: (Option<&Override>, Option<u64>) = (None, None);
-        let mut options: Vec<&LaunchOptions> = Vec::new();
         let (mut now, mut boundaries) = (Instant::EPOCH, Boundaries::default());
-        let mut openings = 0;
-        for fact in &self.facts {
+        let (mut openings, mut retains) = (0, false);
+        for (place, fact) in self.facts.iter().enumerate() {
             let mut may_expire = false;
+            let ends = Ends {
+                name,
+                facts: &self.facts[..=place],
+                boundaries,
+            };
             if let Some((scope, change)) = override_change(fact)
                 && *scope == *name
             {
                 sizes = (change, large_count(fact));
                 if let Some(window) = &mut window {
-                    window.resize(&boundaries, |it| {
+                    window.resize(&ends, |it| {
                         (it.sizes, it.large_count) = (change.cloned(), sizes.1);
                     });
                     may_expire = true;
@@ -285,57 +446,51 @@ impl Model {
                         may_expire = true;
                     }
                 }
-                Fact::Launched { plan, .. } => options.push(&plan.options),
+                Fact::Configured(Command::RaiseFormat { to: 3.. }) => retains = true,
                 Fact::Opened { scope, settings } => {
                     openings += 1;
                     if **scope == *name {
-                        window = Some(opened(openings, *settings, sizes, now, &boundaries));
+                        window = Some(opened(openings, *settings, sizes, now, &ends));
                     }
                 }
-                Fact::SettingsChanged { scope, settings } if **scope == *name => {
-                    if let Some(window) = &mut window {
-                        window.resize(&boundaries, |it| it.settings = *settings);
-                    }
-                }
-                Fact::Started(start) if start.taken.iter().any(|(it, _)| **it == *name) => {
-                    let (job, units) = (start.job, options[start.job].cost_of(name));
-                    if let Some(window) = &mut window {
-                        window.charge(Some((job, start.attempt)), units, Some(job));
-                    }
-                }
-                Fact::Charged { scope, units, job } if **scope == *name => {
-                    if let Some(window) = &mut window {
-                        window.charge(None, *units, *job);
-                    }
-                }
-                Fact::Refunded {
-                    job,
-                    attempt,
-                    scope,
-                }
-                | Fact::Surplus {
-                    job,
-                    attempt,
-                    scope,
-                    ..
-                } if **scope == *name => {
-                    let units = match fact {
-                        Fact::Surplus { units, .. } => *units,
-                        _ => options[*job].cost_of(name),
-                    };
-                    if let Some(window) = &mut window {
-                        window.refund((*job, *attempt), units);
-                        may_expire = true;
-                    }
+                Fact::Rewritten(scope, state) if **scope == *name => {
+                    window = state.as_deref().cloned();
                 }
                 Fact::Reset(scope) if **scope == *name => window = None,
-                _ => {}
+                other => {
+                    if let Some(window) = &mut window {
+                        may_expire |= window.note(other, &ends, retains);
+                    }
+                }
             }
             if may_expire && window.as_ref().is_some_and(Window::is_expired) {
                 window = None;
             }
         }
         window
+    }
+
+    /// The window that a start would open now.
+    pub(crate) fn unused_window(&self, name: &str, settings: Rate) -> Window {
+        let (_, now, boundaries) = self.entry();
+        let ends = Ends {
+            name,
+            facts: &self.facts,
+            boundaries,
+        };
+        let sizes = (self.override_of(name), self.large_count(name));
+        opened(0, settings, sizes, now, &ends)
+    }
+
+    /// Replaces a window. Without a number, it counts as newly opened (S26).
+    pub(crate) fn rewrite(&mut self, scope: &Scope, window: Option<Window>) {
+        let mut window = window.filter(|it| !it.is_expired() && (it.number > 0 || it.used() > 0));
+        if let Some(window) = window.as_mut().filter(|it| it.number == 0) {
+            let (scope, settings) = (scope.clone(), window.settings);
+            self.push(Fact::Opened { scope, settings });
+            window.number = self.openings();
+        }
+        self.push(Fact::Rewritten(scope.clone(), window.map(Box::new)));
     }
 
     /// How many windows were ever opened.
@@ -349,7 +504,9 @@ impl Model {
         let mut scopes: Vec<Scope> = Vec::new();
         for fact in &self.facts {
             match fact {
-                Fact::Opened { scope, .. } | Fact::Backoff(scope, _) => scopes.push(scope.clone()),
+                Fact::Opened { scope, .. }
+                | Fact::Rewritten(scope, Some(_))
+                | Fact::Backoff(scope, _) => scopes.push(scope.clone()),
                 other => {
                     scopes.extend(override_change(other).map(|(scope, _)| Scope::from(scope)));
                 }
@@ -360,10 +517,28 @@ impl Model {
         scopes
     }
 
-    pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
+    fn large_count(&self, name: &str) -> Option<u64> {
         let is_change = |fact: &&Fact| override_change(fact).is_some_and(|it| it.0 == name);
-        let large = self.facts.iter().rfind(is_change).and_then(large_count);
-        large.or(self.override_of(name)?.count.map(u64::from))
+        self.facts.iter().rfind(is_change).and_then(large_count)
+    }
+
+    pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
+        let count = self.override_of(name)?.count.map(u64::from);
+        self.large_count(name).or(count)
+    }
+
+    /// The units that a job needs of one of its rates, including any reserve, and the capacity that
+    /// they must not exceed (S62, S81, S85).
+    pub(crate) fn demand(&self, job: &Job<'_>, scope: &str) -> Option<(u64, Option<u64>)> {
+        let (_, settings, _) = job_spec::rates(job)
+            .into_iter()
+            .find(|it| *it.0 == *scope)?;
+        let cost = job_spec::cost(job, scope);
+        if job.quota.is_none() || scope.starts_with("rate:") {
+            return Some((cost, self.override_count(scope)));
+        }
+        let capacity = self.unused_window(scope, settings).max();
+        Some((cost + reserve_at(job, scope, capacity), Some(capacity)))
     }
 
     /// When the scope's rate next admits a start of this cost.
@@ -381,10 +556,11 @@ impl Model {
 
     /// When the job's pool or bucket next admits it. Without a rate, only a backoff matters (S66).
     pub(crate) fn opening_for(&self, job: &Job<'_>, scope: &str) -> Opening {
-        if job_spec::rates(job).iter().any(|(it, ..)| **it == *scope) {
-            return self.opening(scope, job.plan.options.cost_of(scope));
+        match self.demand(job, scope) {
+            Some((needed, Some(capacity))) if capacity < needed.max(1) => Opening::Never,
+            Some((needed, _)) => self.opening(scope, needed),
+            None => self.backoff(scope).map_or(Opening::Open, Opening::At),
         }
-        self.backoff(scope).map_or(Opening::Open, Opening::At)
     }
 }
 
@@ -400,7 +576,7 @@ fn opened(
     settings: Rate,
     (sizes, large): (Option<&Override>, Option<u64>),
     now: Instant,
-    boundaries: &Boundaries,
+    ends: &Ends<'_>,
 ) -> Window {
     let mut window = Window {
         number,
@@ -413,8 +589,9 @@ fn opened(
         pruned_until: Instant::EPOCH,
         tokens: 0,
         newest: None,
+        retention: None,
     };
-    window.end = boundary(now, window.window_s(), settings.align, boundaries);
+    window.end = ends.of(&window);
     window.tokens = window.capacity();
     window
 }

@@ -30,10 +30,8 @@ impl Model {
 
     /// Records the server of a job that is about to be retried (S76).
     pub(crate) fn remember_server(&mut self, number: Number) {
-        let raises =
-            |fact: &Fact| matches!(fact, Fact::Configured(Command::RaiseFormat { to: 3.. }));
         let job = self.job(number);
-        let applies = job.phase == Phase::Active && self.facts.iter().any(raises);
+        let applies = job.phase == Phase::Active && self.has_format(3);
         let server: Option<Box<str>> = job.server().filter(|_| applies).map(Box::from);
         if let Some(server) = server {
             self.push(Fact::FailedOn(number, server));
@@ -98,7 +96,7 @@ impl Model {
                 Fact::Offline(server) | Fact::Configured(Command::DeleteServer { server, .. })
                     if **server == *id =>
                 {
-                    online = false
+                    online = false;
                 }
                 Fact::Started(start) if start.server.as_deref() == Some(id) => held.push(start.job),
                 Fact::Requeued { job, .. }

@@ -5,7 +5,7 @@ use super::harness::{
 };
 use fermata_pool::command::{Category, Command, Override};
 use fermata_pool::limits::{COUNT_MAX, JobLimit, Style};
-use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::outcome::{Outcome, Refusal, Standing};
 use fermata_pool::quota::{Report, Take};
 use fermata_pool::snapshot::Row;
 
@@ -299,4 +299,18 @@ fn a_launch_or_event_can_drop_inherited_rates() {
             assert_eq!(windows.join(" "), expected);
         }
     });
+}
+
+#[test]
+fn dry_run_with_options_counts_earlier_costs() {
+    let cluster = Cluster::new(LATEST);
+    let limit = || [bucket("t", 10, 60, Style::Sliding)];
+    let jobs = ["a", "b"].map(|id| job(id).with(limit()).cost("rate:t", 6));
+    let batch = jobs.each_ref().map(|job| (&job.0, &job.1));
+    let calendar = fermata_pool::time::Boundaries::utc;
+    let rehearsal = cluster.pool.rehearse_with(&batch, cluster.now, &calendar);
+    let mut rehearsal = rehearsal.expect("a small batch");
+    rehearsal.launch_with(batch[0].0, batch[0].1);
+    let second = rehearsal.would_with(batch[1].0, batch[1].1);
+    assert_eq!(second.map(|why| why.standing), Ok(Standing::Queued));
 }

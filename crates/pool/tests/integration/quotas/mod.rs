@@ -4,4 +4,5 @@
 mod backoffs;
 mod costs;
 pub(crate) mod harness;
+mod named;
 mod tenants;
