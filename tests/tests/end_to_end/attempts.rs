@@ -51,7 +51,7 @@ async fn wait_for_status(api: &Api, job: &str, expected: &str, alive: &str, hold
 
 /// F01: a paused worker's slot was reused, and its late report freed the slot again.
 ///
-/// The worker sleeps through an active attempt and then an unconfirmed one. Every late report gets
+/// Workers sleep through an active attempt and then an unconfirmed one. Every late report gets
 /// `stale_attempt`, the worker is told to stop, and the limit holds.
 #[tokio::test]
 async fn f01_late_report_frees_no_slot() {
@@ -102,16 +102,11 @@ async fn f01_late_report_frees_no_slot() {
     }
     let end = json!({"job": "next", "attempt": 1, "code": 0});
     poll(&api, "b-awake", json!({"completed": [end]})).await;
-    // The worker sleeps through an unconfirmed attempt.
+    // The retry avoids the first worker (S76), and the other sleeps through it unconfirmed.
     assert_eq!(api.job_status("ran").await, "starting#2");
-    wait_for_status(&api, "ran", "starting#3", "b-awake", &[]).await;
+    wait_for_status(&api, "ran", "starting#3", "a-sleeper", &[]).await;
     let late = attempt("ran", 2);
-    let result = poll(
-        &api,
-        "a-sleeper",
-        json!({"holds": [late], "started": [late]}),
-    )
-    .await;
+    let result = poll(&api, "b-awake", json!({"holds": [late], "started": [late]})).await;
     assert_eq!(result["started"][0]["error"], "stale_attempt", "{result}");
     assert_eq!(api.running_and_waiting(pool).await, (1, 1));
     assert_eq!(api.job_status("ran").await, "starting#3");
