@@ -187,6 +187,18 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Forecast {
+        self.forecast_after(it, it, starts, at, calendar)
+    }
+
+    /// [`Pool::forecast`] once `evaluated` has given its settings to the windows of takes (S89).
+    pub(crate) fn forecast_after(
+        &self,
+        evaluated: &Applicant,
+        it: &Applicant,
+        starts: u32,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Forecast {
         let buckets = it.interned.rules.buckets.iter();
         // An unused bucket has no window, so it is open.
         let buckets = buckets.filter_map(|bucket| self.index.scope_names.get(&*bucket.name));
@@ -207,7 +219,7 @@ impl Pool {
             .chain(of_tenant)
             .chain([Gate::Slot]);
         let gates = gates.chain(rates.map(Gate::Rate)).chain(server);
-        let opens = |job, gate, starts| self.gate_opens(job, gate, starts, at, calendar);
+        let opens = |job, gate, starts| self.gate_opens(evaluated, job, gate, starts, at, calendar);
         let hold = self.first_holder(it).map(|holder| {
             let gate = holder.status.gate();
             let ends = opens(&holder.job, gate, 0).next_wakeup(at);
@@ -222,8 +234,30 @@ impl Pool {
         }
     }
 
+    /// The forecast without the windows that only takes use, if it has any. What those allow depends
+    /// on when the job is next evaluated (S89), so only the rest bounds its start.
+    pub(crate) fn without_windows_of_takes(
+        &self,
+        forecast: &Forecast,
+        at: Instant,
+    ) -> Option<Forecast> {
+        let mut loosened: Option<Forecast> = None;
+        for (position, (blocked, _)) in forecast.gates.iter().enumerate() {
+            if let Gate::Rate(number) = blocked.gate
+                && let Some(scope) = self.scopes.get(&number)
+                && scope.name.starts_with("rate:")
+                && self.window_of_takes(&scope.name).is_some()
+            {
+                let gates = &mut loosened.get_or_insert_with(|| forecast.clone()).gates;
+                gates[position].1 = self.backoff_opens(number, at);
+            }
+        }
+        loosened
+    }
+
     fn gate_opens(
         &self,
+        evaluated: &Applicant,
         it: &Applicant,
         gate: Gate,
         starts: u32,
@@ -240,7 +274,7 @@ impl Pool {
             Gate::Server => OpenIntervals::always(self.server_for(&it.interned).map(|_| at)),
             Gate::Rate(number) => match self.cost_at(it, number) {
                 Some(cost) => {
-                    let claimed = self.claimed_rate_opens(it, number, at, calendar);
+                    let claimed = self.claimed_rate_opens(evaluated, number, cost, at, calendar);
                     claimed.unwrap_or_else(|| self.rate_opens(number, cost, at, calendar))
                 }
                 None => self.backoff_opens(number, at),
@@ -286,13 +320,14 @@ impl Pool {
         &self,
         it: &Applicant,
         number: ScopeNumber,
+        cost: u64,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<OpenIntervals> {
         let name = &*self.scopes.get(&number)?.name;
         let (_, settings) = it.interned.buckets().find(|(bucket, _)| *bucket == name)?;
         let (_, old) = self.window_of_takes(name)?;
-        let (sizes, cost) = (self.named_rate_override(name), it.cost_of(name));
+        let sizes = self.named_rate_override(name);
         if old.is_expired(sizes, at, &self.history) || sizes.count.is_some_and(|it| it < cost) {
             return None;
         }

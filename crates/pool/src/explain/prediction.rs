@@ -64,7 +64,7 @@ impl Pool {
         head: &Applicant,
         at: Instant,
     ) -> Option<Blocked> {
-        let forecast = self.forecast(head, 0, it.at, it.calendar);
+        let forecast = self.forecast_after(&it.job, head, 0, it.at, it.calendar);
         forecast.first_blocked(at)
     }
 
@@ -96,8 +96,13 @@ impl Pool {
             }
         }
         why.event_is_missing = forecast.event_is_missing();
-        if self.takes_turns(it) {
-            // Other heads decide when this one is evaluated, so only its own gates bound the time.
+        let is_evaluated_now = it.due.is_none() && self.jobs.get(&it.job.number()).is_none();
+        let loosened = self
+            .without_windows_of_takes(forecast, it.at)
+            .filter(|_| !is_evaluated_now);
+        if loosened.is_some() || self.takes_turns(it) {
+            // Other heads or takes decide the outcome, so only the job's own gates bound the time.
+            let forecast = loosened.as_ref().unwrap_or(forecast);
             let from = it.due.map_or(it.at, |due| due.max(it.at));
             why.earliest = self.optimistic(forecast).all_open(from);
             return;
@@ -213,6 +218,9 @@ impl Pool {
         let (head, gate) = self.head_of(&it.job.queue)?;
         let job = self.applicant(head)?;
         let forecast = self.forecast(&job, 0, it.at, it.calendar);
+        if self.without_windows_of_takes(&forecast, it.at).is_some() {
+            return Some((it.at, 0));
+        }
         let is_skipped = !job.put_back && job.interned.rules.skips();
         if (is_skipped || forecast.event_is_missing()) && self.others_fall_due(it) {
             // A delayed job may overtake the head or use its rate, and so abort it at any time.

@@ -7,6 +7,7 @@
 //! Batch dry runs are compared with the result of applying the batch.
 
 use super::history::{Fact, Model};
+use super::job_spec;
 use super::run::restore_copy;
 use super::windows::Opening;
 use fermata_pool::Pool;
@@ -242,12 +243,23 @@ fn came_true(predicted: &Prediction, actual: Option<&(Instant, Standing)>) -> bo
 }
 
 /// Checks the prediction for every queued or delayed job, alone and among the others.
-pub(crate) fn jobs(pool: &mut Pool, index: u64, calendar: Calendar<'_>) -> Check {
+pub(crate) fn jobs(model: &Model, pool: &mut Pool, index: u64, calendar: Calendar<'_>) -> Check {
+    // While a job's settings have yet to replace those of takes, its prediction is a bound (S89).
+    let is_of_takes = |scope: &str| {
+        let window = model.window(scope).filter(|_| scope.starts_with("rate:"));
+        model.has_format(3) && window.is_some_and(|it| it.newest.is_none())
+    };
+    let is_bound = |id: &str| {
+        let job = model.job_named(id).filter(|job| job.limits.is_some());
+        job.is_some_and(|job| job_spec::rates(&job).iter().any(|it| is_of_takes(&it.0)))
+    };
     let now = Simulation::of(pool, index, calendar)?;
     let mut waiting = now.in_state(StateKind::Queued);
     waiting.extend(now.in_state(StateKind::Delayed));
     for id in &waiting {
-        alone(Simulation::of(pool, index, calendar)?, id, &waiting)?;
+        if !is_bound(id) {
+            alone(Simulation::of(pool, index, calendar)?, id, &waiting)?;
+        }
         among_waiting(Simulation::of(pool, index, calendar)?, id)?;
         among_others(Simulation::of(pool, index, calendar)?, id)?;
     }

@@ -83,7 +83,7 @@ impl Run {
             result = result.and_then(|()| retry());
         }
         if self.log.len().is_multiple_of(every) {
-            let mut jobs = || predictions::jobs(&mut self.pool, index, calendar);
+            let mut jobs = || predictions::jobs(&self.model, &mut self.pool, index, calendar);
             result = result.and_then(|()| jobs());
         }
         result.map_err(|error| format!("{error}\n{}", self.transcript()))

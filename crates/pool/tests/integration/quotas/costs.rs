@@ -232,7 +232,7 @@ fn takes_share_the_bucket_with_jobs_and_store_no_job() {
 }
 
 #[test]
-fn a_queued_job_restores_the_settings_that_a_take_replaced() {
+fn a_take_does_not_change_the_settings_of_a_queued_job() {
     on_each_format(|formats| {
         let mut cluster = Cluster::new(formats);
         let mut limits = slots(JobLimit {
@@ -245,7 +245,9 @@ fn a_queued_job_restores_the_settings_that_a_take_replaced() {
         launch(&mut cluster, "queued", 1);
         let limit = rate("t", 1_000, 60, Style::Sliding);
         cluster.apply(Command::Take(Box::new(Take { limit, cost: 1 })));
-        assert_eq!(remaining(&cluster, "rate:t"), Some(998));
+        // On format 2 the take's settings apply until the job starts (S72, S89).
+        let left = if formats.state == 2 { 998 } else { 8 };
+        assert_eq!(remaining(&cluster, "rate:t"), Some(left));
         cluster.finish("running", Report::default());
         assert_eq!(remaining(&cluster, "rate:t"), Some(7));
     });
