@@ -87,6 +87,8 @@ pub(crate) struct Forecast {
     gates: Vec<(Blocked, OpenIntervals)>,
     /// The gate that an earlier head holds, and when that head is next woken (S64).
     hold: Option<(Blocked, Option<Instant>)>,
+    /// The earliest time at which that head may let go before it is woken.
+    hold_may_end: Option<Instant>,
     /// The event was deleted, so the next evaluation aborts the job (S10).
     event_is_missing: bool,
 }
@@ -220,7 +222,8 @@ impl Pool {
             .chain([Gate::Slot]);
         let gates = gates.chain(rates.map(Gate::Rate)).chain(server);
         let opens = |job, gate, starts| self.gate_opens(evaluated, job, gate, starts, at, calendar);
-        let hold = self.first_holder(it).map(|holder| {
+        let holder = self.first_holder(it);
+        let hold = holder.map(|holder| {
             let gate = holder.status.gate();
             let ends = opens(&holder.job, gate, 0).next_wakeup(at);
             (self.blocked_at(it, gate), ends)
@@ -230,7 +233,22 @@ impl Pool {
                 gates.map(|gate| (self.blocked_at(it, gate), opens(it, gate, starts))),
             ),
             hold,
+            hold_may_end: holder.and_then(|holder| self.may_let_go(&holder.job, at)),
             event_is_missing: self.event_is_missing(&it.interned),
+        }
+    }
+
+    /// When a holder may give up a gate that is still closed: at its queue timeout (S88), or at any
+    /// time if its tenant's other work can close one of that tenant's gates (S84).
+    fn may_let_go(&self, holder: &Applicant, at: Instant) -> Option<Instant> {
+        let limits = holder.quota.as_ref().map(|it| &it.quota.per_tenant);
+        let is_limited = limits.is_some_and(|it| it.max.is_some() || !it.rates.is_empty());
+        let has_other_work = holder.queue.tenant.as_ref().is_some_and(|tenant| {
+            self.waiting_of(holder.pool, tenant) > 1 || !self.index.delayed.is_empty()
+        });
+        match is_limited && has_other_work {
+            true => Some(at),
+            false => self.queue_deadline(holder.number()),
         }
     }
 
@@ -358,6 +376,9 @@ impl Pool {
     /// window's settings (S26), so the gate may open as soon as the override expires.
     pub(crate) fn optimistic(&self, forecast: &Forecast) -> Forecast {
         let mut loosened = forecast.clone();
+        if let Some((_, ends)) = &mut loosened.hold {
+            *ends = (*ends).into_iter().chain(forecast.hold_may_end).min();
+        }
         for (blocked, opens) in &mut loosened.gates {
             let Gate::Rate(number) = blocked.gate else {
                 continue;
