@@ -212,9 +212,11 @@ impl Pool {
             .into_iter()
             .chain(of_quota)
             .chain(buckets.copied());
-        let of_tenant = self
-            .tenant_needs_of(it)
-            .filter_map(|need| need.scope.map(Gate::Rate));
+        // The pool's rate stands in for a tenant's that has no scope and is too small.
+        let of_tenant = self.tenant_needs_of(it).filter_map(|need| {
+            let stand_in = need.exceeds_unused_rate().then_some(it.pool);
+            need.scope.or(stand_in).map(Gate::Rate)
+        });
         let server = (it.interned.terms.executor == Executor::Server).then_some(Gate::Server);
         let gates = [Gate::TenantSlot]
             .into_iter()

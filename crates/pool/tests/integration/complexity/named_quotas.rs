@@ -36,7 +36,7 @@ fn put_quota(number: usize) -> Command {
 /// The steps per start, including the completions and ticks that lead to it.
 fn steps_per_start(quotas: usize, tenants: usize) -> f64 {
     let mut cluster = Cluster::new(LATEST);
-    let puts = (0..quotas).map(|number| put_quota(number));
+    let puts = (0..quotas).map(put_quota);
     // Every quota has a backlog, and every tenant that is served still has jobs afterwards.
     let launches = (0..tenants.max(3 * quotas).max(2 * STARTS) + 2 * STARTS).map(|number| {
         job(&format!("j{number}"))
