@@ -1,0 +1,1 @@
+"""Clusters, drivers and stand-in servers for the shared client tests."""

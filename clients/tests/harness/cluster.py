@@ -1,0 +1,148 @@
+"""Three real nodes with API keys and TLS, on ports that the system chooses."""
+
+import json
+import secrets
+import signal
+import ssl
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from .wait import TIMEOUT_S, wait_for
+
+# Long enough that a busy machine causes no elections of its own.
+TIMING = ["--heartbeat-ms", "150", "--election-timeout-ms", "800"]
+
+
+@dataclass
+class Node:
+    id: int
+    process: "subprocess.Popen[bytes]"
+    url: str = ""
+    peer_address: str = ""
+
+
+class Cluster:
+    def __init__(self, binary: str, directory: Path) -> None:
+        self.binary = binary
+        self.directory = directory
+        self.nodes: dict[int, Node] = {}
+        self.ca = directory / "ca.pem"
+        self.keys = {"admin": secrets.token_hex(32)}
+        self._failed: Node | None = None
+        (directory / "bootstrap.key").write_text(self.keys["admin"])
+        names = [f"--node=n{id}" for id in (1, 2, 3)]
+        subprocess.run([binary, "certs", "--dir", directory, *names], env={}, check=True)
+        self.http = httpx.Client(
+            verify=ssl.create_default_context(cafile=self.ca), trust_env=False, timeout=TIMEOUT_S
+        )
+
+    def start(self) -> None:
+        for id in (1, 2, 3):
+            self._start_node(id)
+        self._wait_until_healthy()
+        for role in ("admin", "submitter"):
+            self.keys[role] = self.cli("key", "create", role, "--role", role).stdout.strip()
+            assert self.keys[role], f"no {role} key was created"
+
+    def stop(self) -> None:
+        for node in self.nodes.values():
+            node.process.kill()
+            node.process.wait()
+        self.http.close()
+
+    def env(self, role: str = "admin") -> dict[str, str]:
+        """The variables that configure a client or the CLI."""
+        return {
+            "FERMATA_URL": ",".join(node.url for node in self.nodes.values()),
+            "FERMATA_API_KEY": self.keys[role],
+            "FERMATA_CA_CERT": str(self.ca),
+        }
+
+    def cli(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+        command = [self.binary, *arguments]
+        return subprocess.run(command, env=self.env(), capture_output=True, text=True)
+
+    def api(self, method: str, path: str, body: Any = None) -> Any:
+        """Sends an admin request that is safe to repeat, and returns its JSON."""
+
+        def attempt() -> httpx.Response | None:
+            node = next(node for node in self.nodes.values() if node is not self._failed)
+            headers = {"authorization": f"Bearer {self.keys['admin']}"}
+            response = self.http.request(method, node.url + path, json=body, headers=headers)
+            return None if response.status_code == 503 else response
+
+        response = wait_for(attempt, f"a response to {method} {path}")
+        assert response.is_success, f"{method} {path}: {response.text}"
+        return response.json() if response.content else None
+
+    def usage(self, quota: str) -> Any:
+        return self.api("GET", f"/v1/quotas/{quota}")["usage"]
+
+    def used(self, quota: str) -> dict[str, int]:
+        return {rate["unit"]: rate["used"] for rate in self.usage(quota)["rates"]}
+
+    def job(self, id: str) -> Any:
+        return self.api("GET", f"/v1/jobs/{id}")
+
+    def jobs(self, quota: str, state: str) -> list[Any]:
+        return list(self.api("GET", f"/v1/jobs?pool=cap:{quota}&state={state}")["items"])
+
+    def wait_for_usage(self, quota: str, **expected: int) -> None:
+        wait_for(lambda: expected.items() <= self.usage(quota).items(), f"{expected} in {quota}")
+
+    def leader(self) -> Node:
+        def find() -> Node | None:
+            url = self.api("GET", "/v1/cluster/leader").get("leader", {}).get("url")
+            return next((node for node in self.nodes.values() if node.url == url), None)
+
+        return wait_for(find, "a leader")
+
+    def fail_leader(self, how: signal.Signals) -> None:
+        """Sends SIGKILL or SIGSTOP to the leader. Call it inside `repaired_afterwards`."""
+        self._failed = self.leader()
+        self._failed.process.send_signal(how)
+
+    @contextmanager
+    def repaired_afterwards(self) -> Iterator[None]:
+        try:
+            yield
+        finally:
+            if node := self._failed:
+                node.process.kill()
+                node.process.wait()
+                self._start_node(node.id)
+                self._failed = None
+                self._wait_until_healthy()
+
+    def _start_node(self, id: int) -> None:
+        peers = ",".join(node.peer_address for node in self.nodes.values() if node.id != id)
+        ready = self.directory / f"n{id}.ready"
+        ready.unlink(missing_ok=True)
+        flags = (
+            f"serve --id {id} --data n{id} --ready-file {ready.name} --time-zone UTC "
+            "--listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --bootstrap-key-file bootstrap.key "
+            f"--tls-ca ca.pem --tls-cert n{id}.pem --tls-key n{id}-key.pem "
+            + (f"--join {peers}" if peers else "--bootstrap")
+        )
+        log_path = self.directory / f"n{id}.log"
+        with log_path.open("ab") as log:
+            command = [self.binary, *flags.split(), *TIMING]
+            process = subprocess.Popen(command, cwd=self.directory, env={}, stdout=log, stderr=log)
+        node = self.nodes[id] = Node(id, process)
+        wait_for(lambda: ready.exists() or process.poll() is not None, f"node {id}")
+        assert ready.exists(), log_path.read_text()
+        addresses = json.loads(ready.read_text())
+        node.url, node.peer_address = addresses["client_url"], addresses["peer_address"]
+
+    def _wait_until_healthy(self) -> None:
+        def is_healthy() -> bool:
+            health = self.cli("cluster", "health", "--strict")
+            return health.returncode == 0 and "3 of 3" in health.stdout
+
+        wait_for(is_healthy, "three healthy voters")

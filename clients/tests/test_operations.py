@@ -1,0 +1,143 @@
+"""Each operation on a healthy cluster."""
+
+import subprocess
+
+from harness.scenario import Case, Each
+from harness.wait import wait_for
+
+
+def test_permit_takes_two_requests_and_take_one(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, relay = case.relayed_driver()
+        quota = case.quota(max=1, tokens=1000)
+        # The second round would show a request that a new client skips.
+        for _ in range(2):
+            id = driver.call("permit", quota=quota, cost={"tokens": 100})["id"]
+            driver.call("leave", settle={"tokens": 40})
+            assert relay.take_requests() == ["POST /v1/jobs", f"POST /v1/jobs/{id}/completed"]
+            for op in ("take", "try_take"):
+                driver.call(op, quota=quota, cost={"tokens": 5})
+                assert relay.take_requests() == [f"POST /v1/quotas/{quota}/take"]
+        driver.end_input()
+        assert driver.exit_code() == 0
+        assert relay.take_requests() == []
+        assert cluster.used(quota) == {"requests": 6, "tokens": 100}
+
+
+def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
+    key_file = tmp_path / "key"
+    key_file.write_text(f"\ufeff{cluster.keys['admin']}\n", encoding="utf-8")
+
+    @each
+    def _(case: Case):
+        # The file overrides the submitter's key in FERMATA_API_KEY.
+        driver, quota = case.driver({"FERMATA_API_KEY_FILE": str(key_file)}), case.name()
+        driver.call("define", quota=quota, max=2, queue=7, rate="3/1h")
+        stored = cluster.api("GET", f"/v1/quotas/{quota}")
+        assert (stored["max"], stored["queue"]) == (2, 7)
+        assert [(rate["count"], rate["per_seconds"]) for rate in stored["rates"]] == [(3, 3600)]
+
+        permit = driver.call("permit", quota=quota, tenant="acme", priority=5)
+        job = cluster.job(permit["id"])
+        assert (job["state"], job["tenant"], job["priority"]) == ("active", "acme", 5)
+        assert permit["fencing_token"] == job["start_index"]
+        assert driver.call("lost") == {"lost": False}
+        driver.call("leave")
+        job = cluster.job(permit["id"])
+        assert (job["state"], job["code"]) == ("complete", 0)
+
+        assert driver.call("try_take", quota=quota)["ok"]
+        denied = driver.call("try_take", quota=quota, cost={"requests": 2})
+        assert not denied["ok"] and 3000 < denied["retry_after_s"] <= 3601
+        driver.call("charge", quota=quota, cost={"requests": 10})
+        assert cluster.used(quota) == {"requests": 12}
+
+        driver.send("take", quota=quota)
+        cluster.wait_for_usage(quota, queued=1)
+        cluster.api("DELETE", f"/v1/windows/cap:{quota}")
+        driver.result()
+        assert cluster.used(quota) == {"requests": 1}
+
+
+def test_submit_await_and_cancel_jobs(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, event, server = case.driver(), case.name(), case.name()
+        command = [cluster.binary, "worker", "--server", server, "--", "true"]
+        worker = case.cleanup.enter_context(subprocess.Popen(command, env=cluster.env()))
+        case.cleanup.callback(worker.kill)
+
+        def is_online():
+            servers = cluster.api("GET", "/v1/servers")["items"]
+            return any(each["id"] == server and each["online"] for each in servers)
+
+        wait_for(is_online, "the worker")
+        quota = case.full_quota()
+        cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": [server]})
+        first, second = (driver.call("submit", event=event, params={"n": n}) for n in (1, 2))
+        assert first["state"] == second["state"] == "queued"
+        assert cluster.job(second["id"])["params"] == {"n": 2}
+        assert driver.call("cancel_job", id=first["id"])["state"] == "aborted"
+        driver.send("wait_job", id=second["id"])
+        cluster.api("DELETE", f"/v1/windows/cap:{quota}")
+        assert driver.result() == {"id": second["id"], "state": "complete"}
+
+
+def test_errors_have_the_same_names(each: Each, cluster):
+    @each
+    def _(case: Case):
+        # None of these errors may fail open.
+        driver, quota = case.driver(fail_open=True), case.full_quota()
+        for op in ("permit", "take"):
+            error = driver.fails("ApiError", op, quota=quota + "x")
+            assert (error["status"], error["code"]) == (404, "unknown_pool")
+            assert f'"{quota}"' in error["message"]
+            error = driver.fails("ApiError", op, quota=quota, cost={"unknown": 1})
+            assert error["status"] == 400 and error["field"].startswith("cost")
+            error = driver.fails("QuotaTimeout", op, quota=quota, timeout_s=0)
+            assert 3000 < error["retry_after_s"] <= 3601
+        driver.fails("QueueFull", "permit", quota=full_queue(case))
+        assert driver.fails("ApiError", "define", quota=quota, max=1)["status"] == 403
+        stranger = case.driver({"FERMATA_API_KEY": "x" * 40}, fail_open=True)
+        assert stranger.fails("ApiError", "permit", quota=quota)["status"] == 401
+        assert cluster.used(quota) == {"requests": 1}
+
+
+def full_queue(case: Case) -> str:
+    quota = case.full_quota(queue=1)
+    waiter = {"id": case.name(), "quota": quota, "executor": "caller", "lease_s": 600}
+    case.cluster.api("POST", "/v1/jobs", waiter)
+    return quota
+
+
+def add_unknown_data(value):
+    if isinstance(value, list):
+        return [add_unknown_data(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    fields = {name: add_unknown_data(item) for name, item in value.items()}
+    if fields.get("code") == "unknown_pool":
+        fields["code"] = "code_of_a_later_release"
+    return {**fields, "added_later": {"list": [1, None], "state": "new"}}
+
+
+def test_unknown_fields_and_codes_are_tolerated(each: Each, cluster):
+    @each
+    def _(case: Case):
+        relay, quota, event = case.relay(), case.name(), case.name()
+        relay.edit = add_unknown_data
+        driver = case.driver({**cluster.env("admin"), "FERMATA_URL": relay.url})
+        driver.call("define", quota=quota, max=1, rate="3/1h")
+        assert driver.call("permit", quota=quota)["fencing_token"] > 0
+        driver.call("leave")
+        driver.call("take", quota=quota)
+        driver.call("charge", quota=quota, cost={"requests": 1})
+        assert not driver.call("try_take", quota=quota)["ok"]
+        driver.fails("QuotaTimeout", "permit", quota=quota, timeout_s=0)
+        cluster.api("PUT", f"/v1/events/{event}", {"quota": quota})
+        id = driver.call("submit", event=event)["id"]
+        driver.call("cancel_job", id=id)
+        assert driver.call("wait_job", id=id)["state"] == "aborted"
+        error = driver.fails("ApiError", "take", quota="missing")
+        assert (error["status"], error["code"]) == (404, "code_of_a_later_release")
