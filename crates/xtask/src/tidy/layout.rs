@@ -2,7 +2,7 @@
 
 use super::{Findings, Tree};
 
-const TOP_DIRECTORIES: &[&str] = &["crates", "deploy", "docs", "scripts", "tests"];
+const TOP_DIRECTORIES: &[&str] = &["clients", "crates", "deploy", "docs", "scripts", "tests"];
 
 /// Names that do not describe their contents.
 const VAGUE_NAMES: &[&str] = &["util", "utils", "helper", "helpers", "common", "misc"];

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::source::Source;
 
 /// Generated directories.
-const GENERATED: &[&str] = &["target", "node_modules"];
+const GENERATED: &[&str] = &["target", "node_modules", "__pycache__"];
 
 /// Frozen copies of released examples, which no rule may force to change.
 const FROZEN: &str = "/released_examples/";

@@ -16,6 +16,7 @@ pub(crate) enum Group {
     Root,
     Scripts,
     Dashboard,
+    Clients,
     Integrations,
     Seeds,
     Chaos,
@@ -81,6 +82,7 @@ impl Group {
         Self::Root,
         Self::Scripts,
         Self::Dashboard,
+        Self::Clients,
         Self::Integrations,
         Self::Seeds,
         Self::Chaos,
@@ -108,6 +110,10 @@ impl Group {
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
             Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
             Self::Dashboard => ("dashboard", "lints and browser tests (npm, chromium)"),
+            Self::Clients => (
+                "clients",
+                "all Python and TypeScript client tests (python3, npm, redis-server)",
+            ),
             Self::Integrations => ("integrations", "deployment, monitoring and OpenAPI checks"),
             Self::Seeds => ("seeds", "300 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
@@ -136,6 +142,7 @@ impl Group {
                 | Self::Root
                 | Self::Scripts
                 | Self::Dashboard
+                | Self::Clients
                 | Self::Integrations
                 | Self::Seeds
                 | Self::Chaos
@@ -249,7 +256,13 @@ mod tests {
             .flat_map(|options| Group::select(&options).unwrap())
             .collect();
         let listed = REQUIREMENTS.iter().map(|(group, _)| *group);
-        for group in listed.chain([Group::Tests, Group::EndToEnd, Group::Dashboard]) {
+        let unlisted = [
+            Group::Tests,
+            Group::EndToEnd,
+            Group::Dashboard,
+            Group::Clients,
+        ];
+        for group in listed.chain(unlisted) {
             assert!(covered.contains(&group), ".ci/run omits {group:?}");
         }
     }
