@@ -1,0 +1,32 @@
+"""Shared rate and concurrency limits from a fermata cluster."""
+
+from . import presets
+from ._client import AsyncFermata, Fermata
+from ._errors import ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable
+from ._job import AsyncJob, Job
+from ._lease import FencingToken
+from ._permit import AsyncPermit, Permit
+from ._quota import AsyncQuota, Quota
+from ._takes import TakeResult
+from .presets import Preset
+
+__all__ = [
+    "ApiError",
+    "AsyncFermata",
+    "AsyncJob",
+    "AsyncPermit",
+    "AsyncQuota",
+    "FencingToken",
+    "Fermata",
+    "FermataError",
+    "Job",
+    "LeaseLost",
+    "Permit",
+    "Preset",
+    "QueueFull",
+    "Quota",
+    "QuotaTimeout",
+    "TakeResult",
+    "Unavailable",
+    "presets",
+]

@@ -1,0 +1,124 @@
+"""The synchronous and asyncio clients."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from . import _job
+from ._cluster import Cluster
+from ._config import Config, FilePath
+from ._http import Call, Json, path, present
+from ._job import AsyncJob, Job, SubmitOptions
+from ._quota import AsyncQuota, Quota
+from ._rates import Rates, parse_rates
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+
+class Definition(TypedDict, total=False):
+    max: int | None
+    """Permits and jobs that may run at once."""
+    queue: int | None
+    rate: Rates | None
+    """One rate or a list, such as `"100/1m"` or `"tokens=90000/1m,burst=20000"`."""
+    per_tenant: Mapping[str, Any] | None
+    """`max`, `queue` and `rate` for each tenant."""
+    reserve_percent: int | None
+
+
+def _limits(definition: Mapping[str, Any]) -> Json:
+    body = present(**definition)
+    if "rate" in body:
+        body["rates"] = parse_rates(body.pop("rate")) + body.get("rates", [])
+    if "per_tenant" in body:
+        body["per_tenant"] = _limits(body["per_tenant"])
+    return body
+
+
+class _Client:
+    def __init__(
+        self,
+        url: str | Sequence[str] | None = None,
+        *,
+        api_key: str | None = None,
+        api_key_file: FilePath | None = None,
+        ca_cert: FilePath | None = None,
+        fail_open: bool = False,
+        unavailable_timeout: float | None = None,
+    ) -> None:
+        """Sends no request. Absent arguments come from the CLI's `FERMATA_*` variables.
+
+        `unavailable_timeout` is how many seconds a request looks for a leader. After that, permits,
+        takes and charges raise `Unavailable`, or with `fail_open` log a warning and go on unlimited.
+        """
+        self._cluster = Cluster(Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout))
+
+    async def _define(self, name: str, definition: Definition) -> None:
+        await self._cluster.http.send(Call("PUT", path("quotas", name), _limits(definition)))
+
+    async def _read_job(self, id: str) -> Json:
+        return await self._cluster.http.send(Call("GET", path("jobs", id)))
+
+
+class Fermata(_Client):
+    """A client for one cluster. It can be shared between threads, and survives a fork."""
+
+    def quota(self, name: str) -> Quota:
+        """Names an existing quota, without a request."""
+        return Quota(self._cluster, name)
+
+    def define_quota(self, name: str, **definition: Unpack[Definition]) -> Quota:
+        """Creates or replaces a quota. This needs an admin key."""
+        self._cluster.run(self._define(name, definition))
+        return self.quota(name)
+
+    def submit(self, event: str | None = None, **options: Unpack[SubmitOptions]) -> Job:
+        """Launches a job for a worker."""
+        return Job(self._cluster, self._cluster.run(_job.submit(self._cluster, event, options)))
+
+    def job(self, id: str) -> Job:
+        """Reads a job."""
+        return Job(self._cluster, self._cluster.run(self._read_job(id)))
+
+    def close(self) -> None:
+        """Ends this client's waits and releases its permits. This also happens at exit."""
+        self._cluster.run(self._cluster.close())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncFermata(_Client):
+    """An asyncio client for one cluster. It can be shared between event loops, and survives a fork."""
+
+    def quota(self, name: str) -> AsyncQuota:
+        """Names an existing quota, without a request."""
+        return AsyncQuota(self._cluster, name)
+
+    async def define_quota(self, name: str, **definition: Unpack[Definition]) -> AsyncQuota:
+        """Creates or replaces a quota. This needs an admin key."""
+        await self._cluster.arun(self._define(name, definition))
+        return self.quota(name)
+
+    async def submit(self, event: str | None = None, **options: Unpack[SubmitOptions]) -> AsyncJob:
+        """Launches a job for a worker."""
+        return AsyncJob(self._cluster, await self._cluster.arun(_job.submit(self._cluster, event, options)))
+
+    async def job(self, id: str) -> AsyncJob:
+        """Reads a job."""
+        return AsyncJob(self._cluster, await self._cluster.arun(self._read_job(id)))
+
+    async def close(self) -> None:
+        """Ends this client's waits and releases its permits. This also happens at exit."""
+        await self._cluster.arun(self._cluster.close())
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

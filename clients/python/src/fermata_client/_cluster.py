@@ -1,0 +1,177 @@
+"""A client's state in this process, and the bridge from callers to the background loop."""
+
+import asyncio
+import atexit
+import concurrent.futures
+import contextlib
+import os
+import weakref
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
+from typing import Any, TypeVar
+
+from ._config import Config
+from ._errors import FermataError, Unavailable
+from ._http import Http, Json
+from ._runtime import log, loop, now, spawn
+
+T = TypeVar("T")
+
+# Waiters in the cluster's queue for one quota, tenant and priority. Each needs a connection and
+# renewals, so the rest wait in this process.
+WAITERS_MAX = 100
+# How long closing waits for releases. It covers giving up on a frozen leader.
+CLOSE_WAIT_S = 5
+
+
+class _Line:
+    def __init__(self) -> None:
+        self.admitted: set[asyncio.Future[None]] = set()
+        self.waiting: OrderedDict[asyncio.Future[None], None] = OrderedDict()
+
+    def admit(self) -> None:
+        if self.waiting and len(self.admitted) < WAITERS_MAX:
+            ticket, _ = self.waiting.popitem(last=False)
+            self.admitted.add(ticket)
+            ticket.set_result(None)
+
+
+class Cluster:
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.reset()
+        _clusters.add(self)
+
+    def reset(self) -> None:
+        """Starts with no connections, work or permits, as a forked child must."""
+        self.http = Http(self.config)
+        self.releases: set[Callable[[], object]] = set()
+        self.definitions: dict[str, tuple[float, Json]] = {}
+        self._operations: set[asyncio.Task[Any]] = set()
+        self._cleanups: set[asyncio.Task[None]] = set()
+        self._lines: dict[Hashable, _Line] = {}
+        self._is_exiting = False
+        self._finalizer: weakref.finalize[Any, Any] | None = None
+
+    def run(self, operation: Coroutine[Any, Any, T]) -> T:
+        """Blocks for an operation. An exception such as KeyboardInterrupt cancels it."""
+        future: concurrent.futures.Future[T] = concurrent.futures.Future()
+        try:
+            loop().call_soon_threadsafe(self._start, operation, future)
+            return future.result()
+        finally:
+            future.cancel()
+
+    async def arun(self, operation: Coroutine[Any, Any, T]) -> T:
+        """Awaits an operation from another event loop. Cancelling the caller cancels it."""
+        future: concurrent.futures.Future[T] = concurrent.futures.Future()
+        loop().call_soon_threadsafe(self._start, operation, future)
+        return await asyncio.wrap_future(future)
+
+    def _start(self, operation: Coroutine[Any, Any, T], future: concurrent.futures.Future[T]) -> None:
+        def cancel(_: object) -> None:
+            if future.cancelled():
+                loop().call_soon_threadsafe(task.cancel)
+
+        def finish(_: object) -> None:
+            self._operations.discard(task)
+            if not future.set_running_or_notify_cancel():
+                return
+            if task.cancelled():
+                # At exit only daemon threads still wait, and an error would just print a traceback.
+                if not self._is_exiting:
+                    future.set_exception(FermataError("the client was closed"))
+            elif error := task.exception():
+                future.set_exception(error)
+            else:
+                future.set_result(task.result())
+
+        if self._finalizer is None:
+            self._finalizer = weakref.finalize(self, _disconnect, self.http, os.getpid())
+            self._finalizer.atexit = False
+        task = spawn(operation)
+        self._operations.add(task)
+        task.add_done_callback(finish)
+        future.add_done_callback(cancel)
+
+    def clean_up(self, what: str, cleanup: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
+        """Runs a cleanup that outlives its caller, and that closing the client waits for."""
+
+        async def logged() -> None:
+            try:
+                await cleanup
+            except FermataError as error:
+                log.warning("cannot %s: %s", what, error)
+
+        task = spawn(logged())
+        self._cleanups.add(task)
+        task.add_done_callback(self._cleanups.discard)
+        return task
+
+    def fail_open(self, quota: str, error: Unavailable) -> None:
+        """Raises the error unless the client fails open."""
+        if not self.config.fail_open:
+            raise error
+        log.warning("failing open: continuing without quota %r: %s", quota, error)
+
+    @contextlib.asynccontextmanager
+    async def turn(self, key: Hashable, deadline: float) -> AsyncIterator[None]:
+        """Admits waiters in order. One whose deadline has passed goes ahead, to ask the cluster once."""
+        line = self._lines.setdefault(key, _Line())
+        ticket = loop().create_future()
+        line.waiting[ticket] = None
+        line.admit()
+        try:
+            if not ticket.done():
+                await asyncio.wait([ticket], timeout=min(deadline - now(), 1e9))
+            yield
+        finally:
+            line.waiting.pop(ticket, None)
+            line.admitted.discard(ticket)
+            line.admit()
+            if not line.admitted and self._lines.get(key) is line:
+                del self._lines[key]
+
+    async def close(self) -> None:
+        """Ends all waits, releases all permits and closes the connections."""
+        operations = self._operations - {asyncio.current_task()}
+        for operation in operations:
+            operation.cancel()
+        for release in list(self.releases):
+            release()
+        await asyncio.gather(*operations, return_exceptions=True)
+        if self._cleanups:
+            await asyncio.wait(self._cleanups, timeout=CLOSE_WAIT_S)
+        await self.http.close()
+
+    def close_at_exit(self) -> None:
+        if self._operations or self.releases or self._cleanups:
+            self._is_exiting = True
+            self.run(self.close())
+
+
+_clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()
+
+
+def _disconnect(http: Http, pid: int) -> None:
+    if pid == os.getpid():
+        loop().call_soon_threadsafe(lambda: spawn(http.close()))
+
+
+@atexit.register
+def _at_exit() -> None:
+    for cluster in list(_clusters):
+        cluster.close_at_exit()
+
+
+def _after_fork() -> None:
+    for cluster in list(_clusters):
+        # Closing the parent's connections here could disturb its requests.
+        _inherited.append(cluster.http)
+        cluster.reset()
+
+
+_inherited: list[Http] = []
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

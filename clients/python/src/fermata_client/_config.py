@@ -1,0 +1,101 @@
+"""Connection settings, from arguments or the CLI's environment variables."""
+
+import contextlib
+import ipaddress
+import os
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from ._rates import parse_duration
+
+FilePath = str | os.PathLike[str]
+
+URL_DEFAULT = "http://127.0.0.1:7400"
+PORT_DEFAULT = 7400
+
+
+class Config:
+    def __init__(
+        self,
+        url: str | Sequence[str] | None,
+        api_key: str | None,
+        api_key_file: FilePath | None,
+        ca_cert: FilePath | None,
+        fail_open: bool,
+        unavailable_timeout: float | None,
+    ) -> None:
+        if api_key is None:
+            api_key_file = api_key_file or _variable("API_KEY_FILE")
+            api_key = _variable("API_KEY")
+        self._key_file = Path(api_key_file) if api_key_file else None
+        self.key = _read_key(self._key_file) if self._key_file else api_key and _checked_key(api_key)
+
+        ca_cert = ca_cert or _variable("CA_CERT")
+        try:
+            self.tls = ssl.create_default_context(cafile=ca_cert)
+        except OSError as error:
+            raise ValueError(f"ca_cert: cannot load {ca_cert}: {error}") from error
+
+        if url is None:
+            url = _variable("URL") or URL_DEFAULT
+        urls = url.split(",") if isinstance(url, str) else url
+        self.urls = [complete_url(it.strip(), bool(self.key), bool(ca_cert)) for it in urls]
+        if not self.urls:
+            raise ValueError("url: expected at least one URL")
+
+        if unavailable_timeout is None:
+            unavailable_timeout = parse_duration(_variable("DEADLINE_S") or "10", "FERMATA_DEADLINE_S")
+        if not unavailable_timeout > 0:
+            raise ValueError(f"unavailable_timeout: expected more than 0 seconds, got {unavailable_timeout}")
+        self.unavailable_timeout = unavailable_timeout
+        self.fail_open = fail_open
+
+    def reread_key(self) -> None:
+        # A pipe cannot be read again, and a file may be in the middle of a rotation.
+        if self._key_file and self._key_file.is_file():
+            with contextlib.suppress(ValueError):
+                self.key = _read_key(self._key_file)
+
+
+def _variable(name: str) -> str | None:
+    return os.environ.get(f"FERMATA_{name}") or None
+
+
+def _read_key(file: Path) -> str:
+    try:
+        return _checked_key(file.read_text(encoding="utf-8-sig", errors="replace"))
+    except OSError as error:
+        raise ValueError(f"api_key_file: cannot read {file}: {error.strerror}") from error
+
+
+def _checked_key(key: str) -> str:
+    key = key.strip()
+    if not (key and key.isascii() and key.isprintable()):
+        raise ValueError("API key: expected one line of printable ASCII")
+    return key
+
+
+def complete_url(url: str, has_key: bool, has_ca: bool) -> str:
+    """Adds a scheme and port to `HOST[:PORT]`. The guess never exposes a key on the network."""
+    try:
+        parts = urlsplit(url if "://" in url else f"//{url}")
+        port = parts.port
+    except ValueError as error:
+        raise ValueError(f"url: {error}") from error
+    is_plain = url.isprintable() and not set(url) & set("@?# ")
+    if not (is_plain and parts.hostname and parts.scheme in ("", "http", "https")):
+        raise ValueError("url: expected [http[s]://]HOST[:PORT][/PREFIX]")
+    if parts.scheme:
+        return parts.geturl().rstrip("/")
+    scheme = "https" if has_ca or (has_key and not _is_local(parts.hostname)) else "http"
+    authority = parts.netloc if port else f"{parts.netloc}:{PORT_DEFAULT}"
+    return f"{scheme}://{authority}{parts.path}".rstrip("/")
+
+
+def _is_local(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,118 @@
+"""Jobs that workers run."""
+
+import asyncio
+import math
+import uuid
+from collections.abc import Mapping, Sequence
+from typing import Any, TypedDict
+
+from ._cluster import Cluster
+from ._errors import QuotaTimeout, Unavailable
+from ._http import Call, Json, path, present
+from ._runtime import now
+
+HOLD_S = 30
+
+
+class SubmitOptions(TypedDict, total=False):
+    id: str
+    """Makes it safe to repeat the submission. The default is a random one."""
+    params: Mapping[str, Any]
+    quota: str
+    cost: Mapping[str, int]
+    tenant: str | None
+    priority: int
+    targets: Sequence[str]
+    delay: float
+    """Seconds before the job becomes due."""
+    queue_timeout: float
+    """Aborts the job if it has not started this many seconds after it is due."""
+
+
+async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
+    if unknown := options.keys() - SubmitOptions.__annotations__.keys():
+        raise TypeError(f"submit() got an unexpected keyword argument {min(unknown)!r}")
+    body: Json = {"id": uuid.uuid4().hex} | present(event=event, **options)
+    for name in ("delay", "queue_timeout"):
+        if name in body:
+            body[f"{name}_s"] = math.ceil(body.pop(name))
+    try:
+        return await cluster.http.send(Call("POST", "/v1/jobs", body))
+    except Unavailable as error:
+        error.job_id = body["id"]
+        raise
+
+
+class _Job:
+    def __init__(self, cluster: Cluster, data: Json) -> None:
+        self._cluster = cluster
+        self.data = data
+        """All of the job's fields, as last read."""
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.id!r}, state={self.state!r})"
+
+    @property
+    def id(self) -> str:
+        return str(self.data["id"])
+
+    @property
+    def state(self) -> str:
+        """`delayed`, `queued`, `starting`, `active`, `complete` or `aborted`."""
+        return str(self.data["state"])
+
+    @property
+    def code(self) -> int | None:
+        """The exit code of a complete job. 0 is success."""
+        return self.data.get("code")
+
+    @property
+    def done(self) -> bool:
+        return self.state in ("complete", "aborted") or self.data.get("ended_at") is not None
+
+    async def _wait(self, timeout: float | None) -> None:
+        call = Call("GET", path("jobs", self.id), query={"wait": "end"})
+        deadline = math.inf if timeout is None else now() + timeout
+        call.hold, call.deadline = (0, math.inf) if timeout == 0 else (HOLD_S, deadline)
+        while not self.done:
+            if call.is_interruptible and now() >= deadline:
+                raise TimeoutError(f"job {self.id} has not ended within {timeout} s")
+            if call.is_interruptible and not call.held and self._cluster.http.is_saturated():
+                await asyncio.sleep(min(1, deadline - now()))
+            try:
+                self.data = await self._cluster.http.send(call)
+            except QuotaTimeout:
+                if now() < deadline:
+                    raise
+            call.is_interruptible = True
+
+    async def _cancel(self) -> None:
+        self.data = await self._cluster.http.send(Call("POST", path("jobs", self.id, "cancel")))
+
+
+class Job(_Job):
+    """A job, as last read from the cluster."""
+
+    def wait(self, timeout: float | None = None) -> "Job":
+        """Waits until the job is complete or aborted. After a `TimeoutError`, the job goes on."""
+        self._cluster.run(self._wait(timeout))
+        return self
+
+    def cancel(self) -> "Job":
+        """Aborts a waiting job, or tells a running one to stop."""
+        self._cluster.run(self._cancel())
+        return self
+
+
+class AsyncJob(_Job):
+    """A job, as last read from the cluster."""
+
+    async def wait(self, timeout: float | None = None) -> "AsyncJob":
+        """Waits until the job is complete or aborted. After a `TimeoutError`, the job goes on."""
+        await self._cluster.arun(self._wait(timeout))
+        return self
+
+    async def cancel(self) -> "AsyncJob":
+        """Aborts a waiting job, or tells a running one to stop."""
+        await self._cluster.arun(self._cancel())
+        return self

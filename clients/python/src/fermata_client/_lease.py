@@ -1,0 +1,316 @@
+"""The life of one permit on the background loop: launch, wait, renew and complete."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import math
+import os
+import threading
+import uuid
+from dataclasses import dataclass
+
+from . import _costs
+from ._cluster import Cluster
+from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
+from ._http import RESPONSE_TIMEOUT_S, Call, Json, path, present
+from ._options import Options
+from ._runtime import log, loop, now, spawn
+
+HOLD_MAX_S = 10
+# The work sees a loss after this share of the lease, and has the rest to stop.
+USABLE_SHARE = 5 / 6
+# How long a caller waits for a release, or for leaving the queue. Both go on in the background.
+RELEASE_WAIT_S = 3
+WITHDRAW_WAIT_S = 0.5
+
+_FINAL_STATES = ("complete", "aborted")
+_ENDED_CODES = ("final", "stale_attempt", "unknown_job")
+
+
+@dataclass(frozen=True, order=True)
+class FencingToken:
+    """Higher for each later start in the cluster. Compare tokens, not their `INDEX.ORDINAL` strings."""
+
+    index: int
+    ordinal: int
+
+    def __str__(self) -> str:
+        return f"{self.index}.{self.ordinal}"
+
+
+class Lease:
+    """Callers' threads use the public attributes and the methods that are not coroutines."""
+
+    def __init__(
+        self, cluster: Cluster, options: Options, is_estimate: bool = False, max_hold: float | None = None
+    ) -> None:
+        self.cluster = cluster
+        self.options = options
+        self.deadline = options.deadline()
+        self.id = uuid.uuid4().hex
+        self.fencing_token: FencingToken | None = None
+        self.settled: dict[str, int] = {}
+        self.retry_after: float | None = None
+        self.is_released = False
+        self._is_estimate = is_estimate
+        self._max_hold = max_hold
+        self._hold_timer: asyncio.TimerHandle | None = None
+        self._pid = os.getpid()
+        self._code = 0
+        self._loss: str | None = None
+        self._usable_until = math.inf
+        self._launch: Call | None = None
+        self._attempt: int | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._is_closing = False
+        self._closed: concurrent.futures.Future[None] = concurrent.futures.Future()
+        self._closed.set_running_or_notify_cancel()
+
+    def loss(self) -> str | None:
+        """Why the work must stop, if it must. A loss is final, even if a later renewal succeeds."""
+        if self._pid != os.getpid():
+            return "it belongs to the parent process"
+        if self._loss is None and not self.is_released and now() >= self._usable_until:
+            self._loss = "its lease could not be renewed in time"
+        return self._loss or ("it was released" if self.is_released else None)
+
+    def start_release(self, failed: bool = False) -> bool:
+        """Releases the permit or leaves the queue in the background. Returns whether to wait for that."""
+        if self._pid != os.getpid() or self.is_released:
+            return False
+        self._code = int(failed)
+        loop().call_soon_threadsafe(self._close)
+        self.is_released = True
+        # The garbage collector may close a generator that holds a permit on the loop's own thread.
+        return threading.current_thread() is not loop().thread
+
+    def release(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
+        if self.start_release(failed):
+            concurrent.futures.wait([self._closed], wait)
+
+    async def arelease(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
+        if self.start_release(failed):
+            await asyncio.wait([asyncio.wrap_future(self._closed)], timeout=wait)
+
+    def acquire(self) -> None:
+        """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
+        try:
+            self.cluster.run(self._acquire())
+        except BaseException:
+            self._discard_start()
+            self.release(failed=True, wait=WITHDRAW_WAIT_S)
+            raise
+
+    async def aacquire(self) -> None:
+        try:
+            await self.cluster.arun(self._acquire())
+        except BaseException:
+            self._discard_start()
+            await self.arelease(failed=True, wait=WITHDRAW_WAIT_S)
+            raise
+
+    def _discard_start(self) -> None:
+        """A start may have raced the interruption. Its work never ran, so its cost is returned."""
+        if self._pid == os.getpid():
+            loop().call_soon_threadsafe(self._forget_attempt)
+
+    def _forget_attempt(self) -> None:
+        # An unreported throttle belongs to an attempt that did run.
+        if self.retry_after is None:
+            self._attempt = None
+
+    async def _acquire(self) -> None:
+        if self._is_closing:
+            raise LeaseLost(f"permit {self.id} is not held: {self.loss()}")
+        self._replace_task(asyncio.current_task())
+        self.cluster.releases.add(self._close)
+        options = self.options
+        try:
+            if self.retry_after is not None:
+                await self._requeue(self.retry_after)
+            async with self.cluster.turn((options.quota, options.tenant, options.priority), self.deadline):
+                await self._wait()
+        except Unavailable as error:
+            self.cluster.fail_open(options.quota, error)
+            if self._launch:
+                self.cluster.clean_up(f"withdraw job {self.id}", self._withdraw(self._launch))
+            self._launch = self._attempt = self.fencing_token = self.retry_after = self._loss = None
+            self._usable_until = math.inf
+            self._task = None
+        else:
+            self._task = spawn(self._renew())
+            if self._max_hold:
+                self._hold_timer = loop().call_later(self._max_hold, self._end_hold)
+
+    def _end_hold(self) -> None:
+        self._loss = f"it was held for {self._max_hold:g} s, which is max_hold"
+        log.warning("releasing permit %s: %s; was a response left open?", self.id, self._loss)
+        self._close()
+
+    def _replace_task(self, task: asyncio.Task[None] | None) -> None:
+        if self._task:
+            self._task.cancel()
+        if self._hold_timer:
+            self._hold_timer.cancel()
+        self._task = task
+
+    async def _requeue(self, delay: float) -> None:
+        job = await self._complete(self.cluster.config.unavailable_timeout) if self._attempt else None
+        self._attempt, self.retry_after, self.settled = None, None, {}
+        if job is None or job["state"] in _FINAL_STATES:
+            # The cluster may not know of the refusal, so back off here.
+            self._launch = None
+            await asyncio.sleep(delay)
+
+    def _new_launch(self) -> Call:
+        options, cost = self.options, dict(self.options.cost or {})
+        if self._is_estimate:
+            definition = _costs.known_definition(self.cluster, options.quota)
+            cost = _costs.fitted(cost, definition, options.tenant is not None, options.priority)
+        self.id = uuid.uuid4().hex
+        body = present(
+            id=self.id,
+            quota=options.quota,
+            cost=cost or None,
+            tenant=options.tenant,
+            priority=options.priority or None,
+            executor="caller",
+            confirm=True,
+            lease_s=options.lease,
+            queue_timeout_s=max(0, math.ceil(self.deadline - now())) if self.deadline < math.inf else None,
+            # No one would execute an inherited retry.
+            limits=[{"type": "retry", "amount": 0, "duration": 0}],
+        )
+        call = Call("POST", "/v1/jobs", body, {"wait": "start"})
+        call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, options.lease / 3))
+        if options.timeout != 0:
+            call.hold, call.deadline = min(HOLD_MAX_S, round(options.lease / 3)), self.deadline
+        return call
+
+    async def _wait(self) -> None:
+        """Repeats the launch, which also renews its lease, until the job is active."""
+        lease, may_refit = self.options.lease, self._is_estimate
+        while True:
+            call = self._launch = self._launch or self._new_launch()
+            try:
+                job = await self.cluster.http.send(call)
+            except ApiError as error:
+                if error.status in (400, 401, 403, 404) and not call.is_interruptible:
+                    self._launch = None
+                if self._launch or not (may_refit and _costs.is_rejection(error)):
+                    raise
+                may_refit = False
+                await _costs.load_definition(self.cluster, self.options.quota)
+                continue
+            except QuotaTimeout:
+                # Unless the long poll was interrupted, the cluster has ended the job.
+                if not call.is_interruptible:
+                    self._launch = None
+                raise
+            call.is_interruptible = True
+            if job.get("cancel") or job["state"] in _FINAL_STATES:
+                if job.get("reason") != "lease_expired":
+                    raise FermataError(
+                        f"job {self.id} ended while it waited: {job.get('reason', 'cancelled')}"
+                    )
+                log.warning("the lease of job %s expired while it waited; queueing again", self.id)
+                self._launch = None
+            elif job["state"] == "active":
+                # After a late response, renew first, so that the work gets most of a lease.
+                if now() < call.sent_at + lease / 2 + 0.25:
+                    start = job["start_index"]
+                    self.fencing_token = FencingToken(start["index"], start["ordinal"])
+                    self._attempt, self._loss = job["attempt"], None
+                    self._usable_until = call.sent_at + lease * USABLE_SHARE
+                    return
+            elif now() >= self.deadline:
+                raise QuotaTimeout("not granted within the timeout")
+            elif not call.held and (call.hold == 0 or self.cluster.http.is_saturated()):
+                await asyncio.sleep(min(1, lease / 3, self.deadline - now()))
+
+    async def _renew(self) -> None:
+        """Goes on after a local loss or a cancellation, because the work still needs its slot."""
+        lease = self.options.lease
+        call = Call("POST", path("jobs", self.id, "heartbeat"), {"attempt": self._attempt}, is_renewal=True)
+        call.response_timeout = min(RESPONSE_TIMEOUT_S, max(0.5, lease / 6))
+        call.unavailable_timeout = lease / 3
+        while True:
+            await asyncio.sleep(self._usable_until - lease * USABLE_SHARE + lease / 3 - now())
+            try:
+                answer = await self.cluster.http.send(call)
+            except FermataError as error:
+                if isinstance(error, ApiError) and error.code in _ENDED_CODES:
+                    self._loss = self._loss or error.detail
+                    log.warning("permit %s was lost: %s", self.id, error.detail)
+                    return
+                log.warning("cannot renew permit %s: %s", self.id, error)
+                await asyncio.sleep(min(1, lease / 10))
+                continue
+            if not self.loss() and answer.get("cancel"):
+                self._loss = "its job was cancelled"
+            self._usable_until = call.sent_at + lease * USABLE_SHARE
+
+    def _close(self) -> None:
+        if self._is_closing:
+            return
+        self._is_closing = self.is_released = True
+        self.cluster.releases.discard(self._close)
+        self._replace_task(None)
+        task = self.cluster.clean_up(f"release permit {self.id} before its lease ends", self._finish())
+        task.add_done_callback(lambda _: self._closed.set_result(None))
+
+    async def _finish(self) -> None:
+        if self._attempt:
+            job = await self._complete(self.options.lease)
+            # A throttle requeues the job, but no one would execute its next attempt.
+            if job is None or job["state"] in _FINAL_STATES:
+                return
+        if self._launch:
+            await self._withdraw(self._launch)
+
+    async def _complete(self, patience: float) -> Json | None:
+        """Completes the attempt with as much of its cost as the quota accepts, and returns the job."""
+        quota = self.options.quota
+        cost = {**(self.options.cost or {}), **self.settled} if self._is_estimate else dict(self.settled)
+        if self._is_estimate:
+            cost = _costs.counted(cost, _costs.known_definition(self.cluster, quota))
+        throttled = None if self.retry_after is None else {"retry_after_s": self.retry_after}
+        while True:
+            body = present(attempt=self._attempt, code=self._code, cost=cost or None, throttled=throttled)
+            try:
+                return await self._post(self.id, "completed", body, patience)
+            except ApiError as error:
+                if not (cost and _costs.is_rejection(error)):
+                    raise
+                if not self._is_estimate:
+                    log.warning("permit %s cannot settle all of %s: %s", self.id, cost, error)
+            await _costs.load_definition(self.cluster, quota)
+            counted = _costs.counted(cost, _costs.known_definition(self.cluster, quota))
+            cost = {} if counted == cost else counted
+
+    async def _withdraw(self, launch: Call) -> None:
+        """Ends a job whose current attempt no one executes, and returns its cost."""
+        if not (launch.may_be_applied and launch.body):
+            return
+        body, patience = launch.body, self.options.lease
+        job = await self._post(body["id"], "cancel", None, patience)
+        if job is None:
+            # The launch may still be on its way. Repeating it leaves a job to cancel.
+            with contextlib.suppress(QuotaTimeout, ApiError):
+                await self.cluster.http.send(Call("POST", "/v1/jobs", body))
+            job = await self._post(body["id"], "cancel", None, patience)
+        if job and job["state"] == "active":
+            cost = dict.fromkeys(["requests", *body.get("cost", {})], 0)
+            report = {"attempt": job["attempt"], "code": 1, "cost": cost, "description": "withdrawn"}
+            await self._post(body["id"], "completed", report, patience)
+
+    async def _post(self, job_id: str, action: str, body: Json | None, patience: float) -> Json | None:
+        """Returns the job, also if its attempt had already ended, or None if the job is unknown."""
+        call = Call("POST", path("jobs", job_id, action), body, unavailable_timeout=patience)
+        call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, self.options.lease / 3))
+        try:
+            return await self.cluster.http.send(call)
+        except ApiError as error:
+            if error.code not in _ENDED_CODES:
+                raise
+            return error.problem.get("job")

@@ -1,0 +1,58 @@
+"""Chooses the node for each request: the reported leader, or else the node that failed longest ago."""
+
+import math
+import random
+from collections.abc import Mapping
+
+from ._config import complete_url
+from ._runtime import now
+
+MEMBERS_MAX = 64
+# Followers forward requests, so ignoring a hint to a node that just failed costs little.
+HINT_COOLDOWN_S = 10
+# A silent node costs a timeout for each attempt, so the others get several turns first.
+SILENCE_PENALTY_S = 5
+
+
+class Nodes:
+    def __init__(self, seeds: list[str]) -> None:
+        self.seeds = set(seeds)
+        self.cluster_id: str | None = None
+        self._failed_at = dict.fromkeys(random.sample(seeds, len(seeds)), -math.inf)
+        self.current = next(iter(self._failed_at))
+        self._members = ""
+        self._requires_tls = any(url.startswith("https:") for url in seeds)
+
+    def failed(self, url: str, is_silent: bool) -> None:
+        if url in self._failed_at:
+            self._failed_at[url] = now() + SILENCE_PENALTY_S * is_silent
+        # A concurrent request may have moved on already.
+        if url == self.current:
+            self.current = min(self._failed_at, key=self._failed_at.__getitem__)
+
+    def is_ours(self, url: str, headers: Mapping[str, str]) -> bool:
+        """Whether a response is from our cluster. A proxy in front of a seed may remove the header."""
+        named = headers.get("fermata-cluster")
+        return self.cluster_id in (None, named) or (named is None and url in self.seeds)
+
+    def learn(self, url: str, headers: Mapping[str, str]) -> None:
+        self.cluster_id = self.cluster_id or headers.get("fermata-cluster")
+        members = headers.get("fermata-members", self._members)
+        if members != self._members or (url.startswith("https:") and not self._requires_tls):
+            self._members = members
+            self._requires_tls |= url.startswith("https:")
+            # Advertised URLs may be unreachable from here, so the seeds always stay.
+            seeds = [it for it in self._failed_at if it in self.seeds]
+            advertised = filter(None, map(self._advertised, members.split(",")[:MEMBERS_MAX]))
+            self._failed_at = {it: self._failed_at.get(it, -math.inf) for it in (*seeds, *advertised)}
+        leader = self._advertised(headers.get("fermata-leader", ""))
+        if leader and self._failed_at.setdefault(leader, -math.inf) < now() - HINT_COOLDOWN_S:
+            self.current = leader
+
+    def _advertised(self, url: str) -> str | None:
+        try:
+            url = complete_url(url.strip(), has_key=True, has_ca=False)
+        except ValueError:
+            return None
+        # A hint must never make the client send its key unencrypted.
+        return url.replace("http://", "https://", 1) if self._requires_tls else url

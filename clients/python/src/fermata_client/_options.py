@@ -1,0 +1,59 @@
+"""The options of permits, takes and HTTP clients."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TypedDict
+
+from . import _costs
+from ._runtime import now
+
+DURATION_MAX_S = 366 * 86400
+
+
+class TryTakeOptions(TypedDict, total=False):
+    cost: Mapping[str, int] | None
+    """The amount of each unit. The default is 1."""
+    tenant: str | None
+    priority: int
+    """From -100 to 100, highest first."""
+
+
+class TakeOptions(TryTakeOptions, total=False):
+    timeout: float | None
+    """Seconds to wait in the queue. 0 means now or never, and None for ever."""
+
+
+class PermitOptions(TakeOptions, total=False):
+    lease: int
+    """Seconds for which the permit outlives a process that stops renewing it."""
+
+
+class HttpOptions(PermitOptions, total=False):
+    retries: int
+    """How often a request waits its turn again after the vendor refused it."""
+    max_hold: float
+    """Seconds after which the permit of an open response is released."""
+
+
+@dataclass(frozen=True)
+class Options:
+    """Checked options with their defaults."""
+
+    quota: str
+    cost: Mapping[str, int] | None = None
+    tenant: str | None = None
+    priority: int = 0
+    timeout: float | None = None
+    lease: int = 30
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "cost", _costs.checked(self.cost))
+        if self.timeout is not None and not self.timeout >= 0:
+            raise ValueError(f"timeout: expected None or at least 0 seconds, got {self.timeout!r}")
+        if not 1 <= self.lease <= DURATION_MAX_S:
+            raise ValueError(f"lease: expected 1 second to 366 days, got {self.lease!r}")
+        object.__setattr__(self, "lease", math.ceil(self.lease))
+
+    def deadline(self) -> float:
+        return math.inf if self.timeout is None or self.timeout > DURATION_MAX_S else now() + self.timeout

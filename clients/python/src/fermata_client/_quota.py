@@ -1,0 +1,120 @@
+"""Handles of named quotas."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import httpx2
+
+from . import _takes
+from ._cluster import Cluster
+from ._exchange import Limiter
+from ._http import Call, path
+from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
+from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
+from ._takes import TakeResult
+from ._transport import AsyncTransport, Transport
+from .presets import Preset
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from typing_extensions import Unpack
+
+
+class _Quota:
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self._cluster = cluster
+        self._path = path("quotas", name)
+        self.name = name
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.name!r})"
+
+    def __call__(self, function: F) -> F:
+        """As a decorator, runs each call of a plain, async or generator function under a permit."""
+        return PermitRequest(self._cluster, Options(self.name))(function)
+
+
+class Quota(_Quota):
+    """A named quota. It can be shared between threads, and survives a fork."""
+
+    def permit(self, **options: Unpack[PermitOptions]) -> PermitRequest:
+        """Holds a permit for a `with` block, or for each call of a decorated function."""
+        return PermitRequest(self._cluster, Options(self.name, **options))
+
+    def acquire(self, **options: Unpack[PermitOptions]) -> Permit:
+        """Waits for a permit that the caller must release."""
+        return self.permit(**options).__enter__()
+
+    def take(self, **options: Unpack[TakeOptions]) -> None:
+        """Waits for the quota's rates and charges them, without a slot."""
+        self._cluster.run(_takes.take(self._cluster, Options(self.name, **options)))
+
+    def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
+        """Charges the quota's rates if they all have room now."""
+        return self._cluster.run(_takes.try_take(self._cluster, Options(self.name, **options)))
+
+    def charge(self, cost: Mapping[str, int] | None = None, *, tenant: str | None = None) -> None:
+        """Records usage that has already happened, even beyond the limit."""
+        self._cluster.run(_takes.charge(self._cluster, Options(self.name, cost, tenant)))
+
+    def get(self) -> dict[str, Any]:
+        """Reads the definition and its `usage`."""
+        return self._cluster.run(self._cluster.http.send(Call("GET", self._path)))
+
+    def transport(
+        self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
+    ) -> Any:
+        """A transport for a `Client` of httpx2 or httpx that takes a permit for each request.
+
+        `inner` is the transport that sends them, from the same library as the client.
+        """
+        return Transport(Limiter(self._cluster, self.name, preset, options), inner)
+
+    def http_client(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> httpx2.Client:
+        """An `httpx2.Client` that takes a permit for each request."""
+        return httpx2.Client(transport=self.transport(preset, **options))
+
+
+class AsyncQuota(_Quota):
+    """A named quota for asyncio. It can be shared between event loops, and survives a fork."""
+
+    def permit(self, **options: Unpack[PermitOptions]) -> AsyncPermitRequest:
+        """Holds a permit for an `async with` block, or for each call of a decorated function."""
+        return AsyncPermitRequest(self._cluster, Options(self.name, **options))
+
+    async def acquire(self, **options: Unpack[PermitOptions]) -> AsyncPermit:
+        """Waits for a permit that the caller must release."""
+        return await self.permit(**options).__aenter__()
+
+    async def take(self, **options: Unpack[TakeOptions]) -> None:
+        """Waits for the quota's rates and charges them, without a slot."""
+        await self._cluster.arun(_takes.take(self._cluster, Options(self.name, **options)))
+
+    async def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
+        """Charges the quota's rates if they all have room now."""
+        return await self._cluster.arun(_takes.try_take(self._cluster, Options(self.name, **options)))
+
+    async def charge(self, cost: Mapping[str, int] | None = None, *, tenant: str | None = None) -> None:
+        """Records usage that has already happened, even beyond the limit."""
+        await self._cluster.arun(_takes.charge(self._cluster, Options(self.name, cost, tenant)))
+
+    async def get(self) -> dict[str, Any]:
+        """Reads the definition and its `usage`."""
+        return await self._cluster.arun(self._cluster.http.send(Call("GET", self._path)))
+
+    def transport(
+        self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
+    ) -> Any:
+        """A transport for an `AsyncClient` of httpx2 or httpx that takes a permit for each request.
+
+        `inner` is the transport that sends them, from the same library as the client.
+        """
+        return AsyncTransport(Limiter(self._cluster, self.name, preset, options), inner)
+
+    def http_client(
+        self, preset: str | Preset = "default", **options: Unpack[HttpOptions]
+    ) -> httpx2.AsyncClient:
+        """An `httpx2.AsyncClient` that takes a permit for each request."""
+        return httpx2.AsyncClient(transport=self.transport(preset, **options))

@@ -1,0 +1,251 @@
+"""The scenario driver for Python. ../README.md describes its protocol.
+
+Both modes share one set of coroutines. In `sync` mode they never suspend, and run without a loop.
+"""
+
+import asyncio
+import atexit
+import dataclasses
+import functools
+import importlib
+import inspect
+import json
+import os
+import signal
+import sys
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+from fermata_client import AsyncFermata, Fermata, LeaseLost
+
+IS_ASYNC = sys.argv[1] == "asyncio"
+PARENT = os.getpid()
+
+
+class WorkError(Exception):
+    pass
+
+
+class Cancelled(BaseException):
+    pass
+
+
+async def result(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+def run(coroutine):
+    if IS_ASYNC:
+        return asyncio.run(coroutine)
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        return stop.value
+    raise AssertionError("a synchronous command was suspended")
+
+
+def options(arguments):
+    return {name.removesuffix("_s"): value for name, value in arguments.items()}
+
+
+def reply(value):
+    print(json.dumps(value), flush=True)
+
+
+def describe_error(error):
+    fields = {name: getattr(error, name, None) for name in ("status", "code", "field")}
+    fields["retry_after_s"] = getattr(error, "retry_after", None)
+    fields = {name: value for name, value in fields.items() if value is not None}
+    return {"error": type(error).__name__, "message": str(error), **fields}
+
+
+def describe_permit(permit):
+    token = permit.fencing_token
+    return {"id": permit.id, "fencing_token": token and dataclasses.astuple(token)}
+
+
+def describe_job(job):
+    return {"id": job.id, "state": job.state}
+
+
+class Driver:
+    def __init__(self, settings):
+        self.fermata = (AsyncFermata if IS_ASYNC else Fermata)(**options(settings))
+        self.permits = []
+        self.input = b""
+        self.is_cancelled = False
+        self.sdk = functools.cache(self.create_sdk)
+
+    async def main(self):
+        if IS_ASYNC:
+            loop = asyncio.get_running_loop()
+            loop.add_signal_handler(signal.SIGUSR2, self.cancel, asyncio.current_task())
+        else:
+            signal.signal(signal.SIGUSR2, lambda *_: self.cancel(None))
+        reply({"ready": True})
+        try:
+            await self.serve()
+        except SystemExit:
+            if IS_ASYNC and os.getpid() != PARENT:
+                # Closing the inherited event loop would break the parent's.
+                atexit._run_exitfuncs()
+                os._exit(0)
+            raise
+
+    def cancel(self, task):
+        if task is None:
+            raise Cancelled
+        self.is_cancelled = True
+        task.cancel()
+
+    async def read(self):
+        while b"\n" not in self.input:
+            if IS_ASYNC:
+                loop, readable = asyncio.get_running_loop(), asyncio.Event()
+                loop.add_reader(0, readable.set)
+                await readable.wait()
+                loop.remove_reader(0)
+            if not (chunk := os.read(0, 65536)):
+                return None
+            self.input += chunk
+        line, self.input = self.input.split(b"\n", 1)
+        return json.loads(line)
+
+    async def serve(self):
+        """Runs commands until `leave` or the end of the input, and returns the former."""
+        while command := await self.read():
+            op = command.pop("op")
+            if op == "leave":
+                return command
+            try:
+                reply(await getattr(self, op)(**command) or {})
+            except (Exception, Cancelled) as error:
+                reply(describe_error(error))
+            except asyncio.CancelledError:
+                if not self.is_cancelled:
+                    raise
+                self.is_cancelled = False
+                getattr(asyncio.current_task(), "uncancel", int)()
+                reply({"error": "Cancelled"})
+        return {}
+
+    async def under_permit(self, work, quota, arguments):
+        request = self.fermata.quota(quota).permit(**options(arguments))
+        if IS_ASYNC:
+            async with request as permit:
+                return await work(permit)
+        with request as permit:
+            return await work(permit)
+
+    async def define(self, quota, **definition):
+        await result(self.fermata.define_quota(quota, **definition))
+
+    async def permit(self, quota, **arguments):
+        async def work(permit):
+            self.permits.append(permit)
+            reply(describe_permit(permit))
+            leave = await self.serve()
+            self.permits.remove(permit)
+            permit.settle(leave.get("settle"))
+            if leave.get("raise"):
+                raise WorkError("the work failed")
+
+        await self.under_permit(work, quota, arguments)
+
+    async def acquire(self, quota, **arguments):
+        self.permits.append(await result(self.fermata.quota(quota).acquire(**options(arguments))))
+        return describe_permit(self.permits[-1])
+
+    async def lost(self):
+        try:
+            self.permits[-1].check()
+        except LeaseLost:
+            return {"lost": True}
+        return {"lost": False}
+
+    async def block(self, seconds):
+        time.sleep(seconds)
+
+    async def fork(self, quota, linger_s=None):
+        async def work(permit):
+            permit.check()
+
+        if not (pid := os.fork()):
+            run(self.under_permit(work, quota, {}))
+            time.sleep(linger_s or 0)
+            sys.exit(0)
+        if linger_s:
+            return {"pid": pid}
+        return {"pid": pid, "exit_code": os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])}
+
+    async def exit(self):
+        sys.exit(0)
+
+    async def take(self, quota, **arguments):
+        await result(self.fermata.quota(quota).take(**options(arguments)))
+
+    async def try_take(self, quota, **arguments):
+        take = await result(self.fermata.quota(quota).try_take(**arguments))
+        return {"ok": bool(take), "retry_after_s": take.retry_after}
+
+    async def charge(self, quota, **arguments):
+        await result(self.fermata.quota(quota).charge(**arguments))
+
+    async def submit(self, event, **arguments):
+        return describe_job(await result(self.fermata.submit(event, **arguments)))
+
+    async def wait_job(self, id):
+        return describe_job(await result((await result(self.fermata.job(id))).wait()))
+
+    async def cancel_job(self, id):
+        return describe_job(await result((await result(self.fermata.job(id))).cancel()))
+
+    def create_sdk(self, sdk, base_url, api_key, quota, **arguments):
+        name = "Async" * IS_ASYNC + {"openai": "OpenAI", "anthropic": "Anthropic"}[sdk]
+        kind = getattr(importlib.import_module(sdk), name)
+        if quota is None:
+            return kind(base_url=base_url, api_key=api_key, max_retries=0)
+        http_client = self.fermata.quota(quota).http_client(sdk, **options(arguments))
+        return kind(base_url=base_url, api_key=api_key, http_client=http_client)
+
+    async def chat(self, prompt, max_tokens, stream=False, **connection):
+        client, is_openai = self.sdk(**connection), connection["sdk"] == "openai"
+        request = {"model": "test", "max_tokens": max_tokens, "stream": stream}
+        request["messages"] = [{"role": "user", "content": prompt}]
+        if is_openai and stream:
+            request["stream_options"] = {"include_usage": True}
+        resource = client.chat.completions if is_openai else client.messages
+        response = await result(resource.create(**request))
+        if not stream:
+            text = response.choices[0].message.content if is_openai else response.content[0].text
+            return {"text": text}
+        events = [event async for event in response] if IS_ASYNC else list(response)
+        if is_openai:
+            parts = [choice.delta.content or "" for event in events for choice in event.choices]
+        else:
+            parts = [event.delta.text for event in events if event.type == "content_block_delta"]
+        return {"text": "".join(parts)}
+
+    async def load(self, calls, seconds):
+        for call in calls:
+            importlib.import_module(call["sdk"])
+        ends, outcomes = time.monotonic() + seconds, []
+
+        async def repeat(call):
+            while time.monotonic() < ends:
+                try:
+                    await self.chat(**call)
+                    outcomes.append(None)
+                except Exception as error:
+                    outcomes.append(type(error).__name__)
+
+        if IS_ASYNC:
+            await asyncio.gather(*map(repeat, calls))
+        else:
+            with ThreadPoolExecutor(len(calls)) as pool:
+                list(pool.map(lambda call: run(repeat(call)), calls))
+        return {"ok": outcomes.count(None), "errors": Counter(filter(None, outcomes))}
+
+
+run(Driver(json.loads(sys.argv[2])).main())
