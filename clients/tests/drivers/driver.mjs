@@ -1,0 +1,138 @@
+// The scenario driver of the TypeScript client. The README describes the protocol.
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Fermata } from "fermata-client";
+
+class WorkError extends Error {}
+class Cancelled extends Error {}
+
+const ms = (seconds) => (seconds == null ? undefined : seconds * 1000);
+const seconds = (ms) => (ms === undefined ? null : ms / 1000);
+const reply = (value) => console.log(JSON.stringify(value));
+
+const options = JSON.parse(process.argv[2]);
+const fermata = new Fermata({
+  failOpen: options.fail_open,
+  unavailableTimeoutMs: ms(options.unavailable_timeout_s),
+});
+const sdkClients = new Map();
+let lines;
+let current;
+
+const chargeOptions = ({ cost, tenant }) => ({ cost, tenant });
+const takeOptions = (command) => ({
+  ...chargeOptions(command),
+  priority: command.priority,
+  timeoutMs: ms(command.timeout_s),
+  signal: current.signal,
+});
+const permitOptions = (command) => ({ ...takeOptions(command), leaseMs: ms(command.lease_s) });
+const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
+const jobReply = ({ id, state }) => ({ id, state });
+
+const operations = {
+  async define({ quota, max, queue, rate }) {
+    await fermata.defineQuota(quota, { max, queue, rate });
+  },
+  permit: (command) =>
+    fermata.quota(command.quota).run(async (permit) => {
+      reply(permitReply(permit));
+      const leave = await serve(permit);
+      if (leave?.settle) permit.settle(leave.settle);
+      if (leave?.raise) throw new WorkError("the work failed");
+    }, permitOptions(command)),
+  acquire: async (command) =>
+    permitReply(await fermata.quota(command.quota).acquire(permitOptions(command))),
+  lost: (_, permit) => ({ lost: permit.signal.aborted }),
+  block({ seconds }) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(seconds));
+  },
+  async fork({ quota, linger_s }) {
+    const childOptions = JSON.stringify({ ...options, child: { quota, linger_s } });
+    const stdio = ["ignore", "ignore", "inherit", "ipc"];
+    const child = fork(process.argv[1], [childOptions], { stdio });
+    return { pid: child.pid, exit_code: linger_s ? null : (await once(child, "exit"))[0] };
+  },
+  exit: () => process.exit(0),
+  take: (command) => fermata.quota(command.quota).take(takeOptions(command)),
+  async try_take(command) {
+    const { ok, retryAfterMs } = await fermata.quota(command.quota).tryTake(chargeOptions(command));
+    return { ok, retry_after_s: seconds(retryAfterMs) };
+  },
+  charge: (command) => fermata.quota(command.quota).charge(chargeOptions(command)),
+  submit: async ({ event, params }) => jobReply(await fermata.submit(event, { params })),
+  wait_job: async ({ id }) => jobReply(await (await fermata.job(id)).wait(current)),
+  cancel_job: async ({ id }) => jobReply(await (await fermata.job(id)).cancel()),
+  chat: async (command) => ({ text: await chat(command) }),
+  async load({ calls, seconds }) {
+    await Promise.all(calls.map(sdkClient));
+    const end = performance.now() + ms(seconds);
+    const result = { ok: 0, errors: {} };
+    const count = ({ constructor: { name } }) =>
+      (result.errors[name] = (result.errors[name] ?? 0) + 1);
+    const repeat = async (call) => {
+      while (performance.now() < end) await chat(call).then(() => result.ok++, count);
+    };
+    await Promise.all(calls.map(repeat));
+    return result;
+  },
+};
+
+async function sdkClient({ sdk, base_url, api_key, quota, tenant, timeout_s }) {
+  const { default: Sdk } = await import(sdk === "openai" ? "openai" : "@anthropic-ai/sdk");
+  const key = JSON.stringify([sdk, base_url, api_key, quota, tenant, timeout_s]);
+  if (!sdkClients.has(key)) {
+    const limit = quota
+      ? { fetch: fermata.quota(quota).fetch(sdk, { tenant, timeoutMs: ms(timeout_s) }) }
+      : { maxRetries: 0 };
+    sdkClients.set(key, new Sdk({ baseURL: base_url, apiKey: api_key, ...limit }));
+  }
+  return sdkClients.get(key);
+}
+
+async function chat(call) {
+  const { sdk, prompt, max_tokens, stream } = call;
+  const client = await sdkClient(call);
+  const messages = [{ role: "user", content: prompt }];
+  const request = { model: "test", messages, max_tokens, stream };
+  const { signal } = current;
+  const isOpenAi = sdk === "openai";
+  if (isOpenAi && stream) request.stream_options = { include_usage: true };
+  const endpoint = isOpenAi ? client.chat.completions : client.messages;
+  const response = await endpoint.create(request, { signal });
+  if (!stream) return isOpenAi ? response.choices[0].message.content : response.content[0].text;
+  let text = "";
+  for await (const event of response) {
+    text += (isOpenAi ? event.choices[0]?.delta.content : event.delta?.text) ?? "";
+  }
+  return text;
+}
+
+/** Runs commands until the input ends, or until `leave`, which it returns. */
+async function serve(permit) {
+  for (let line; !(line = await lines.next()).done;) {
+    const command = JSON.parse(line.value);
+    if (command.op === "leave") return command;
+    const controller = (current = new AbortController());
+    try {
+      reply((await operations[command.op](command, permit)) ?? {});
+    } catch (thrown) {
+      const error = controller.signal.reason ?? thrown;
+      const { message, status, code, field, retryAfterMs } = error;
+      const retry_after_s = seconds(retryAfterMs) ?? undefined;
+      reply({ error: error.constructor.name, message, status, code, field, retry_after_s });
+    }
+  }
+}
+
+if (options.child) {
+  await fermata.quota(options.child.quota).run(() => {});
+  await sleep(ms(options.child.linger_s ?? 0));
+} else {
+  process.on("SIGUSR2", () => current?.abort(new Cancelled()));
+  lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  reply({ ready: true });
+  await serve();
+}

@@ -1,0 +1,106 @@
+// Observes a vendor's response body on its way to the caller.
+import { parseJson } from "./json";
+
+/** A body this small ends, and releases its permit, even if the caller never reads it. */
+const READ_AHEAD_BYTES = 64 * 1024;
+const PEEK_BYTES_MAX = 1024 * 1024;
+/** A larger JSON body or event is not searched for usage. */
+const MESSAGE_LENGTH_MAX = 32 * 1024 * 1024;
+
+export const isJson = (headers: Headers) => /\bjson\b/i.test(headers.get("content-type") ?? "");
+
+/** Gets each chunk of a body, and then undefined if the body is complete. */
+export type Observer = (chunk?: Uint8Array) => void;
+
+export class ResponseBody {
+  readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  /** Chunks that were read for `json` and are still owed to the caller. */
+  readonly #peeked: Uint8Array[] = [];
+  #json: Promise<unknown> | undefined;
+
+  constructor(response: Response) {
+    this.#reader = response.body?.getReader();
+  }
+
+  json(): Promise<unknown> {
+    return (this.#json ??= this.#peek());
+  }
+
+  async #peek(): Promise<unknown> {
+    for (let size = 0; size <= PEEK_BYTES_MAX;) {
+      const chunk = (await this.#reader?.read())?.value;
+      if (!chunk) return parseJson(Buffer.concat(this.#peeked).toString());
+      this.#peeked.push(chunk);
+      size += chunk.length;
+    }
+    return undefined;
+  }
+
+  discard(reason?: unknown): void {
+    this.#reader?.cancel(reason).catch(() => {});
+  }
+
+  /** Returns the whole body. `onEnd` is awaited when it ends, fails or is cancelled. */
+  stream(observe: Observer | undefined, onEnd: (isComplete: boolean) => Promise<void>) {
+    let isCancelled = false;
+    // A reader that has fallen behind would not notice a broken connection.
+    this.#reader?.closed.catch(() => onEnd(false));
+    const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
+      try {
+        const chunk = this.#peeked.shift() ?? (await this.#reader?.read())?.value;
+        if (isCancelled) return;
+        observe?.(chunk);
+        if (chunk) return controller.enqueue(chunk);
+        await onEnd(true);
+        if (!isCancelled) controller.close();
+      } catch (error) {
+        this.discard(error);
+        await onEnd(false);
+        throw error;
+      }
+    };
+    const cancel = (reason: unknown) => {
+      isCancelled = true;
+      this.discard(reason);
+      return onEnd(false);
+    };
+    const strategy = new ByteLengthQueuingStrategy({ highWaterMark: READ_AHEAD_BYTES });
+    return new ReadableStream<Uint8Array>({ pull, cancel }, strategy);
+  }
+}
+
+/** Returns an observer that finds the JSON messages in a body, if its type has any. */
+export function messageObserver(
+  headers: Headers,
+  onMessage: (message: unknown) => void,
+): Observer | undefined {
+  const isStream = /^text\/event-stream/i.test(headers.get("content-type") ?? "");
+  if (!isStream && !isJson(headers)) return undefined;
+  const decoder = new TextDecoder();
+  const emit = (text: string) => {
+    const message = parseJson(text);
+    if (message !== undefined) onMessage(message);
+  };
+  // The unfinished line of a stream, or the JSON body so far.
+  let rest = "";
+  let data = "";
+  return (chunk) => {
+    if (rest.length + data.length > MESSAGE_LENGTH_MAX) return;
+    const text = decoder.decode(chunk, { stream: chunk !== undefined });
+    if (!isStream) {
+      rest += text;
+      if (!chunk) emit(rest);
+      return;
+    }
+    const lines = (chunk ? text : `${text}\n\n`).split("\n");
+    lines[0] = rest + lines[0];
+    rest = lines.pop() ?? "";
+    for (const line of lines) {
+      if (line.startsWith("data:")) data += `${line.slice("data:".length)}\n`;
+      if (data && (line === "" || line === "\r")) {
+        emit(data);
+        data = "";
+      }
+    }
+  };
+}

@@ -1,0 +1,19 @@
+import type { Cost } from "./protocol";
+
+const COST_MAX = 1e12;
+
+/** Validates a cost and rounds it up to whole units. */
+export function checkCost(cost: Cost): Cost {
+  if (typeof cost !== "object" || cost === null) {
+    throw new TypeError("invalid cost: expected amounts by unit, such as { tokens: 1200 }");
+  }
+  const amounts = Object.entries(cost).map(([unit, amount]) => {
+    if (typeof amount !== "number" || !(amount >= 0 && amount <= COST_MAX)) {
+      throw new RangeError(
+        `invalid cost.${unit}: got ${amount}, expected a number from 0 to 10^12`,
+      );
+    }
+    return [unit, Math.ceil(amount)] as const;
+  });
+  return Object.fromEntries(amounts);
+}

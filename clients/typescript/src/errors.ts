@@ -1,0 +1,54 @@
+/** The base class of this package's errors. */
+export class FermataError extends Error {
+  override name = "FermataError";
+}
+
+/** The quota did not grant the request in time. */
+export class QuotaTimeout extends FermataError {
+  override name = "QuotaTimeout";
+  /** A lower bound for the time until a retry can succeed, if known. */
+  readonly retryAfterMs: number | undefined;
+
+  constructor(message: string, retryAfterMs?: number) {
+    super(message);
+    this.retryAfterMs = retryAfterMs;
+  }
+}
+
+/** The quota's queue had no room for the request. */
+export class QueueFull extends QuotaTimeout {
+  override name = "QueueFull";
+}
+
+/** No leader responded in time. */
+export class Unavailable extends FermataError {
+  override name = "Unavailable";
+}
+
+/** The cluster rejected the request. */
+export class ApiError extends FermataError {
+  override name = "ApiError";
+
+  constructor(
+    readonly status: number,
+    /** The stable error code, such as `unknown_pool`. */
+    readonly code: string,
+    readonly detail: string,
+    /** The path of the invalid field, such as `cost.tokens`. */
+    readonly field?: string,
+  ) {
+    super(detail);
+  }
+}
+
+/** The permit was cancelled or could not be renewed, so the work must stop. */
+export class LeaseLost extends FermataError {
+  override name = "LeaseLost";
+}
+
+/** @internal */
+export function messageOf(error: unknown): string {
+  // A failed connection to a host with several addresses has no message of its own.
+  if (error instanceof AggregateError) return error.errors.map(messageOf).join(", ");
+  return error instanceof Error ? error.message : String(error);
+}

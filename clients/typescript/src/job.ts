@@ -1,0 +1,79 @@
+import { checkCost } from "./cost";
+import { type Cost, jobPath, type JobState, type JobView } from "./protocol";
+import type { Session } from "./session";
+import { checkMs, now } from "./time";
+
+const POLL_MS = 30_000;
+
+export interface SubmitOptions {
+  /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
+  id?: string;
+  params?: Record<string, unknown>;
+  quota?: string;
+  cost?: Cost;
+  tenant?: string;
+  priority?: number;
+  /** Rounded up to whole seconds. */
+  delayMs?: number;
+  /** Aborts the job if it has not started by then. Rounded up to whole seconds. */
+  queueTimeoutMs?: number;
+}
+
+/** A job as it was when it was read. */
+export class Job {
+  readonly id: string;
+  readonly state: JobState;
+  readonly ended: boolean;
+  /** Whether it completed with the exit code 0. */
+  readonly succeeded: boolean;
+  /** The exit code. */
+  readonly code: number | undefined;
+  /** Why it was aborted, such as `cancelled`. */
+  readonly reason: string | undefined;
+  /** The worker's description of the result. */
+  readonly description: string | undefined;
+  readonly #session: Session;
+
+  /** @internal */
+  constructor(session: Session, view: JobView) {
+    this.#session = session;
+    this.id = view.id;
+    this.state = view.state;
+    this.ended = Boolean(view.ended_at);
+    this.succeeded = view.state === "complete" && view.code === 0;
+    this.code = view.code;
+    this.reason = view.reason;
+    this.description = view.description;
+  }
+
+  /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
+  async wait({ signal }: { signal?: AbortSignal } = {}): Promise<Job> {
+    const path = `${jobPath(this.id)}?wait=end`;
+    for (;;) {
+      const request = { method: "GET", path, pollUntil: now() + POLL_MS } as const;
+      const job = new Job(this.#session, await this.#session.request(request, signal));
+      if (job.ended) return job;
+    }
+  }
+
+  /** Cancels the job. A running job ends once its worker has stopped it. */
+  async cancel(): Promise<Job> {
+    const path = `${jobPath(this.id)}/cancel`;
+    return new Job(this.#session, await this.#session.request({ method: "POST", path }));
+  }
+}
+
+/** @internal */
+export function encodeLaunch(id: string, event: string, options: SubmitOptions) {
+  const { cost, delayMs, queueTimeoutMs, ...rest } = options;
+  const seconds = (name: string, ms?: number) => ms && Math.ceil(checkMs(name, ms) / 1000);
+  return {
+    delay_s: seconds("delayMs", delayMs),
+    queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
+    // The cluster rejects unknown fields, such as parameters outside `params`.
+    ...rest,
+    id,
+    event,
+    cost: cost && checkCost(cost),
+  };
+}

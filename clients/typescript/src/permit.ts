@@ -1,0 +1,140 @@
+import { randomUUID } from "node:crypto";
+import { follow } from "./abort";
+import { checkCost } from "./cost";
+import { FermataError, LeaseLost } from "./errors";
+import type { Cost, FencingToken, Grant, PermitDemand, Report } from "./protocol";
+import type { Session } from "./session";
+import { holders, nextId } from "./thread";
+import { now } from "./time";
+
+/** What outlasts a permit when a throttled request waits for the next one. */
+interface Origin {
+  session: Session;
+  lease: number;
+  demand: PermitDemand;
+  signal: AbortSignal | undefined;
+}
+
+/** The right to run one piece of work under a quota. */
+export class Permit {
+  /** The ID of its job. */
+  readonly id: string;
+  /** Absent if the client failed open. */
+  readonly fencingToken: FencingToken | undefined;
+  readonly #origin: Origin;
+  readonly #validUntil: BigInt64Array | undefined;
+  readonly #controller = new AbortController();
+  readonly #unfollow: () => void;
+  readonly #report: Omit<Report, "outcome"> = {};
+  #released: Promise<void> | undefined;
+
+  /** @internal */
+  static acquire(session: Session, demand: PermitDemand, signal?: AbortSignal): Promise<Permit> {
+    const lease = nextId();
+    const grant = session.call("acquire", { lease, demand }, signal);
+    return Permit.#granted({ session, lease, demand, signal }, grant);
+  }
+
+  static async #granted(origin: Origin, grant: Promise<Grant>): Promise<Permit> {
+    const permit = new Permit(
+      origin,
+      await grant.catch((error) => {
+        origin.session.failOpen(error, origin.demand.quota);
+        return { id: randomUUID() };
+      }),
+    );
+    // The caller gave up, or the permit was lost, while the grant was on its way.
+    if (permit.signal.aborted) await permit.end("unused");
+    permit.signal.throwIfAborted();
+    return permit;
+  }
+
+  private constructor(origin: Origin, grant: Grant) {
+    this.id = grant.id;
+    this.fencingToken = grant.fencingToken;
+    this.#origin = origin;
+    this.#validUntil = grant.validUntil;
+    this.#unfollow = follow(origin.signal, this.#controller);
+    holders.set(origin.lease, {
+      lose: (reason) => this.#lose(reason),
+      report: () => ({ ...this.#report, outcome: "failed" }),
+    });
+  }
+
+  /**
+   * Aborted with `LeaseLost` when the work must stop, or together with the caller's own signal.
+   * Reading this property checks the lease, so it also works while the event loop is blocked.
+   */
+  get signal(): AbortSignal {
+    if (!this.#released && this.#validUntil && now() >= Atomics.load(this.#validUntil, 0)) {
+      this.#lose("it was cancelled or its lease ran out");
+    }
+    return this.#controller.signal;
+  }
+
+  /** Replaces the estimated cost with the actual one. The release sends it. */
+  settle(cost: Cost): void {
+    this.#checkHeld();
+    this.#report.cost = { ...this.#report.cost, ...checkCost(cost) };
+  }
+
+  /** Reports the vendor's refusal. The release then pauses the quota for all its users. */
+  throttled(retryAfterMs: number): void {
+    this.#checkHeld();
+    if (!(Number.isFinite(retryAfterMs) && retryAfterMs >= 0)) {
+      throw new RangeError(`invalid retryAfterMs: got ${retryAfterMs}, expected 0 or more`);
+    }
+    this.#report.throttledMs = retryAfterMs;
+  }
+
+  /** Frees the slot. It never rejects, and further calls do nothing. */
+  release(): Promise<void> {
+    return this.end("succeeded");
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  /** @internal */
+  end(outcome: Report["outcome"]): Promise<void> {
+    const { session, lease } = this.#origin;
+    return (this.#released ??= session
+      .call("release", { lease, report: this.#detach(outcome) })
+      .catch((error: Error) => error.message)
+      .then((warning) => {
+        if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
+      }));
+  }
+
+  /**
+   * Releases a throttled permit and waits for the next one, keeping its place in the queue.
+   * @internal
+   */
+  requeue(): Promise<Permit> {
+    const { session, lease, demand, signal } = this.#origin;
+    signal?.throwIfAborted();
+    this.#released = Promise.resolve();
+    const grant = session.call(
+      "requeue",
+      { lease, demand, report: this.#detach("failed") },
+      signal,
+    );
+    return Permit.#granted(this.#origin, grant);
+  }
+
+  #detach(outcome: Report["outcome"]): Report {
+    holders.delete(this.#origin.lease);
+    this.#unfollow();
+    return { ...this.#report, outcome };
+  }
+
+  #lose(reason: string): void {
+    if (this.#controller.signal.aborted) return;
+    this.#controller.abort(new LeaseLost(`permit ${this.id} was lost: ${reason}`));
+  }
+
+  #checkHeld(): void {
+    if (this.#released) throw new FermataError(`permit ${this.id} is already released`);
+  }
+}

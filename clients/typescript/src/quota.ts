@@ -1,0 +1,136 @@
+import { randomUUID } from "node:crypto";
+import { checkCost } from "./cost";
+import { QuotaTimeout } from "./errors";
+import { type FetchOptions, limitedFetch } from "./fetch";
+import { Permit } from "./permit";
+import { findPreset, type Preset, type PresetName } from "./presets";
+import { type Cost, type Demand, quotaPath } from "./protocol";
+import type { Session } from "./session";
+import { checkMs, now } from "./time";
+
+const LEASE_MS_DEFAULT = 30_000;
+
+export interface ChargeOptions {
+  /** Each unit that is not named costs 1. */
+  cost?: Cost;
+  tenant?: string;
+}
+
+export interface TakeOptions extends ChargeOptions {
+  /** Higher priorities go first. Default: 0. */
+  priority?: number;
+  /** How long to wait before `QuotaTimeout`; 0 means now or never. Default: no limit. */
+  timeoutMs?: number;
+  /** Leaves the queue and rejects with the signal's reason. */
+  signal?: AbortSignal;
+}
+
+export interface PermitOptions extends TakeOptions {
+  /** How long the slot stays taken if this process is killed. Default: 30 s. */
+  leaseMs?: number;
+}
+
+export interface TakeResult {
+  ok: boolean;
+  /** After a denial, a lower bound for the time until a retry can succeed, if known. */
+  retryAfterMs?: number;
+}
+
+/** A named quota of the cluster. */
+export class Quota {
+  readonly name: string;
+  readonly #session: Session;
+
+  /** @internal */
+  constructor(session: Session, name: string) {
+    if (typeof name !== "string" || !name) {
+      throw new TypeError("invalid quota name: expected a string that is not empty");
+    }
+    this.#session = session;
+    this.name = name;
+  }
+
+  /** Waits for a permit, runs `work`, and releases the permit when `work` returns or throws. */
+  async run<T>(work: (permit: Permit) => T | PromiseLike<T>, options?: PermitOptions): Promise<T> {
+    if (typeof work !== "function") throw new TypeError("invalid work: expected a function");
+    const permit = await this.acquire(options);
+    try {
+      const result = await work(permit);
+      await permit.release();
+      return result;
+    } catch (error) {
+      await permit.end("failed");
+      throw error;
+    }
+  }
+
+  /** Waits for a permit, which is held until it is released or the process exits. */
+  async acquire(options: PermitOptions = {}): Promise<Permit> {
+    return this.#acquire(options, false);
+  }
+
+  /** Waits until the rates have room, and charges them. It takes no slot. */
+  async take(options: TakeOptions = {}): Promise<void> {
+    await this.#session
+      .call("take", this.#demand(options), options.signal)
+      .catch((error) => this.#session.failOpen(error, this.name));
+  }
+
+  /** Charges the rates if they have room now. */
+  async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
+    try {
+      await this.take({ ...options, timeoutMs: 0 });
+      return { ok: true };
+    } catch (error) {
+      if (!(error instanceof QuotaTimeout)) throw error;
+      return { ok: false, retryAfterMs: error.retryAfterMs };
+    }
+  }
+
+  /** Records usage that has already happened, even beyond the limit. */
+  async charge(options: ChargeOptions = {}): Promise<void> {
+    const { cost, tenant } = this.#demand(options);
+    const path = `${quotaPath(this.name)}/charge`;
+    const body = JSON.stringify({ cost, tenant });
+    await this.#session
+      .request({ method: "POST", path, body, idempotencyKey: randomUUID() })
+      .catch((error) => this.#session.failOpen(error, this.name));
+  }
+
+  /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
+  fetch(preset: PresetName | Preset = "default", options: FetchOptions = {}): typeof fetch {
+    const { tenant, priority, timeoutMs, leaseMs } = options;
+    checkOptions(options, ["leaseMs", "maxRetries", "maxHoldMs", "fetch"]);
+    return limitedFetch(findPreset(preset), options, (cost, signal) =>
+      this.#acquire({ tenant, priority, timeoutMs, leaseMs, cost, signal }, true),
+    );
+  }
+
+  #acquire({ leaseMs = LEASE_MS_DEFAULT, ...options }: PermitOptions, isEstimate: boolean) {
+    const leaseS = Math.ceil(checkMs("leaseMs", leaseMs, 1000) / 1000);
+    const demand = { ...this.#demand(options), leaseS, isEstimate };
+    return Permit.acquire(this.#session, demand, options.signal);
+  }
+
+  #demand(options: TakeOptions): Demand {
+    checkOptions(options, ["cost", "signal"]);
+    const { cost, tenant, priority, timeoutMs = Infinity } = options;
+    if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
+    return {
+      quota: this.name,
+      cost: cost === undefined ? undefined : checkCost(cost),
+      tenant,
+      priority,
+      waits: timeoutMs > 0,
+      deadline: now() + timeoutMs,
+    };
+  }
+}
+
+/** A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1. */
+function checkOptions(options: object, further: string[]): void {
+  if (typeof options !== "object") throw new TypeError("invalid options: expected an object");
+  const known = ["tenant", "priority", "timeoutMs", ...further];
+  const unknown = Object.keys(options).find((name) => !known.includes(name));
+  if (unknown) throw new TypeError(`unknown option "${unknown}": expected ${known.join(", ")}`);
+}

@@ -1,0 +1,67 @@
+// Ends a permit's job.
+import { ApiError } from "../errors";
+import { type Cost, jobPath, type JobView, type Report } from "../protocol";
+import type { Cluster } from "./cluster";
+import { hasEnded } from "./renewal";
+import { isCostError, knownUnits } from "./units";
+
+/** The requests that end one job. They keep trying for as long as its lease may last. */
+export class Completion {
+  /** Set if the cluster rejected a part of the report. */
+  warning: string | undefined;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly id: string,
+    private readonly quota: string,
+    private readonly leaseS: number,
+  ) {}
+
+  /** Completes the job's attempt. Returns whether the job goes on to another one. */
+  async complete(job: JobView, { outcome, cost, throttledMs }: Report): Promise<boolean> {
+    const code = outcome === "succeeded" ? 0 : 1;
+    const throttled = throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000 };
+    const send = async (cost?: Cost) => {
+      const body = { attempt: job.attempt, code, cost, throttled };
+      return !(await this.#post(`${jobPath(this.id)}/completed`, body)).ended_at;
+    };
+    try {
+      // A confirmed start is not refunded, but it can be settled at 0.
+      const units = ["requests", ...Object.keys(job.cost ?? {})];
+      const actual = outcome === "unused" ? Object.fromEntries(units.map((it) => [it, 0])) : cost;
+      return await send(actual).catch(async (error: Error) => {
+        if (!actual || !isCostError(error)) throw error;
+        this.warning = error.message;
+        const known = knownUnits(actual, await this.cluster.definitions.read(this.quota));
+        return send(known).catch(() => send());
+      });
+    } catch (error) {
+      if (!hasEnded(error)) throw error;
+      // The repeat of a throttled completion finds the job requeued by the first request.
+      return (error as ApiError).code === "stale_attempt";
+    }
+  }
+
+  /** Ends the job, whose current attempt no one runs. */
+  async withdraw(): Promise<void> {
+    const cancel = () => this.#post(`${jobPath(this.id)}/cancel`);
+    const job = await cancel().catch(async (error) => {
+      if (!hasEnded(error)) throw error;
+      // The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
+      const { id, quota, leaseS } = this;
+      const blocker = { id, quota, executor: "caller", lease_s: leaseS, delay_s: 2 * leaseS };
+      await this.#post("/v1/jobs", blocker).catch((error) => {
+        if (!(error instanceof ApiError)) throw error;
+      });
+      return cancel();
+    });
+    // A confirmed job keeps its slot until it is completed.
+    if (job.state === "active") await this.complete(job, { outcome: "unused" });
+  }
+
+  async #post(path: string, body?: object): Promise<JobView> {
+    const request = { method: "POST", path, body: JSON.stringify(body) } as const;
+    const options = { lane: "release", persistMs: this.leaseS * 1000 };
+    return (await this.cluster.send<JobView>(request, options)).body;
+  }
+}

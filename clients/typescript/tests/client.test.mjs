@@ -1,0 +1,172 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { Fermata, LeaseLost, QueueFull, QuotaTimeout, Unavailable } from "fermata-client";
+import { eventually, HANG, node, problem } from "./stand-in.mjs";
+
+const isLaunch = ({ path }) => path === "/v1/jobs";
+
+test("rates use the CLI's syntax", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  const rate = ["5/min", "tokens=90/1h30m,burst=20", "7/month,time_zone=Europe/Berlin"];
+  await fermata.defineQuota("a/b", { max: 2, rate, perTenant: { rate: "1/60,style=fixed" } });
+  assert.deepEqual(cluster.bodies("/v1/quotas/a%2Fb"), [
+    {
+      max: 2,
+      rates: [
+        { count: 5, per_seconds: 60 },
+        { unit: "tokens", count: 90, per_seconds: 5400, style: "token_bucket", burst: 20 },
+        { count: 7, period: "month", time_zone: "Europe/Berlin" },
+      ],
+      per_tenant: { rates: [{ count: 1, per_seconds: 60, style: "fixed" }] },
+    },
+  ]);
+  for (const rate of ["5", "5/", "5/1y", "x/1m", "5/0", "5/1m,size=1"]) {
+    await assert.rejects(fermata.defineQuota("q", { rate }), /invalid rate/);
+  }
+});
+
+test("invalid input is named and never sent", async (t) => {
+  const cluster = await node(t);
+  const quota = new Fermata(cluster.url).quota("q");
+  await assert.rejects(quota.take({ tokens: 5 }), /unknown option "tokens"/);
+  await assert.rejects(quota.take({ cost: 5 }), /invalid cost/);
+  await assert.rejects(quota.charge({ cost: { tokens: NaN } }), /invalid cost.tokens/);
+  await assert.rejects(quota.acquire({ timeoutMs: -1 }), /invalid timeoutMs/);
+  await assert.rejects(quota.acquire({ leaseMs: 30 }), /invalid leaseMs/);
+  assert.throws(() => quota.fetch("opnai"), /unknown preset/);
+  assert.throws(() => quota.fetch({ tenant: "acme" }), /options come second/);
+  assert.throws(() => new Fermata("http://me:secret@127.0.0.1"), /invalid URL "…@127.0.0.1"/);
+  assert.throws(() => new Fermata(`${cluster.url}/v1`), /invalid URL/);
+  assert.deepEqual(cluster.requests, []);
+});
+
+test("rejected key is reread from its file and never printed", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "fermata-client-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const apiKeyFile = join(directory, "key");
+  const cluster = await node(
+    t,
+    ({ headers }) => headers.authorization !== "Bearer new-key" && problem(401, "invalid_request"),
+  );
+  writeFileSync(apiKeyFile, "old-key\n");
+  const fermata = new Fermata({ url: cluster.url.replace("http://", ""), apiKeyFile });
+  await assert.rejects(fermata.quota("q").take(), { name: "ApiError", status: 401 });
+  writeFileSync(apiKeyFile, "new-key\n");
+  await fermata.quota("q").take();
+  assert.doesNotMatch(inspect(fermata.quota("q"), { depth: 9, showHidden: true }), /-key/);
+});
+
+test("requests follow the leader hint and name the cluster", async (t) => {
+  const leader = await node(t);
+  const headers = { "fermata-leader": leader.url, "fermata-cluster": "c1" };
+  const follower = await node(t, () => [200, {}, headers]);
+  const quota = new Fermata(follower.url).quota("q");
+  await quota.charge();
+  await quota.charge();
+  assert.equal(leader.bodies("/charge").length, 1);
+  assert.equal(leader.requests[0].headers["fermata-cluster"], "c1");
+});
+
+test("server errors are retried with the same key, unless they are final", async (t) => {
+  const codes = ["no_leader", "code_of_a_later_release", undefined, "cluster_full"];
+  const cluster = await node(t, () => codes[0] && problem(503, codes.shift()));
+  const quota = new Fermata(cluster.url).quota("q");
+  await quota.charge();
+  const keys = cluster.requests.map((it) => it.headers["idempotency-key"]).filter(Boolean);
+  assert.deepEqual(keys, Array(3).fill(keys[0]));
+  codes.shift();
+  await assert.rejects(quota.charge(), { name: "ApiError", code: "cluster_full" });
+});
+
+test("only an outage fails open, also if the wait times out first", async (t) => {
+  let response = problem(503, "no_leader");
+  const cluster = await node(t, () => response);
+  const warnings = [];
+  const options = { url: cluster.url, unavailableTimeoutMs: 50 };
+  await assert.rejects(new Fermata(options).quota("q").take(), Unavailable);
+  const logger = { warn: (message) => warnings.push(message) };
+  const quota = new Fermata({ ...options, failOpen: true, logger }).quota("q");
+  assert.equal(await quota.run((permit) => permit.fencingToken, { timeoutMs: 10 }), undefined);
+  assert.match(warnings.join(), /failing open.*"q".*no_leader/);
+  response = problem(429, "queue_full");
+  await assert.rejects(quota.acquire(), QueueFull);
+  await assert.rejects(quota.take(), QueueFull);
+});
+
+test("abort blocks the ID of a launch that has not arrived", async (t) => {
+  let isBlocked = false;
+  const cluster = await node(t, (request) => {
+    if (request.body?.confirm) return HANG;
+    isBlocked ||= isLaunch(request);
+    return !isBlocked && request.path.endsWith("/cancel") && problem(404, "unknown_job");
+  });
+  const controller = new AbortController();
+  const permit = new Fermata(cluster.url).quota("q").acquire({ signal: controller.signal });
+  await eventually(() => cluster.requests.length);
+  controller.abort(new Error("mine"));
+  await assert.rejects(permit, /mine/);
+  const [launch, blocker] = cluster.bodies("/v1/jobs");
+  assert.ok(blocker.id === launch.id && blocker.delay_s > 0);
+  assert.equal(cluster.bodies("/cancel").length, 2);
+});
+
+test("job whose lease expired in the queue is launched again", async (t) => {
+  const ended = [[201, { state: "aborted", reason: "lease_expired", ended_at: "2027" }]];
+  const cluster = await node(t, (request) => isLaunch(request) && ended.pop());
+  const id = await new Fermata(cluster.url).quota("q").run((permit) => permit.id);
+  const [first, second] = cluster.bodies("/v1/jobs");
+  assert.ok(id === second.id && id !== first.id);
+});
+
+test("blocked work sees the end of its lease", async (t) => {
+  const cluster = await node(t);
+  // The stand-in shares this thread, so it answers no heartbeat.
+  const work = (permit) => {
+    for (;;) permit.signal.throwIfAborted();
+  };
+  await assert.rejects(new Fermata(cluster.url).quota("q").run(work, { leaseMs: 1000 }), LeaseLost);
+});
+
+test("throttled permit leaves no job in the queue", async (t) => {
+  const cluster = await node(t);
+  const permit = await new Fermata(cluster.url).quota("q").acquire();
+  permit.throttled(1500);
+  await Promise.all([permit.release(), permit[Symbol.asyncDispose]()]);
+  const throttled = { retry_after_s: 1.5 };
+  assert.deepEqual(cluster.bodies("/completed"), [{ attempt: 1, code: 0, throttled }]);
+  assert.equal(cluster.bodies("/cancel").length, 1);
+  assert.throws(() => permit.settle({ tokens: 1 }), /already released/);
+});
+
+test("settlement in an unknown unit still releases the permit", async (t) => {
+  const cluster = await node(t, ({ path, body }) => {
+    if (path === "/v1/quotas/q") return [200, { rates: [{ unit: "tokens", count: 9 }] }];
+    return body?.cost?.typo && problem(400, "invalid_request", { field: "cost" });
+  });
+  const warn = t.mock.fn();
+  const quota = new Fermata({ url: cluster.url, logger: { warn } }).quota("q");
+  await quota.run((permit) => permit.settle({ tokens: 1.5, typo: 1 }));
+  assert.deepEqual(cluster.bodies("/completed").at(-1).cost, { tokens: 2 });
+  assert.equal(warn.mock.callCount(), 1);
+});
+
+test("backlog uses 64 connections and delays no other tenant", async (t) => {
+  const cluster = await node(t, ({ body }) => body?.tenant === "busy" && HANG);
+  const quota = new Fermata(cluster.url).quota("q");
+  const controller = new AbortController();
+  const options = { tenant: "busy", signal: controller.signal };
+  const backlog = Promise.allSettled(Array.from({ length: 100 }, () => quota.acquire(options)));
+  const launched = () => new Set(cluster.bodies("/v1/jobs").map(({ id }) => id)).size;
+  await eventually(() => launched() >= 64);
+  await quota.run(() => {}, { tenant: "other" });
+  await assert.rejects(quota.acquire({ tenant: "busy", timeoutMs: 10 }), QuotaTimeout);
+  assert.equal(launched(), 65);
+  controller.abort();
+  assert.ok((await backlog).every(({ reason }) => reason.name === "AbortError"));
+  assert.ok(cluster.bodies("/cancel").length >= launched() - 1);
+});

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Fermata, LeaseLost } from "fermata-client";
+import { eventually, node, problem, serve } from "./stand-in.mjs";
+
+const JSON_TYPE = { "content-type": "application/json" };
+const REFUSAL = [429, { error: "slow down" }, { "retry-after": "7" }];
+
+async function setUp(t, respond, override) {
+  const [vendor, cluster] = await Promise.all([serve(t, respond), node(t, override)]);
+  const quota = new Fermata({ url: cluster.url, unavailableTimeoutMs: 50 }).quota("q");
+  return { vendor, cluster, quota, completions: () => cluster.bodies("/completed") };
+}
+
+const endless = (_, response) => void response.write("first");
+
+test("permit is held until the body is cancelled, aborted or overdue", async (t) => {
+  const { vendor, quota, completions } = await setUp(t, endless);
+  const cancelled = await quota.fetch()(vendor.url);
+  assert.equal(cancelled.url, `${vendor.url}/`);
+  assert.deepEqual(completions(), []);
+  await cancelled.body.cancel();
+  assert.equal(completions().length, 1);
+
+  const controller = new AbortController();
+  const aborted = await quota.fetch()(new Request(vendor.url, { signal: controller.signal }));
+  controller.abort();
+  await eventually(() => completions().length === 2);
+  await assert.rejects(aborted.text(), { name: "AbortError" });
+
+  const overdue = quota.fetch("default", { maxHoldMs: 100 })(vendor.url);
+  await eventually(() => overdue.catch(() => {}) && completions().length === 3);
+  await assert.rejects(async () => (await overdue).text(), /maxHoldMs/);
+});
+
+test("short or absent body frees the permit without being read", async (t) => {
+  const { vendor, quota, completions } = await setUp(t, ({ path }) => [+path.slice(1), {}]);
+  for (const status of [500, 204]) {
+    assert.equal((await quota.fetch()(`${vendor.url}/${status}`)).status, status);
+  }
+  await eventually(() => completions().length === 2);
+});
+
+test("lost lease aborts the request", async (t) => {
+  const cancel = ({ path }) => path.endsWith("/heartbeat") && [200, { cancel: true }];
+  const { vendor, quota, completions } = await setUp(t, () => {}, cancel);
+  await assert.rejects(quota.fetch("default", { leaseMs: 1000 })(vendor.url), LeaseLost);
+  assert.equal(completions().length, 1);
+});
+
+test("refused request keeps its job and is sent again", async (t) => {
+  const responses = [REFUSAL, [200, "done"]];
+  const { vendor, cluster, quota, completions } = await setUp(t, () => responses.shift());
+  const body = JSON.stringify({ max_tokens: 40 });
+  const request = new Request(vendor.url, { method: "POST", headers: JSON_TYPE, body });
+  assert.equal(await (await quota.fetch("openai")(request)).json(), "done");
+  assert.deepEqual(vendor.bodies("/"), Array(2).fill({ max_tokens: 40 }));
+  const [first, second] = cluster.bodies("/v1/jobs");
+  assert.deepEqual(first, second);
+  assert.deepEqual(completions(), [
+    { attempt: 1, code: 1, throttled: { retry_after_s: 7 } },
+    { attempt: 2, code: 0, cost: { tokens: 40 } },
+  ]);
+});
+
+test("retries are bounded, and a streamed request has none", async (t) => {
+  const { vendor, quota, completions } = await setUp(t, () => [403, ...REFUSAL.slice(1)]);
+  const limited = quota.fetch("github", { maxRetries: 1 });
+  const response = await limited(vendor.url);
+  assert.deepEqual([response.status, response.headers.get("x-should-retry")], [429, "false"]);
+  assert.deepEqual(await response.json(), REFUSAL[1]);
+  assert.equal(vendor.requests.length, 2);
+  await limited(vendor.url, { method: "POST", body: new Blob(["x"]).stream(), duplex: "half" });
+  assert.equal(vendor.requests.length, 3);
+  assert.equal(completions().filter((it) => it.throttled).length, 3);
+});
+
+test("permanent refusal reaches the caller and starts no backoff", async (t) => {
+  const body = { error: { code: "insufficient_quota" } };
+  const { vendor, quota, completions } = await setUp(t, () => [429, body]);
+  const response = await quota.fetch("openai")(vendor.url);
+  assert.equal(response.headers.get("x-should-retry"), "false");
+  assert.deepEqual(await response.json(), body);
+  assert.deepEqual(completions(), [{ attempt: 1, code: 1 }]);
+});
+
+test("timeout is a 429 and an outage a 503", async (t) => {
+  let refusal = problem(429, "rate_limited", { retry_after_ms: 1200 });
+  const { vendor, quota } = await setUp(t, endless, () => refusal);
+  const { status, headers } = await quota.fetch()(vendor.url);
+  assert.deepEqual([status, headers.get("retry-after")], [429, "2"]);
+  refusal = problem(503, "no_leader");
+  assert.equal((await quota.fetch()(vendor.url)).status, 503);
+  assert.deepEqual(vendor.requests, []);
+});
+
+test("estimate is fitted to the quota, and the excess is settled", async (t) => {
+  const definition = { reserve_percent: 20, rates: [{ unit: "tokens", count: 900, burst: 100 }] };
+  const { vendor, cluster, quota, completions } = await setUp(
+    t,
+    () => [200, {}],
+    ({ path, body }) => {
+      if (path === "/v1/quotas/q") return [200, definition];
+      return body?.cost?.images && problem(400, "invalid_request", { field: "cost" });
+    },
+  );
+  const limited = quota.fetch({ estimate: () => ({ tokens: 500, images: 1 }) }, { priority: -1 });
+  for (let round = 0; round < 2; round++) await (await limited(vendor.url)).text();
+  const costs = (bodies) => bodies.map(({ cost }) => cost);
+  assert.deepEqual(costs(cluster.bodies("/v1/jobs").slice(1)), Array(2).fill({ tokens: 80 }));
+  assert.deepEqual(costs(completions()), Array(2).fill({ tokens: 500 }));
+});

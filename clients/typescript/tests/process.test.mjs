@@ -1,0 +1,80 @@
+// However a process ends, it releases its permit, and it ends as it would without the client.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { buildSync } from "esbuild";
+import { Fermata } from "fermata-client";
+import { node } from "./stand-in.mjs";
+
+const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
+const HOLD = `
+  import { Fermata } from "fermata-client";
+  const permit = await new Fermata().quota("q").acquire();
+  permit.settle({ tokens: 5 });`;
+const raise = (signal) => `setInterval(() => {}, 1000); process.kill(process.pid, "${signal}");`;
+
+async function endOf(t, args) {
+  const cluster = await node(t);
+  const options = { cwd: PACKAGE, env: { FERMATA_URL: cluster.url }, stdio: "ignore" };
+  const child = spawn(process.execPath, args, options);
+  t.after(() => child.kill("SIGKILL"));
+  const [code, signal] = await once(child, "exit");
+  assert.deepEqual(
+    cluster.bodies("/completed").map(({ cost }) => cost),
+    [{ tokens: 5 }],
+  );
+  return signal ?? code;
+}
+
+const cases = [
+  ["end of the script", "process.exitCode = 3;", 3],
+  ["process.exit", "process.exit(4);", 4],
+  ["uncaught exception", "setImmediate(() => { throw new Error(); });", 1],
+  ["SIGINT", raise("SIGINT"), "SIGINT"],
+  ["SIGTERM", raise("SIGTERM"), "SIGTERM"],
+  ...["on", "once", "prependOnceListener"].map((method) => [
+    `graceful shutdown with process.${method} keeps the permit`,
+    `process.${method}("SIGTERM", () => setTimeout(() => process.exit(permit.signal.aborted ? 1 : 5)));
+     ${raise("SIGTERM")}`,
+    5,
+  ]),
+  [
+    "listener that raises the signal again if it is the only one",
+    `process.on("SIGTERM", function last() {
+       if (process.listenerCount("SIGTERM") > 1) return;
+       process.off("SIGTERM", last).kill(process.pid, "SIGTERM");
+     });
+     ${raise("SIGTERM")}`,
+    "SIGTERM",
+  ],
+  [
+    "Ctrl-C in a busy loop after the release",
+    `await permit.release(); ${raise("SIGINT")} for (;;);`,
+    "SIGINT",
+  ],
+];
+
+for (const [name, code, expected] of cases) {
+  test(name, { timeout: 30_000 }, async (t) => {
+    assert.equal(await endOf(t, ["--input-type=module", "--eval", HOLD + code]), expected);
+  });
+}
+
+test("minified bundle needs no other file", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "fermata-client-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const outfile = join(directory, "app.mjs");
+  const stdin = { contents: HOLD, resolveDir: PACKAGE };
+  buildSync({ stdin, outfile, bundle: true, minify: true, platform: "node", format: "esm" });
+  assert.equal(await endOf(t, [outfile]), 0);
+});
+
+test("require and import return the same classes", () => {
+  assert.equal(createRequire(import.meta.url)("fermata-client").Fermata, Fermata);
+});
