@@ -1,6 +1,7 @@
 """Connection settings, from arguments or the CLI's environment variables."""
 
 import contextlib
+import functools
 import ipaddress
 import os
 import ssl
@@ -34,7 +35,7 @@ class Config:
 
         ca_cert = ca_cert or _variable("CA_CERT")
         try:
-            self.tls = ssl.create_default_context(cafile=ca_cert)
+            self.tls = ssl.create_default_context(cafile=ca_cert) if ca_cert else _system_trust()
         except OSError as error:
             raise ValueError(f"ca_cert: cannot load {ca_cert}: {error}") from error
 
@@ -57,6 +58,12 @@ class Config:
         if self._key_file and self._key_file.is_file():
             with contextlib.suppress(ValueError):
                 self.key = _read_key(self._key_file)
+
+
+@functools.cache
+def _system_trust() -> ssl.SSLContext:
+    """Cached, because loading the system's roots takes tens of milliseconds."""
+    return ssl.create_default_context()
 
 
 def _variable(name: str) -> str | None:

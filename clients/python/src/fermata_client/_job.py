@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
 from ._cluster import Cluster
-from ._errors import QuotaTimeout, Unavailable
+from ._errors import ApiError, QuotaTimeout, Unavailable
 from ._http import Call, Json, path, present
 from ._runtime import now
 
@@ -87,7 +87,13 @@ class _Job:
             call.is_interruptible = True
 
     async def _cancel(self) -> None:
-        self.data = await self._cluster.http.send(Call("POST", path("jobs", self.id, "cancel")))
+        try:
+            self.data = await self._cluster.http.send(Call("POST", path("jobs", self.id, "cancel")))
+        except ApiError as error:
+            # The job has ended, perhaps through an attempt whose response was lost.
+            if error.code != "final" or not error.problem.get("job"):
+                raise
+            self.data = error.problem["job"]
 
 
 class Job(_Job):
@@ -99,7 +105,7 @@ class Job(_Job):
         return self
 
     def cancel(self) -> "Job":
-        """Aborts a waiting job, or tells a running one to stop."""
+        """Aborts a waiting job, or tells a running one to stop. A job that has ended stays as it is."""
         self._cluster.run(self._cancel())
         return self
 
@@ -113,6 +119,6 @@ class AsyncJob(_Job):
         return self
 
     async def cancel(self) -> "AsyncJob":
-        """Aborts a waiting job, or tells a running one to stop."""
+        """Aborts a waiting job, or tells a running one to stop. A job that has ended stays as it is."""
         await self._cluster.arun(self._cancel())
         return self

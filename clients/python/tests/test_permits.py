@@ -1,0 +1,159 @@
+"""Decorators, and the races and faults that real nodes rarely produce."""
+
+import asyncio
+import contextlib
+import gc
+
+import httpx2
+import pytest
+from conftest import wait_for
+
+from fermata_client import AsyncFermata, Fermata, FermataError, LeaseLost, _cluster, _lease
+
+
+def test_decorated_function_and_generator_hold_a_permit(node, quota):
+    @quota
+    def function():
+        return node.running()
+
+    @quota.permit(tenant="acme")
+    def generator():
+        yield (yield node.running())
+
+    assert (function(), function.__name__, node.running()) == (1, "function", 0)
+    running = generator()
+    assert (next(running), running.send("sent"), node.running()) == (1, "sent", 1)
+    running.close()
+    assert [body["code"] for body in node.bodies("completed")] == [0, 0]
+
+
+@pytest.mark.parametrize("fixture", ["quota", "async_quota"])
+def test_decorated_coroutine_and_async_generator_hold_a_permit(node, request, fixture):
+    quota = request.getfixturevalue(fixture)
+
+    @quota
+    async def function():
+        await asyncio.sleep(0)
+        return node.running()
+
+    @contextlib.asynccontextmanager
+    @quota
+    async def generator():
+        with contextlib.suppress(KeyError):
+            yield node.running()
+
+    async def main():
+        assert await function() == 1
+        async with generator() as running:
+            assert running == 1
+            raise KeyError
+        stream = generator.__wrapped__()
+        await anext(stream)
+        await stream.aclose()
+
+    asyncio.run(main())
+    assert (len(node.jobs), node.running()) == (3, 0)
+
+
+def test_hidden_coroutine_or_generator_is_rejected(node, quota):
+    for function in (lambda: asyncio.sleep(0), lambda: (item for item in [1])):
+        with pytest.raises(TypeError, match="without the permit"):
+            quota(function)()
+    assert node.running() == 0
+
+
+def test_request_cannot_be_entered_twice(quota):
+    request = quota.permit()
+    with request, pytest.raises(RuntimeError):
+        request.__enter__()
+
+
+def test_permit_is_released_when_dropped_but_not_inside_a_block(node, quota):
+    with quota.permit():
+        gc.collect()
+        quota.take()
+        assert node.running() == 1
+    quota.acquire()
+    wait_for(lambda: node.running() == 0)
+
+
+def test_throttled_permit_leaves_no_job(node, quota):
+    with quota.permit() as permit:
+        permit.throttled(30)
+    assert node.bodies("completed")[0]["throttled"] == {"retry_after_s": 30}
+    assert node.jobs[permit.id]["state"] == "aborted"
+    with pytest.raises(FermataError, match="released"):
+        permit.settle(tokens=1)
+
+
+def test_unknown_unit_does_not_prevent_the_release(node, quota, caplog):
+    def intercept(request, body):
+        if "typo" in body.get("cost", {}):
+            return httpx2.Response(400, json={"code": "invalid_request", "field": "cost"})
+        return request.method == "GET" and httpx2.Response(200, json={"rates": [{"unit": "tokens"}]})
+
+    node.intercept = intercept
+    with quota.permit() as permit:
+        permit.settle(tokens=5, typo=1)
+    assert (node.bodies("completed")[-1]["cost"], node.running()) == ({"tokens": 5}, 0)
+    assert "typo" in caplog.text
+
+
+def test_loss_is_seen_without_a_request_and_is_final(quota, monkeypatch):
+    with quota.permit(lease=600) as permit:
+        permit.check()
+        later = _lease.now() + 501
+        with monkeypatch.context() as patch:
+            patch.setattr(_lease, "now", lambda: later)
+            assert permit.lost
+        with pytest.raises(LeaseLost, match="renewed"):
+            permit.check()
+
+
+def test_waiter_queues_again_after_its_lease_expired(node, quota):
+    expired = httpx2.Response(201, json={"state": "aborted", "reason": "lease_expired"})
+    node.intercept = lambda *_: len(node.requests) == 1 and expired
+    with quota.permit() as permit:
+        assert permit.id != node.bodies("jobs")[0]["id"]
+
+
+def test_cancellation_that_overtakes_its_launch_reserves_the_id(node, async_quota):
+    async def main():
+        node.intercept = lambda *_: len(node.requests) == 1 and asyncio.sleep(60)
+        task = asyncio.create_task(async_quota.acquire(cost={"tokens": 9}))
+        await asyncio.to_thread(wait_for, lambda: node.requests)
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    asyncio.run(main())
+    wait_for(lambda: node.bodies("completed"))
+    assert list(node.jobs) == [node.bodies("jobs")[0]["id"]]
+    assert node.bodies("completed")[0]["cost"] == {"requests": 0, "tokens": 0}
+
+
+def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):
+    monkeypatch.setattr(_cluster, "WAITERS_MAX", 2)
+    node.intercept = lambda request, body: "timeout_s" in request.url.params and asyncio.sleep(60)
+
+    async def main():
+        async with AsyncFermata() as fermata:
+            quota = fermata.quota("q")
+            tasks = [asyncio.create_task(quota.acquire(cost={"n": n})) for n in range(5)]
+            await asyncio.to_thread(wait_for, lambda: len(node.requests) >= 2)
+            tasks[0].cancel()
+            await asyncio.to_thread(wait_for, lambda: len(long_polls()) >= 3)
+        return await asyncio.gather(*tasks[1:], return_exceptions=True)
+
+    def long_polls():
+        return [body["cost"]["n"] for request, body in node.requests if "timeout_s" in request.url.params]
+
+    assert {str(error) for error in asyncio.run(main())} == {"the client was closed"}
+    assert (long_polls(), node.running()) == ([0, 1, 2], 0)
+
+
+def test_closing_the_client_releases_its_permits(node):
+    with Fermata() as fermata:
+        permit = fermata.quota("q").acquire()
+    assert permit.lost
+    assert node.running() == 0

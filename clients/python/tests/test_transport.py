@@ -1,0 +1,159 @@
+"""The transport, with both libraries and both kinds of client."""
+
+import asyncio
+import gzip
+import json
+
+import httpx
+import httpx2
+import pytest
+from conftest import wait_for
+
+from fermata_client import LeaseLost
+
+URL = "http://vendor.invalid/secret"
+SSE = {"content-type": "text/event-stream"}
+
+
+class Caller:
+    """Sends one request to a vendor that gives the listed responses, and repeats the last."""
+
+    def __init__(self, library, is_async, quota):
+        self.library, self.is_async, self.quota = library, is_async, quota
+        self.calls = self.closed = 0
+
+    def __call__(self, responses, preset="default", on_open=lambda: None, content=b"{}", **options):
+        caller = self
+
+        class Body(self.library.SyncByteStream, self.library.AsyncByteStream):
+            def __init__(self, chunks):
+                self.chunks = chunks
+
+            def __iter__(self):
+                for chunk in self.chunks:
+                    if isinstance(chunk, Exception):
+                        raise chunk
+                    yield chunk
+
+            async def __aiter__(self):
+                for chunk in self:
+                    yield chunk
+
+            def close(self):
+                caller.closed += 1
+
+            async def aclose(self):
+                self.close()
+
+        class Vendor(self.library.BaseTransport, self.library.AsyncBaseTransport):
+            def handle_request(self, request):
+                status, headers, *chunks = responses[min(caller.calls, len(responses) - 1)]
+                caller.calls += 1
+                if isinstance(status, Exception):
+                    raise status
+                return caller.library.Response(status, headers=headers, stream=Body(chunks))
+
+            async def handle_async_request(self, request):
+                return self.handle_request(request)
+
+        async def upload():
+            yield b"{}"
+
+        async def send():
+            async with (
+                self.library.AsyncClient(transport=transport) as client,
+                client.stream("POST", URL, content=content or upload()) as response,
+            ):
+                on_open()
+                await response.aread()
+            return response
+
+        transport = self.quota.transport(preset, inner=Vendor(), **options)
+        if self.is_async:
+            return asyncio.run(send())
+        with (
+            self.library.Client(transport=transport) as client,
+            client.stream("POST", URL, content=content or iter([b"{}"])) as response,
+        ):
+            on_open()
+            response.read()
+        return response
+
+
+@pytest.fixture(params=["httpx2", "httpx2-async", "httpx", "httpx-async"])
+def call(request, node):
+    is_async = request.param.endswith("async")
+    quota = request.getfixturevalue("async_quota" if is_async else "quota")
+    yield Caller(httpx2 if "2" in request.param else httpx, is_async, quota)
+    assert {job["state"] for job in node.jobs.values()} <= {"complete", "aborted"}
+    assert "secret" not in repr([(request.url, request.headers, body) for request, body in node.requests])
+
+
+def test_permit_is_held_until_the_body_ends_and_settled_from_it(node, call):
+    body = json.dumps({"usage": {"total_tokens": 70}}).encode()
+    headers = {"content-type": "application/json", "content-encoding": "gzip"}
+    running = []
+    response = call([(200, headers, gzip.compress(body))], "openai", lambda: running.append(node.running()))
+    assert (response.content, running, call.closed) == (body, [1], 1)
+    assert node.bodies("completed") == [{"attempt": 1, "code": 0, "cost": {"tokens": 70}}]
+    assert len(node.requests) == 2
+
+
+def test_refused_request_keeps_its_job(node, call):
+    assert call([(429, {"retry-after": "7"}, b"wait"), (200, {}, b"o", b"k")]).text == "ok"
+    first, second = node.bodies("completed")
+    assert (first["throttled"], second) == ({"retry_after_s": 7}, {"attempt": 2, "code": 0})
+    assert (len(node.jobs), call.closed) == (1, 2)
+
+
+def test_retries_are_bounded(node, call):
+    response = call([(403, {"retry-after": "2"}, b"slow ", b"down")], "github", retries=2)
+    assert (response.status_code, response.headers["x-should-retry"]) == (429, "false")
+    assert (response.text, call.calls) == ("slow down", 3)
+    assert all("throttled" in body for body in node.bodies("completed"))
+
+
+def test_delay_beyond_the_timeout_is_not_awaited(call):
+    response = call([(429, {"retry-after": "3600"})], timeout=60)
+    assert (response.headers["retry-after"], call.calls) == ("3600", 1)
+
+
+def test_streamed_upload_backs_off_without_a_retry(node, call):
+    assert (call([(429, {})], "openai", content=None).status_code, call.calls) == (429, 1)
+    assert "throttled" in node.bodies("completed")[0]
+
+
+def test_denial_is_a_429_without_a_vendor_request(node, call):
+    node.intercept = lambda *_: httpx2.Response(429, json={"code": "rate_limited", "retry_after_ms": 1500})
+    response = call([], timeout=0)
+    assert (response.status_code, response.headers["retry-after"]) == (429, "2")
+
+
+@pytest.mark.parametrize("response", [(OSError(), {}), (200, {}, b"a", OSError()), (500, {}, OSError())])
+def test_broken_connection_releases_the_permit(node, call, response):
+    with pytest.raises(OSError):
+        call([response])
+    assert len(node.bodies("completed")) == 1
+
+
+def test_open_stream_is_held_for_a_bounded_time(node, call):
+    with pytest.raises(LeaseLost, match="max_hold"):
+        call(
+            [(200, SSE, b"data: 1\n\n")], on_open=lambda: wait_for(lambda: not node.running()), max_hold=0.02
+        )
+    assert call.closed == 1
+
+
+def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):
+    rate = {"unit": "output_tokens", "count": 1000, "burst": 50}
+
+    def intercept(request, body):
+        if request.method == "GET":
+            return httpx2.Response(200, json={"rates": [rate], "reserve_percent": 10})
+        return "tokens" in body.get("cost", {}) and httpx2.Response(400, json={"field": "cost"})
+
+    node.intercept = intercept
+    for _ in range(2):
+        call([(200, {})], "anthropic", content=b'{"max_tokens": 80}', priority=-1)
+    assert [body["cost"] for body in node.bodies("jobs")[1:]] == [{"output_tokens": 45}] * 2
+    assert [body["cost"] for body in node.bodies("completed")] == [{"output_tokens": 80}] * 2

@@ -1,0 +1,101 @@
+"""What only Python can get wrong: threads at exit, a fork among waiters, and a large gather."""
+
+import subprocess
+import uuid
+
+import pytest
+
+from harness.driver import client_environment
+from harness.wait import TIMEOUT_S
+
+PRELUDE = """
+import asyncio, os, sys, threading, time, warnings
+from fermata_client import *
+warnings.filterwarnings("ignore", ".*fork")
+name = sys.argv[1]
+def wait_for_queue(quota, length):
+    while quota.get()["usage"]["queued"] != length:
+        time.sleep(0.02)
+"""
+
+
+@pytest.fixture
+def run(cluster, installed):
+    """Runs a program with a new quota. It must print nothing, and leave nothing behind."""
+
+    def run(program, **definition):
+        name = uuid.uuid4().hex
+        cluster.api("PUT", f"/v1/quotas/{name}", definition)
+        env = client_environment(cluster.env("submitter"))
+        # A host name needs the resolver, which asyncio runs in an executor.
+        env["FERMATA_URL"] = cluster.leader().url.replace("127.0.0.1", "localhost")
+        command = [installed.python, "-c", PRELUDE + program, name]
+        result = subprocess.run(command, env=env, capture_output=True, text=True, timeout=TIMEOUT_S)
+        assert (result.returncode, result.stdout + result.stderr) == (0, "")
+        usage = cluster.usage(name)
+        assert (usage["running"], usage["queued"]) == (0, 0)
+        return name
+
+    return run
+
+
+def test_thread_that_outlives_the_main_thread_gets_a_permit(cluster, run):
+    program = """
+first = Fermata().quota(name)
+first.get()
+def work():
+    threading.main_thread().join()
+    with Fermata().quota(name).permit():
+        pass
+threading.Thread(target=work).start()
+"""
+    assert len(cluster.jobs(run(program), "complete")) == 1
+
+
+def test_fork_and_exit_among_waiting_daemon_threads(cluster, run):
+    program = """
+quota = Fermata().quota(name)
+permit = quota.acquire(lease=600)
+for _ in range(3):
+    threading.Thread(target=lambda: quota.acquire(lease=600), daemon=True).start()
+wait_for_queue(quota, 3)
+if not os.fork():
+    assert permit.lost and quota.get()["usage"]["queued"] == 3
+    permit.release()
+    sys.exit()
+assert os.wait()[1] == 0
+usage = quota.get()["usage"]
+assert (usage["running"], usage["queued"], permit.lost) == (1, 3, False)
+"""
+    run(program, max=1)
+
+
+def test_gather_beyond_the_queue_respects_the_limit(cluster, run):
+    program = """
+running = 0
+@AsyncFermata().quota(name)
+async def work():
+    global running
+    running += 1
+    assert running <= 10
+    await asyncio.sleep(0.01)
+    running -= 1
+async def main():
+    await asyncio.gather(*(work() for _ in range(150)))
+asyncio.run(main())
+"""
+    name = run(program, max=10, queue=100, rates=[{"count": 1000, "per_seconds": 3600}])
+    assert cluster.used(name) == {"requests": 150}
+
+
+def test_take_without_room_to_wait_raises_queue_full(run):
+    program = """
+quota = Fermata().quota(name)
+quota.take()
+try:
+    quota.take()
+    sys.exit("granted")
+except QueueFull as error:
+    assert error.retry_after > 3000
+"""
+    run(program, queue=0, rates=[{"count": 1, "per_seconds": 3600}])
