@@ -1,4 +1,5 @@
 import { checkCost } from "./cost";
+import { ApiError } from "./errors";
 import { type Cost, jobPath, type JobState, type JobView } from "./protocol";
 import type { Session } from "./session";
 import { checkMs, now } from "./time";
@@ -56,10 +57,16 @@ export class Job {
     }
   }
 
-  /** Cancels the job. A running job ends once its worker has stopped it. */
+  /** Cancels the job unless it has ended. A running job ends once its worker has stopped it. */
   async cancel(): Promise<Job> {
-    const path = `${jobPath(this.id)}/cancel`;
-    return new Job(this.#session, await this.#session.request({ method: "POST", path }));
+    const path = jobPath(this.id);
+    const view = await this.#session
+      .request<JobView>({ method: "POST", path: `${path}/cancel` })
+      .catch((error) => {
+        if (!(error instanceof ApiError && error.code === "final")) throw error;
+        return this.#session.request<JobView>({ method: "GET", path });
+      });
+    return new Job(this.#session, view);
   }
 }
 

@@ -123,6 +123,15 @@ test("job whose lease expired in the queue is launched again", async (t) => {
   assert.ok(id === second.id && id !== first.id);
 });
 
+test("cancelling a job that has ended returns it", async (t) => {
+  const view = { id: "j", state: "complete", code: 0, ended_at: "2027" };
+  const cluster = await node(t, ({ path }) =>
+    /cancel/.test(path) ? problem(409, "final") : [200, view],
+  );
+  const job = await new Fermata(cluster.url).job("j");
+  assert.ok((await job.cancel()).succeeded);
+});
+
 test("blocked work sees the end of its lease", async (t) => {
   const cluster = await node(t);
   // The stand-in shares this thread, so it answers no heartbeat.

@@ -44,7 +44,10 @@ export class Completion {
 
   /** Ends the job, whose current attempt no one runs. */
   async withdraw(): Promise<void> {
-    const cancel = () => this.#post(`${jobPath(this.id)}/cancel`);
+    const cancel = () =>
+      this.#post(`${jobPath(this.id)}/cancel`).catch((error) => {
+        if (!(error instanceof ApiError && error.code === "final")) throw error;
+      });
     const job = await cancel().catch(async (error) => {
       if (!hasEnded(error)) throw error;
       // The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
@@ -56,7 +59,7 @@ export class Completion {
       return cancel();
     });
     // A confirmed job keeps its slot until it is completed.
-    if (job.state === "active") await this.complete(job, { outcome: "unused" });
+    if (job?.state === "active") await this.complete(job, { outcome: "unused" });
   }
 
   async #post(path: string, body?: object): Promise<JobView> {
