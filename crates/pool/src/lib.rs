@@ -26,8 +26,8 @@
 //! - A *scope* is a pool of jobs or a rate bucket.
 //! - A *gate* is a condition for starting: a concurrency slot, a rate, or a server with capacity.
 //! - A *head* is the first job in a pool's queue.
-//! - A *waiter class* is a set of heads that buckets and servers treat identically.
-//! - A *managed head* has a cost or takes turns with tenants. It is in no waiter class.
+//! - A *waiter class* is a set of plain heads that buckets and servers treat identically.
+//! - A *managed head* has a cost or a quota, or takes turns with tenants. Any other is *plain*.
 //! - A *governed* job is in the pool of a named quota.
 //! - A *job spec* ([`terms::Terms`]) is the resolved definition that a job was launched with.
 //!
@@ -83,6 +83,7 @@ pub mod command {
 pub mod named_quota {
     pub use crate::model::calendar::*;
     pub use crate::model::named_quota::*;
+    pub use crate::model::share::ShareClock;
 }
 
 /// Writes the state as rows and restores it from them.

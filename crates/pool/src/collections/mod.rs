@@ -1,6 +1,7 @@
 //! Containers and hashing that know nothing about jobs.
 
 pub(crate) mod digest;
+pub(crate) mod min_tree;
 pub(crate) mod paged;
 pub(crate) mod ranked;
 pub(crate) mod row_store;

@@ -98,7 +98,10 @@ impl Pool {
     pub(crate) fn consider_now(&mut self, it: &Applicant, context: &mut ApplyContext) {
         self.claim_take_windows(it);
         match self.decide_now(it, context) {
-            Decision::Start(server) => self.start(it, server, context),
+            Decision::Start(server) => {
+                self.account_for_start(it);
+                self.start(it, server, context);
+            }
             Decision::Abort(reason) => {
                 self.count_skipped(it, reason, context);
                 self.end(it.number(), Err(reason), "".into(), context);

@@ -16,8 +16,6 @@ use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::fleet::Request;
 use crate::state::index::interner::InternedSpec;
-use crate::state::index::lines::Resource;
-use crate::state::index::managed::ManagedHead;
 
 /// The first gate that blocks a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,9 +46,14 @@ impl Pool {
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
         self.check_own_gates(it, at)?;
-        let server = self.check_shared_gates(&it.interned, it.options.as_deref(), place, at)?;
-        match self.first_holder(it) {
-            Some(holder) => Err(self.blocked_at(it, holder.status.gate())),
+        let server = match self.check_shared_gates(&it.interned, it.options.as_deref(), place, at) {
+            Err(blocked) if blocked.gate == Gate::Server => {
+                Some(self.reserved_server_for(it).ok_or(blocked)?)
+            }
+            found => found?,
+        };
+        match self.blocking_hold(it, at) {
+            Some((_, gate)) => Err(self.blocked_at(it, gate)),
             None => Ok(server),
         }
     }
@@ -62,10 +65,18 @@ impl Pool {
 
     /// Whether the job's pool has a slot for it.
     pub(crate) fn has_slot(&self, it: &Applicant) -> bool {
-        self.scopes.get(&it.pool).is_none_or(|scope| {
-            let slots = it.slots(scope.sizes.as_ref().and_then(|sizes| sizes.amount));
-            slots.is_none_or(|slots| u64::from(scope.running) < slots)
-        })
+        let slots = self.slots_in_pool(it, it.priority());
+        slots.is_none_or(|slots| u64::from(self.running_in(it)) < slots)
+    }
+
+    /// The concurrency limit in effect for the job, if it had this priority.
+    pub(crate) fn slots_in_pool(&self, it: &Applicant, priority: i8) -> Option<u64> {
+        let sizes = self.scopes.get(&it.pool)?.sizes.as_ref();
+        it.slots(sizes.and_then(|sizes| sizes.amount), priority)
+    }
+
+    pub(crate) fn running_in(&self, it: &Applicant) -> u32 {
+        self.scopes.get(&it.pool).map_or(0, |scope| scope.running)
     }
 
     /// Checks the pool's slot and window, and the other gates of its quota (S80).
@@ -78,25 +89,6 @@ impl Pool {
             return Err(self.blocked_at(it, Gate::Rate(it.pool)));
         }
         self.check_quota_buckets(it, at)
-    }
-
-    /// The first of the earlier heads that hold the job's pool or one of its buckets (S64). A held
-    /// server gate needs no check, since it has no capacity for this job either.
-    pub(crate) fn first_holder(&self, it: &Applicant) -> Option<&ManagedHead> {
-        let managed = &self.index.managed;
-        if !managed.lines.has_holders() {
-            return None;
-        }
-        let shared = it.interned.shared.iter();
-        let buckets = shared.filter(|resource| matches!(resource, Resource::Bucket(_)));
-        let own = it
-            .pool_resources()
-            .filter_map(|it| managed.lines.holder(&it));
-        let first = buckets
-            .filter_map(|it| managed.lines.holder(it))
-            .chain(own)
-            .min()?;
-        managed.get(first.job).filter(|_| first < self.rank_of(it))
     }
 
     /// Checks the buckets, then picks a server unless the caller executes the job.

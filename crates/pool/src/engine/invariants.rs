@@ -9,7 +9,6 @@ use crate::model::scope::{Gate, Waits};
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::demand::DemandIndex;
-use crate::state::index::managed::Status;
 use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::usage::SharedRow;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -77,6 +76,7 @@ impl Pool {
         self.check_usage()?;
         self.check_classes()?;
         self.check_managed()?;
+        self.check_head_rows()?;
         self.check_quota_indexes()?;
         self.check_servers()
     }
@@ -227,12 +227,50 @@ impl Pool {
             let Some(head) = head else {
                 return Err(format!("the head of {key:?} is indexed wrongly"));
             };
-            if let Status::Holds(_, resource) = &head.status
-                && (managed.lines.holder(resource) != Some(head.rank) || self.has_opened_for(head))
+            let mut holds = head.holds();
+            if self.has_opened_for(head)
+                || holds.any(|(_, it)| managed.lines.holder(it) != Some(head.rank))
             {
-                return Err(format!("the head of {key:?} must not hold {resource:?}"));
+                return Err(format!("the head of {key:?} must not hold its gates"));
             }
             self.check_is_blocked(&head.job)?;
+        }
+        Ok(())
+    }
+
+    /// Only heads have tags, gates and reservations, and only queued work has accounts (S93–S95).
+    fn check_head_rows(&self) -> Result<(), String> {
+        let managed = &self.index.managed;
+        let governed = managed.iter().filter(|head| head.job.quota.is_some());
+        if !governed
+            .map(|head| head.rank.job)
+            .eq(self.head_tags.iter().map(|(job, _)| *job))
+        {
+            return Err("the tags do not match the heads of quotas".into());
+        }
+        let mut reservations = BTreeSet::new();
+        for (job, stored) in self.head_gates.iter() {
+            let head = managed.get(*job);
+            let Some(head) = head.filter(|it| it.kept.iter().map(|it| &it.0).eq(&stored.kept))
+            else {
+                return Err(format!("the kept gates of {job:?} are indexed wrongly"));
+            };
+            reservations.extend(stored.reservation.map(|it| (head.rank, it.server)));
+        }
+        if !managed.reservations().eq(reservations) {
+            return Err("the reservations do not match their index".into());
+        }
+        let accounts = self
+            .share_accounts
+            .iter()
+            .map(|((pool, at, _), _)| (*pool, *at));
+        let mut clocks = self
+            .share_clocks
+            .iter()
+            .map(|(key, _)| *key)
+            .chain(accounts);
+        if !clocks.all(|key| self.has_queued_at(key)) {
+            return Err("a clock or account outlived its queued jobs".into());
         }
         Ok(())
     }

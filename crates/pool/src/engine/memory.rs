@@ -41,7 +41,11 @@ impl Pool {
         let used = self.index.usage.all.bytes;
         let needed = used + used / 4;
         let had_budget = self.features().has_memory_budget();
+        let was_fair = self.features().schedules_fairly();
         self.header.format = self.header.format.max(to);
+        if !was_fair && self.features().schedules_fairly() {
+            self.reindex_heads();
+        }
         if !had_budget && self.features().has_memory_budget() && needed > BUDGET_BYTES_DEFAULT {
             self.memory_budget.insert((), needed);
         }

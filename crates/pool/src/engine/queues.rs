@@ -5,6 +5,7 @@ use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::state::Pool;
+use alloc::sync::Arc;
 
 impl Pool {
     /// Returns whether the job became the first of its queue.
@@ -13,7 +14,9 @@ impl Pool {
     }
 
     pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
+        let priority = self.jobs.get(&number).map(|job| job.priority);
         self.set_queued(number, pool, false);
+        priority.inspect(|priority| self.close_accounts(pool, number, *priority));
     }
 
     fn set_queued(&mut self, number: JobNumber, pool: ScopeNumber, waits: bool) -> bool {
@@ -71,6 +74,7 @@ impl Pool {
         order: u64,
         waits: bool,
     ) -> Option<u64> {
+        self.count_backlog(queue, waits);
         let jobs = self.index.tenant_queues.entry(queue.clone()).or_default();
         let was_empty = jobs.is_empty();
         if waits {
@@ -88,6 +92,27 @@ impl Pool {
             known.tenants = known.tenants + u64::from(was_empty) - u64::from(first.is_none());
         }
         first
+    }
+
+    /// Updates the backlog of a tenant whose queue is about to gain or lose a job.
+    fn count_backlog(&mut self, queue: &QueueKey, gains: bool) {
+        let (QueueOwner::Pool(pool) | QueueOwner::Takes(pool), Some(tenant)) =
+            (queue.owner, &queue.tenant)
+        else {
+            return;
+        };
+        let before = self.waiting_of(pool, tenant);
+        let after = if gains {
+            before + 1
+        } else {
+            before.saturating_sub(1)
+        };
+        self.index
+            .backlogs
+            .remove(&(pool, before, Arc::clone(tenant)));
+        self.index
+            .backlogs
+            .extend((after > 0).then(|| (pool, after, Arc::clone(tenant))));
     }
 
     /// The order of the pool's first job without a tenant, and whether it is a managed head (S64).

@@ -195,14 +195,14 @@ impl Pool {
             || self.index.managed.rate_waiters(scope).next().is_some()
     }
 
-    /// The order and pool of the first unmanaged head that waits for the rate.
+    /// The order and pool of the first plain head that waits for the rate.
     pub(crate) fn first_rate_waiter(&self, scope: ScopeNumber) -> Option<(u64, ScopeNumber)> {
         let all = (scope, 0, ScopeNumber(0))..=(scope, u64::MAX, ScopeNumber(u64::MAX));
         let mut waiters = self.index.rate_waiters.range(all);
         waiters.next().map(|(_, order, pool)| (*order, *pool))
     }
 
-    /// When a rate opens for the unmanaged head with this order and pool, apart from any hold.
+    /// When a rate opens for the plain head with this order and pool, apart from any hold.
     fn waiter_opening(&self, scope: ScopeNumber, (order, pool): (u64, ScopeNumber)) -> Opening {
         // A head without a rate waits at its pool's rate gate during a backoff (S66).
         let own = (scope == pool).then(|| self.applicant(job_of(order)));
@@ -212,13 +212,13 @@ impl Pool {
         }
     }
 
-    /// Unmanaged heads pass a rate only if their order is below the result (S64).
+    /// Plain heads pass a rate only if their order is below the result (S64).
     pub(crate) fn hold_bound(&self, scope: ScopeNumber) -> Option<u64> {
-        let holder = self.index.managed.rate_holder(scope)?;
+        let holder = self.holder_against(scope, 1, self.now())?;
         Some(holder.rank.order_bound())
     }
 
-    /// Whether a rate admits the unmanaged head with this order and pool now.
+    /// Whether a rate admits the plain head with this order and pool now.
     pub(crate) fn admits_waiter(&self, scope: ScopeNumber, waiter: (u64, ScopeNumber)) -> bool {
         self.waiter_opening(scope, waiter) == Opening::Open
             && self.hold_bound(scope).is_none_or(|bound| waiter.0 < bound)
@@ -226,6 +226,16 @@ impl Pool {
 
     /// Updates the rate's deadlines, and wakes the first waiters if it is open for them.
     pub(crate) fn refresh_rate(&mut self, number: ScopeNumber) {
+        if self.features().schedules_fairly() {
+            let managed = &mut self.index.managed;
+            let holder = managed.rate_holder(number).map(|it| it.rank.job);
+            managed.to_recheck.extend(holder);
+        }
+        self.refresh_deadlines(number);
+    }
+
+    /// [`Pool::refresh_rate`] without a recheck of a holder for which the rate stays closed.
+    pub(crate) fn refresh_deadlines(&mut self, number: ScopeNumber) {
         let Some(scope) = self.scopes.get(&number) else {
             return;
         };
@@ -242,6 +252,7 @@ impl Pool {
                 .insert((order, pool, WakeSource::Rate(number)));
         }
         let holder = self.index.managed.rate_holder(number);
+        let holder = holder.filter(|it| it.status.gate() == Gate::Rate(number));
         let holder_opening = holder.map(|it| self.opening_for(&it.job, number, self.now()));
         if let (Some(holder), Some(Opening::Open)) = (holder, holder_opening) {
             let job = holder.rank.job;

@@ -135,6 +135,7 @@ impl Pool {
             for cost in &report.costs {
                 self.settle(number, &windows, cost, &report.costs);
             }
+            self.account_for_settlement(&windows.job, &report.costs);
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle);
                 let throttles = self.throttles(number);

@@ -244,6 +244,7 @@ impl Pool {
         for queue in &managed {
             self.index_head(queue);
         }
+        self.update_stale_spares();
         // Sets aside the heads that are held back, so that they do not count as leftover work.
         self.index.managed.lines.next();
         for (scope, _) in &scopes {
@@ -253,6 +254,8 @@ impl Pool {
         for server in servers {
             self.offer_server(server);
         }
+        // Every command ends with its rechecks done, and more of them could wake a head earlier.
+        self.index.managed.to_recheck = SortedSet::default();
         let mut dead = SortedSet::default();
         let mut last = None;
         for ((window, _), _) in self.history.runs.iter() {

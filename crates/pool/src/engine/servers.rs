@@ -49,6 +49,9 @@ impl Pool {
             fleet.place(&server.definition.id, number, Some(server));
             (given, server.is_idle() != was_idle)
         })?;
+        let managed = &mut self.index.managed;
+        let reserver = managed.reserver(number);
+        managed.to_recheck.extend(reserver.map(|it| it.job));
         if idleness_changed {
             self.reset_server_expiry(number);
         }

@@ -25,6 +25,7 @@ impl Pool {
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
         self.offer_opened_rates();
+        self.index.managed.expire_spares(now);
         self.schedule(context);
         self.consider_due(now, context);
         self.schedule(context);

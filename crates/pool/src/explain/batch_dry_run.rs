@@ -246,7 +246,11 @@ impl Pool {
     ) -> Result<(), RehearsalError> {
         if interned.terms.executor == Executor::Server {
             let targeted = self.index.fleet.targeted(&interned.terms.targets);
-            touched.servers.extend(targeted.take(ROWS_MAX + 1));
+            for server in targeted.take(ROWS_MAX + 1) {
+                touched.servers.insert(server);
+                let reserver = self.index.managed.reserver(server);
+                touched.jobs.extend(reserver.map(|it| it.job));
+            }
         }
         touched.check_size()
     }
@@ -375,6 +379,14 @@ impl Pool {
             rows.extend(count.map(|count| Row::LargeOverride(scope, *count)));
             rows.extend(self.backoffs.get(&scope).map(|it| Row::Backoff(scope, *it)));
         }
+        for &pool in &touched.pools {
+            let clocks = self.share_clocks.range((pool, i8::MIN)..=(pool, i8::MAX));
+            rows.extend(clocks.map(|((_, at), it)| Row::ShareClock(pool, *at, Cow::Borrowed(it))));
+            let accounts = self
+                .share_accounts
+                .range((pool, i8::MIN, None)..(pool, i8::MAX, None));
+            rows.extend(accounts.map(|(key, it)| Row::ShareAccount(key.clone(), *it)));
+        }
         for &job in &touched.jobs {
             let options = self.options_of(job).cloned();
             rows.extend(options.map(|options| Row::JobOptions(job, options)));
@@ -386,6 +398,9 @@ impl Pool {
                 && let Some(queue) = self.queues.get(&head.job.queue)
             {
                 rows.push(Row::Queue(head.job.queue.clone(), Cow::Borrowed(queue)));
+                rows.extend(self.head_tags.get(&job).map(|it| Row::HeadTag(job, *it)));
+                let gates = self.head_gates.get(&job);
+                rows.extend(gates.map(|it| Row::HeadGates(job, Cow::Borrowed(it))));
             }
         }
         rows

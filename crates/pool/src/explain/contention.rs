@@ -17,8 +17,10 @@ use crate::model::scope::Gate;
 use crate::model::server::Server;
 use crate::model::time::Instant;
 use crate::state::Pool;
+use crate::state::applicant::Applicant;
 use crate::state::index::demand::job_targets;
 use crate::state::index::interner::InternedSpec;
+use crate::state::index::managed::ManagedHead;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -79,6 +81,48 @@ impl Pool {
                 && (demand.others_before(it.pool, it.order)
                     || comes_last && demand.pools.has_other(it.pool))
         })
+    }
+
+    /// When a holder may give up a gate that is still closed: at its queue timeout (S88), or at any
+    /// time if its tenant's other work can close one of that tenant's gates (S84).
+    pub(super) fn earliest_release(&self, holder: &Applicant, at: Instant) -> Option<Instant> {
+        let limits = holder.quota.as_ref().map(|it| &it.quota.per_tenant);
+        let is_limited = limits.is_some_and(|it| it.max.is_some() || !it.rates.is_empty());
+        let has_other_work = holder.queue.tenant.as_ref().is_some_and(|tenant| {
+            self.waiting_of(holder.pool, tenant) > 1 || !self.index.delayed.is_empty()
+        });
+        match is_limited && has_other_work {
+            true => Some(at),
+            false => self.queue_deadline(holder.number()),
+        }
+    }
+
+    /// Whether an earlier job may take a hold over or change what it leaves spare (S92, S93).
+    pub(super) fn may_lose_hold(&self, holder: &ManagedHead, held: Gate) -> bool {
+        let is_first = self
+            .index
+            .managed
+            .first_in(holder.job.pool)
+            .is_some_and(|it| it.rank == holder.rank);
+        let scope = match held {
+            Gate::Rate(scope) => self.scopes.get(&scope),
+            _ => None,
+        };
+        // The holder's pool and that of the job which it blocks are two.
+        let demand = scope.and_then(|scope| self.index.demand.buckets.get(&*scope.name));
+        let has_third_pool = demand.is_some_and(|it| it.pools.0.iter().nth(2).is_some());
+        self.features().schedules_fairly()
+            && (!is_first
+                || has_third_pool
+                || self.keeps_gates(holder.rank.job)
+                || !self.index.delayed.is_empty())
+    }
+
+    /// Whether the job needs a server while another head has reserved one (S94).
+    pub(super) fn may_meet_reservation(&self, it: &Applicant) -> bool {
+        let mut reservations = self.index.managed.reservations();
+        it.interned.terms.executor == Executor::Server
+            && reservations.any(|(head, _)| head.job != it.number())
     }
 
     /// Whether other pools may exhaust one of the job's `skip` buckets.

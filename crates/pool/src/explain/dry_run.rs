@@ -98,7 +98,9 @@ impl Pool {
         let found = match forecast.first_blocked(it.at) {
             Some(blocked) => Err(blocked),
             None if it.job.interned.terms.executor == Executor::Caller => Ok(None),
-            None => Ok(self.pick(&it.job.interned, 0)),
+            None => Ok(self
+                .pick(&it.job.interned, 0)
+                .or_else(|| self.reserved_server_for(&it.job))),
         };
         let head_blocker = |head: &Applicant| self.head_blocker(it, head, it.at);
         match self.decide(&it.job, found, head_blocker) {
@@ -113,7 +115,7 @@ impl Pool {
                     }),
             },
             Decision::Queue(blocked) => {
-                it.gate = blocked.map_or(Gate::Due, |blocked| blocked.gate);
+                it.gate = blocked.map_or(Gate::Due, |first| forecast.awaited(first.gate, it.at));
                 Standing::Queued
             }
             Decision::TimeOut(reason) => Standing::Aborted { reason },

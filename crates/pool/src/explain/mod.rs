@@ -5,6 +5,7 @@ mod contention;
 mod dry_run;
 mod forecast;
 mod gate_views;
+mod openings;
 mod prediction;
 pub mod report;
 mod retry_after;

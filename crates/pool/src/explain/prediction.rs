@@ -157,7 +157,8 @@ impl Pool {
             !self.index.queue_deadlines.is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
-            || self.first_holder(job).is_some()
+            || self.blocking_hold(job, it.at).is_some()
+            || self.may_meet_reservation(job)
             || head.is_some_and(|head| head.status == Status::Due)
     }
 
@@ -192,7 +193,7 @@ impl Pool {
             Decision::Start(_) => Some(Prediction::Starts(due)),
             Decision::Queue(blocked) => {
                 let first = self.jobs_in(&it.job.queue).and_then(|jobs| jobs.first());
-                let gate = blocked.map_or(Gate::Due, |blocked| blocked.gate);
+                let gate = blocked.map_or(Gate::Due, |it| forecast.awaited(it.gate, due));
                 let is_first = first.is_none_or(|first| first > it.job.order);
                 is_first.then(|| forecast.predict(due, gate, it.job.put_back))
             }

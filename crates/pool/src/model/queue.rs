@@ -1,8 +1,9 @@
-//! The stored state of queues whose head is managed, and the rank of heads (S64, S69).
+//! The stored state of queues whose head is managed, and the rank of heads (S64, S69, S93).
 
-use crate::model::job::{JobNumber, ScopeNumber, TermsNumber};
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::queue_order::{job_of, order, priority_of};
 use crate::model::scope::Gate;
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -48,12 +49,55 @@ pub struct Turn {
     pub sequence: u64,
 }
 
-/// The order of heads across queues. Lower ranks go first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+/// What a managed head has cleared and keeps (S93, S94).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HeadGates {
+    /// The most recent is last.
+    pub(crate) cleared: Vec<GateId>,
+    /// Slots and rates. A kept server gate is a reservation.
+    pub(crate) kept: Vec<Gate>,
+    pub(crate) reservation: Option<Reservation>,
+}
+
+/// Identifies a gate for longer than a [`Gate`] does, since a bucket loses its scope when unused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GateId {
+    Slot,
+    Server,
+    Rate(Box<str>),
+}
+
+/// A reserved server, as it was when it was reserved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reservation {
+    pub(crate) server: ServerNumber,
+    pub(crate) used: u32,
+    pub(crate) max_jobs: Option<u32>,
+}
+
+/// The place and tag of a head in a quota's pool (S95).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Tagged {
+    pub(crate) place: Place,
+    pub(crate) tag: u64,
+}
+
+/// A position among all jobs and turns, by priority first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Place {
     /// The queue order of the job, or of the one that its turn follows.
     position: u64,
     sequence: u64,
+}
+
+/// The order of heads across queues. Lower ranks go first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    pub(crate) place: Place,
+    /// 0 outside quotas.
+    pub(crate) tag: u64,
     pub(crate) job: JobNumber,
 }
 
@@ -76,11 +120,15 @@ impl ManagedQueue {
 impl Rank {
     /// The rank of the job at `queue_order`, whose queue has this turn.
     pub(crate) fn new(queue_order: u64, turn: Option<Turn>) -> Rank {
-        Rank {
+        let place = Place {
             position: turn.map_or(queue_order, |it| order(priority_of(queue_order), it.after)),
             sequence: turn.map_or(0, |it| it.sequence),
-            job: job_of(queue_order),
-        }
+        };
+        Rank::tagged(Tagged { place, tag: 0 }, job_of(queue_order))
+    }
+
+    pub(crate) fn tagged(Tagged { place, tag }: Tagged, job: JobNumber) -> Rank {
+        Rank { place, tag, job }
     }
 
     /// The lowest rank of a priority.
@@ -89,11 +137,16 @@ impl Rank {
     }
 
     pub(crate) fn priority(self) -> i8 {
-        priority_of(self.position)
+        priority_of(self.place.position)
+    }
+
+    /// Whether the head must leave a quota's reserve (S85).
+    pub(crate) fn is_low(self) -> bool {
+        self.priority() < 0
     }
 
     /// Jobs without a turn precede this rank if their queue order is below the result.
     pub(crate) fn order_bound(self) -> u64 {
-        self.position + u64::from(self.sequence > 0)
+        self.place.position + u64::from(self.place.sequence > 0)
     }
 }

@@ -117,8 +117,13 @@ impl LaunchOptions {
 
     /// The units that a start takes from the window of a quota's rate (S81).
     pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
-        let cost = self.costs.iter().find(|cost| *cost.window == *window);
-        cost.map_or_else(|| self.cost_of(unit), |cost| cost.amount)
+        Self::named_cost(&self.costs, window, unit).unwrap_or(1)
+    }
+
+    /// The cost for a window's ID, or else for its unit.
+    pub(crate) fn named_cost(costs: &[Cost], window: &str, unit: &str) -> Option<u64> {
+        let named = |name: &str| costs.iter().find(|cost| *cost.window == *name);
+        Some(named(window).or_else(|| named(unit))?.amount)
     }
 
     /// Validates everything that does not depend on the job's limits.

@@ -47,13 +47,18 @@ impl Server {
     /// Free capacity in weight units; 0 if the server is offline, draining or disabled.
     #[must_use]
     pub fn room(&self) -> u32 {
-        if !self.online || self.draining || !self.definition.enabled {
+        if !self.is_available() {
             return 0;
         }
         match self.definition.max_jobs {
             None => u32::MAX,
             Some(max_jobs) => max_jobs.saturating_sub(self.used),
         }
+    }
+
+    /// Whether it accepts jobs when it has room.
+    pub(crate) fn is_available(&self) -> bool {
+        self.online && !self.draining && self.definition.enabled
     }
 
     /// Whether it is offline and has no jobs (S77).

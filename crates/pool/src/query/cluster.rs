@@ -49,7 +49,8 @@ impl Pool {
             .filter_map(|set| set.first())
             .map(|(at, _)| *at);
         let server = index.server_expiries.first().map(|(at, _)| *at);
-        jobs.chain(scopes).chain(server).min()
+        let deadlines = jobs.chain(scopes).chain(server);
+        deadlines.chain(index.managed.next_fit()).min()
     }
 
     /// The format version of the state and its rules. It starts at

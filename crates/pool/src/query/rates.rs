@@ -138,11 +138,9 @@ impl Pool {
     }
 
     fn rates_of(&self, it: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
-        let reserved_by = |name: &str| {
-            let holder = self
-                .index
-                .managed
-                .rate_holder(*self.index.scope_names.get(name)?);
+        let reserved_by = |name: &str, cost| {
+            let holder =
+                self.holder_against(*self.index.scope_names.get(name)?, cost, at.max(self.now()));
             let holder = holder.filter(|holder| holder.rank < self.rank_of(it))?;
             Some(Arc::clone(&self.jobs.get(&holder.rank.job)?.id))
         };
@@ -156,7 +154,7 @@ impl Pool {
                 rate,
                 remaining: usage.map_or(rate.capacity(), |it| it.remaining),
                 backoff_until: self.backoff_until(name, at),
-                reserved_by: reserved_by(name),
+                reserved_by: reserved_by(name, window.cost),
                 unit: window.unit,
                 reserve: window.reserve,
             }

@@ -28,6 +28,15 @@ impl Pool {
         known.map_or(0, |known| known.tenants)
     }
 
+    /// The tenant with the most queued jobs and takes in a pool, and their number.
+    #[must_use]
+    pub fn largest_backlog(&self, pool: &str) -> Option<(&str, u64)> {
+        let pool = *self.index.scope_names.get(pool)?;
+        let mut backlogs = self.index.backlogs.range(..(pool, u64::MAX, "".into()));
+        let (of, waiting, tenant) = backlogs.next_back()?;
+        (*of == pool).then_some((tenant, *waiting))
+    }
+
     /// Lists the tenant queues of a pool after the cursor, in name order.
     pub fn tenants(&self, pool: &str, after: &str) -> impl Iterator<Item = TenantView<'_>> {
         // No scope has number 0, so an unknown pool has no queues.

@@ -4,13 +4,13 @@ use crate::collections::ranked::Ranked;
 use crate::model::attribute::Attribute;
 use crate::model::job::{Job, JobNumber, ScopeNumber, TermsNumber};
 use crate::model::limits::Mode;
-use crate::model::queue::{QueueKey, QueueOwner, Rank};
+use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of, priority_of};
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::Gate;
 use crate::state::Pool;
 use crate::state::index::interner::InternedSpec;
-use crate::state::index::lines::Resource;
+use crate::state::index::resource::Resource;
 use crate::state::quotas::StoredQuota;
 use alloc::sync::Arc;
 
@@ -51,16 +51,16 @@ impl Applicant {
         self.options.as_deref().unwrap_or(&NONE)
     }
 
-    /// The gates of its pool and quota that a head can hold (S64, S80).
-    pub(crate) fn pool_resources(&self) -> impl Iterator<Item = Resource> + use<> {
-        let (pool, is_governed) = (self.pool, self.quota.is_some());
-        let tenant = self.queue.tenant.as_ref().filter(|_| is_governed);
-        let resources = [
-            tenant.map(|it| Resource::QuotaRates(pool, Some(Arc::clone(it)))),
-            (!self.is_take()).then_some(Resource::Pool(pool)),
-            is_governed.then_some(Resource::QuotaRates(pool, None)),
-        ];
-        resources.into_iter().flatten()
+    pub(crate) fn priority(&self) -> i8 {
+        priority_of(self.order)
+    }
+
+    /// The resource behind its slot gate.
+    pub(crate) fn slot_resource(&self) -> Resource {
+        match self.is_take() {
+            true => Resource::Takes(self.pool),
+            false => Resource::Slots(self.pool),
+        }
     }
 
     /// The units that a start takes from a pool's or bucket's window, unless it is a quota's (S62).
@@ -121,13 +121,6 @@ impl Pool {
                 .contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
         }
-    }
-
-    /// The job's rank among heads, if it were one (S64).
-    pub(crate) fn rank_of(&self, it: &Applicant) -> Rank {
-        let queue = self.queues.get(&it.queue);
-        let turn = queue.and_then(|queue| queue.turn_at(priority_of(it.order)));
-        Rank::new(it.order, turn)
     }
 
     /// The orders of the jobs in a queue.

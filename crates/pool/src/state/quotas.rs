@@ -6,7 +6,6 @@ use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::outcome::Refusal;
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::priority_of;
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Instant, Stamp};
 use crate::state::Pool;
@@ -58,6 +57,10 @@ impl Need<'_> {
         self.scope.is_none() && self.units(RateOverride::default()).is_none()
     }
 
+    pub(crate) fn at_priority(self, priority: i8) -> Self {
+        Need { priority, ..self }
+    }
+
     /// The units that must stay unused (S85).
     pub(crate) fn reserve(&self, sizes: RateOverride) -> u64 {
         let capacity = self.rate.settings().under(sizes).capacity();
@@ -101,7 +104,7 @@ impl Pool {
 
     /// What a job needs from its quota in gate order: its tenant's rates, then the quota's (S80).
     pub(crate) fn needs_of<'a>(&'a self, it: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
-        self.tenant_needs_of(it).chain(quota_needs_of(it))
+        self.tenant_needs_of(it).chain(it.quota_needs())
     }
 
     pub(crate) fn tenant_needs_of<'a>(
@@ -121,15 +124,29 @@ impl Pool {
                         rate,
                         is_tenants: true,
                         quota,
-                        priority: priority_of(it.order),
+                        priority: it.priority(),
                     }
                 })
             })
     }
 
+    /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
+    /// bucket has none.
+    pub(crate) fn shared_rates_of(&self, it: &Applicant) -> impl Iterator<Item = ScopeNumber> {
+        let of_quota = it
+            .quota
+            .iter()
+            .flat_map(|stored| stored.scopes(it.pool).skip(1));
+        let buckets = it.interned.rules.buckets.iter();
+        let buckets = buckets.filter_map(|bucket| self.index.scope_names.get(&*bucket.name));
+        core::iter::once(it.pool)
+            .chain(of_quota)
+            .chain(buckets.copied())
+    }
+
     /// What a job needs from one window, if that is a rate of its quota.
     pub(crate) fn need_at<'a>(&'a self, it: &'a Applicant, scope: ScopeNumber) -> Option<Need<'a>> {
-        let needs = quota_needs_of(it).chain(self.tenant_needs_of(it));
+        let needs = it.quota_needs().chain(self.tenant_needs_of(it));
         needs.into_iter().find(|need| need.scope == Some(scope))
     }
 
@@ -251,23 +268,26 @@ impl Pool {
     }
 }
 
-fn quota_needs_of(it: &Applicant) -> impl Iterator<Item = Need<'_>> {
-    let stored = it.quota.as_deref().into_iter();
-    stored.flat_map(move |StoredQuota { quota, windows, .. }| {
-        quota
-            .rates
-            .iter()
-            .zip(windows)
-            .map(move |(rate, (scope, window))| Need {
-                window: Cow::Borrowed(window),
-                scope: Some(*scope),
-                rate,
-                cost: it.options().cost_of_rate(window, &rate.unit),
-                is_tenants: false,
-                quota,
-                priority: priority_of(it.order),
-            })
-    })
+impl Applicant {
+    /// What the job needs from the rates that all tenants of its quota share.
+    pub(crate) fn quota_needs(&self) -> impl Iterator<Item = Need<'_>> {
+        let stored = self.quota.as_deref().into_iter();
+        stored.flat_map(move |StoredQuota { quota, windows, .. }| {
+            quota
+                .rates
+                .iter()
+                .zip(windows)
+                .map(move |(rate, (scope, window))| Need {
+                    window: Cow::Borrowed(window),
+                    scope: Some(*scope),
+                    rate,
+                    cost: self.options().cost_of_rate(window, &rate.unit),
+                    is_tenants: false,
+                    quota,
+                    priority: self.priority(),
+                })
+        })
+    }
 }
 
 /// A tenant's queue of jobs and queue of takes in a pool.

@@ -9,17 +9,18 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, Features, MEMORY_BUDGET, NAMED_QUOTAS,
-    QUOTAS, SHARED_PARAMS, WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, Features, MEMORY_BUDGET,
+    NAMED_QUOTAS, QUOTAS, SHARED_PARAMS, WORKER_CHURN,
 };
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
 };
 use crate::model::job_spec::Terms;
-use crate::model::queue::{ManagedQueue, QueueKey};
+use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
 use crate::model::server::Server;
+use crate::model::share::ShareClock;
 use crate::model::time::Instant;
 use crate::model::window::history::History;
 use crate::state::declare::tables;
@@ -239,6 +240,30 @@ tables! {
     in calendars: Table<(Box<str>, Period), ZoneCalendar>,
         write |_, it| (Cow::Borrowed(it)),
         read (calendar.key(), calendar.into_owned());
+
+    /// The gates that a managed head has cleared and keeps (S93).
+    HeadGates(job: JobNumber, gates: Cow<'a, HeadGates>) since FAIR_SCHEDULING
+    in head_gates: Table<JobNumber, HeadGates>,
+        write |job, it| (*job, Cow::Borrowed(it)),
+        read (job, gates.into_owned());
+
+    /// The tag and place of a head in a quota's pool (S95).
+    HeadTag(job: JobNumber, tagged: Tagged) since FAIR_SCHEDULING
+    in head_tags: Table<JobNumber, Tagged>,
+        write |job, it| (*job, *it),
+        read (job, tagged);
+
+    /// The clock of a quota's pool at one priority (S95).
+    ShareClock(pool: ScopeNumber, priority: i8, clock: Cow<'a, ShareClock>) since FAIR_SCHEDULING
+    in share_clocks: Table<(ScopeNumber, i8), ShareClock>,
+        write |(pool, priority), it| (*pool, *priority, Cow::Borrowed(it)),
+        read ((pool, priority), clock.into_owned());
+
+    /// An account by pool, priority and tenant, and its balance in microseconds (S95).
+    ShareAccount(key: (ScopeNumber, i8, Option<Arc<str>>), balance: u64) since FAIR_SCHEDULING
+    in share_accounts: Table<(ScopeNumber, i8, Option<Arc<str>>), u64>,
+        write |key, balance| (key.clone(), *balance),
+        read (key, balance);
 }
 
 impl Pool {

@@ -66,6 +66,9 @@ impl Pool {
         for key in &queues {
             self.queues.change(key, |queue| queue.gate = Gate::Due);
             if let Some(queue) = self.queues.get(key).cloned() {
+                if self.head_tags.get(&queue.head).is_none() {
+                    self.place_head(&queue);
+                }
                 self.index_head(&queue);
             }
         }

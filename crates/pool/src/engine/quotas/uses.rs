@@ -78,6 +78,10 @@ impl Pool {
             return Err(Refusal::RateLimited);
         }
         let Some(id) = &request.id else {
+            match request.is_charge {
+                true => self.account_for_charge(&it),
+                false => self.account_for_start(&it),
+            }
             self.charge_start(&it, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
         };
@@ -101,6 +105,7 @@ impl Pool {
         self.store_job_attributes(number, owner, &timeout);
         self.add_usage(number);
         if request.is_charge {
+            self.account_for_charge(&it);
             self.start(&it, None, context);
         } else {
             self.consider_now(&it, context);

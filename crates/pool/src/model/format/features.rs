@@ -1,8 +1,8 @@
 //! Every rule that differs by format, as a named predicate (S52).
 
 use super::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS,
-    QUOTAS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START,
+    NAMED_QUOTAS, QUOTAS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -53,6 +53,17 @@ impl Features {
     /// A sliding window that adopts a shorter length retains its history (S89).
     pub(crate) fn retains_longer_history(self) -> bool {
         self.format >= NAMED_QUOTAS
+    }
+
+    /// Later jobs pass a hold that they cannot delay, and heads keep gates (S91–S94).
+    #[must_use]
+    pub fn schedules_fairly(self) -> bool {
+        self.format >= FAIR_SCHEDULING
+    }
+
+    /// A queued job in `skip` mode waits during a backoff (S96).
+    pub(crate) fn queued_jobs_outlast_backoffs(self) -> bool {
+        self.format >= FAIR_SCHEDULING
     }
 
     /// The state holds API keys, and jobs and servers have owners (S58, S59).

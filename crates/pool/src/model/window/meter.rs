@@ -145,6 +145,27 @@ impl Meter {
         counted <= effective.count.saturating_sub(cost)
     }
 
+    /// The units that can be charged `now` and still leave `needed` at a later time (S92). `None`
+    /// means any number, because such a charge has stopped counting by then.
+    pub(crate) fn slack(
+        &self,
+        needed: u64,
+        sizes: RateOverride,
+        (now, then): (Instant, Instant),
+        history: &History,
+    ) -> Option<u64> {
+        let effective = self.settings.under(sizes);
+        let left = match &self.counter {
+            Counter::Fixed(fixed) if fixed.ends_at <= then => return None,
+            Counter::Fixed(fixed) => effective.count.saturating_sub(fixed.count),
+            Counter::Sliding(sliding) => {
+                sliding.left_at(self.number, &effective, (now, then), history)?
+            }
+            Counter::TokenBucket(bucket) => bucket.supply_until(&effective, now, then),
+        };
+        Some(left.saturating_sub(needed.min(effective.capacity())))
+    }
+
     /// Applies a charge. A busy sliding window or token bucket may never expire, so it adopts the
     /// settings of a take or its newest job if the style matches (S26, S72, S89).
     pub(crate) fn charge(

@@ -46,6 +46,23 @@ fn sum(runs: impl Iterator<Item = (Instant, u64)>) -> u64 {
     runs.fold(0, |sum, (_, units)| sum.saturating_add(units))
 }
 
+/// The run that a charge joins or begins, while `counted` units count (S63).
+fn run_for(
+    window: u64,
+    counted: u64,
+    effective: &Rate,
+    now: Instant,
+    history: &History,
+) -> (Instant, u64) {
+    history.first_from(window, now).unwrap_or_else(|| {
+        let slice_us = match counted < SLIDING_RATE_MAX {
+            true => 1,
+            false => effective.length_us() / SLICES,
+        };
+        (now.plus_us((-now.us()).rem_euclid(slice_us)), 0)
+    })
+}
+
 impl From<Sliding> for SlidingCounter {
     fn from(sliding: Sliding) -> SlidingCounter {
         SlidingCounter {
@@ -98,6 +115,20 @@ impl SlidingCounter {
         self.counted.saturating_sub(sum(left))
     }
 
+    /// The units left at `then`, or `None` if a charge made `now` no longer counts by then.
+    pub(super) fn left_at(
+        &self,
+        window: u64,
+        effective: &Rate,
+        (now, then): (Instant, Instant),
+        history: &History,
+    ) -> Option<u64> {
+        let counted = |at| self.count_at(window, effective, at, history);
+        let (charged_at, _) = run_for(window, counted(now), effective, now, history);
+        let still_counts = charged_at.plus_us(effective.length_us()) > then;
+        still_counts.then(|| effective.count.saturating_sub(counted(then)))
+    }
+
     pub(super) fn opening(
         &self,
         window: u64,
@@ -144,13 +175,7 @@ impl SlidingCounter {
         now: Instant,
         history: &mut History,
     ) {
-        let (at, units) = history.first_from(window, now).unwrap_or_else(|| {
-            let slice_us = match self.counted < SLIDING_RATE_MAX {
-                true => 1,
-                false => effective.length_us() / SLICES,
-            };
-            (now.plus_us((-now.us()).rem_euclid(slice_us)), 0)
-        });
+        let (at, units) = run_for(window, self.counted, effective, now, history);
         history.set(window, at, units.saturating_add(cost));
         self.counted = self.counted.saturating_add(cost);
         for _ in 0..FORGET_PER_START_MAX {

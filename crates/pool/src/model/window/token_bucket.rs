@@ -86,6 +86,13 @@ impl TokenCounter {
         u64::try_from(self.units_at(effective, now) / token(effective)).unwrap_or(0)
     }
 
+    /// The whole tokens that are there now or arrive until `then`, if the bucket never overflows.
+    pub(super) fn supply_until(&self, effective: &Rate, now: Instant, then: Instant) -> u64 {
+        let refill = i128::from(then.since_us(now)) * i128::from(effective.count);
+        let tokens = (self.units_at(effective, now) + refill).max(0) / token(effective);
+        u64::try_from(tokens).unwrap_or(u64::MAX)
+    }
+
     /// When the level reaches `units`, which may be in the past.
     fn reaches(&self, units: i128, effective: &Rate) -> Option<Instant> {
         if units <= self.units {

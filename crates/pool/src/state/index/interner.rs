@@ -7,7 +7,7 @@ use crate::model::job_spec::{Rules, Terms};
 use crate::model::limits::LimitKind;
 use crate::model::memory::spec_bytes;
 use crate::model::rate::Rate;
-use crate::state::index::lines::Resource;
+use crate::state::index::resource::Resource;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;

@@ -8,6 +8,7 @@ pub(crate) mod lines;
 pub(crate) mod managed;
 pub(crate) mod members;
 pub(crate) mod queue_ages;
+pub(crate) mod resource;
 pub(crate) mod usage;
 pub(crate) mod waiter_classes;
 
@@ -91,6 +92,8 @@ pub(crate) struct Index {
     pub(crate) queue_deadlines: SortedSet<(Instant, JobNumber)>,
     /// The orders of queued jobs that have a tenant, and of takes.
     pub(crate) tenant_queues: SortedMap<QueueKey, Ranked>,
+    /// The number of queued jobs and takes of each tenant, by pool.
+    pub(crate) backlogs: SortedSet<(ScopeNumber, u64, Arc<str>)>,
     pub(crate) managed: ManagedHeads,
     pub(crate) queue_ages: QueueAges,
     pub(crate) demand: DemandIndex,

@@ -43,6 +43,8 @@ pub(crate) struct Fleet {
     placed: SortedMap<ServerNumber, Placed>,
     /// Servers with free capacity, by group and under [`ANY_SERVER`].
     groups: SortedMap<Arc<str>, Group>,
+    /// The weight that a head has set aside on a server (S94).
+    reserved: SortedMap<ServerNumber, u32>,
     /// Heads that wait for a server: by target, then weight and order.
     waiting: SortedMap<Box<str>, SortedSet<(u32, u64, ScopeNumber)>>,
 }
@@ -103,6 +105,30 @@ impl Fleet {
         every.chain(named)
     }
 
+    /// A server's free capacity, less any reservation.
+    pub(crate) fn room(&self, number: ServerNumber, server: &Server) -> u32 {
+        let reserved = (!self.reserved.is_empty()).then(|| self.reserved.get(&number));
+        server
+            .room()
+            .saturating_sub(reserved.flatten().copied().unwrap_or(0))
+    }
+
+    /// Sets or ends the reservation of a server, which may be gone.
+    pub(crate) fn reserve(
+        &mut self,
+        number: ServerNumber,
+        weight: Option<u32>,
+        server: Option<&Server>,
+    ) {
+        match weight {
+            Some(weight) => self.reserved.insert(number, weight),
+            None => self.reserved.remove(&number),
+        };
+        if let Some(server) = server {
+            self.place(&server.definition.id, number, Some(server));
+        }
+    }
+
     /// Reindexes a server, or removes it if `server` is `None`.
     pub(crate) fn place(&mut self, id: &str, number: ServerNumber, server: Option<&Server>) {
         if server.is_some_and(|server| self.move_within_groups(number, server)) {
@@ -123,7 +149,7 @@ impl Fleet {
             Some((_, label)) => *label,
             None => self.assign_label(id, number),
         };
-        let room = server.room();
+        let room = self.room(number, server);
         if room == 0 {
             return;
         }
@@ -206,7 +232,7 @@ impl Fleet {
     /// Fast path for a server whose load changed but whose groups did not. Returns whether it
     /// applied.
     fn move_within_groups(&mut self, number: ServerNumber, server: &Server) -> bool {
-        let room = server.room();
+        let room = self.room(number, server);
         let Some(placed) = self.placed.get_mut(&number).filter(|_| room > 0) else {
             return false;
         };
@@ -277,8 +303,12 @@ impl Fleet {
     }
 
     /// The first waiting head, in queue order, that fits on this server.
-    pub(crate) fn best_fit(&self, server: &Server) -> Option<(u64, ScopeNumber)> {
-        let room = server.room();
+    pub(crate) fn best_fit(
+        &self,
+        number: ServerNumber,
+        server: &Server,
+    ) -> Option<(u64, ScopeNumber)> {
+        let room = self.room(number, server);
         if room == 0 || self.waiting.is_empty() {
             return None;
         }

@@ -1,13 +1,13 @@
 //! Sends a tenant to the back of the line after one of its jobs starts (S69, S70).
 
 use crate::model::job::JobNumber;
-use crate::model::queue::{QueueKey, Turn};
+use crate::model::queue::{QueueKey, Rank, Turn};
 use crate::model::queue_order::priority_of;
 use crate::model::server::Server;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::demand::job_targets;
-use crate::state::index::lines::Resource;
+use crate::state::index::resource::Resource;
 use alloc::vec::Vec;
 
 /// Maximum number of a tenant's heads that one start examines (S70). Part of the format.
@@ -15,9 +15,9 @@ const HEADS_PER_TURN_MAX: usize = 256;
 
 impl Pool {
     /// Gives a new turn to the queue of a head that just started, and to the queues that share it.
-    pub(super) fn take_turn(&mut self, started: &Applicant) {
+    pub(super) fn take_turn(&mut self, started: &Applicant, rank: Rank) {
         let priority = priority_of(started.order);
-        let mut queues = self.queues_sharing_turn(started).unwrap_or_default();
+        let mut queues = self.queues_sharing_turn(started, rank).unwrap_or_default();
         let has_turns = started.queue.tenant.is_some() || self.has_tenant_jobs(started.pool);
         if has_turns && self.has_priority(&started.queue, priority) {
             queues.push(started.queue.clone());
@@ -40,7 +40,7 @@ impl Pool {
     }
 
     /// The tenant's other queues that compete for a contended gate that the start used (S70).
-    fn queues_sharing_turn(&self, started: &Applicant) -> Option<Vec<QueueKey>> {
+    fn queues_sharing_turn(&self, started: &Applicant, rank: Rank) -> Option<Vec<QueueKey>> {
         let tenant = started.queue.tenant.as_ref()?;
         let managed = &self.index.managed;
         let used = started.interned.shared.iter();
@@ -67,6 +67,8 @@ impl Pool {
         };
         let heads = managed.of_tenant(tenant, priority_of(started.order), HEADS_PER_TURN_MAX);
         let heads = heads.into_iter().filter_map(|job| managed.get(job));
+        // A head that the start passed must keep its rank, or its own tenant could starve it (S95).
+        let heads = heads.filter(|head| head.rank > rank || !self.features().schedules_fairly());
         let heads = heads.map(|head| &head.job).filter(competes);
         Some(heads.map(|head| head.queue.clone()).collect())
     }

@@ -1,6 +1,6 @@
-//! Chooses which queue head to evaluate next (S20).
+//! Wakes and evaluates plain heads, and offers opened gates to both kinds of head (S20).
 //!
-//! Each head waits for the one gate that last blocked it. It waits alone at a gate of its own pool,
+//! A plain head waits for the one gate that last blocked it. It waits alone at a gate of its own pool,
 //! and in a waiter class at a bucket or server. When a gate may have opened, its first waiter
 //! becomes a candidate. [`Pool::schedule`] evaluates candidates across pools in S19 order. Each one
 //! leaves its queue or waits for the gate that blocks it now.
@@ -10,11 +10,6 @@
 //! before the started job move to the gate that blocked them, and the rest are evaluated again.
 //! Classes still parked at the end move as a whole. Every head thus ends at the gate that
 //! individual evaluation would have given it.
-//!
-//! Managed heads wait elsewhere (see `managed`), and are merged into the pass by rank. Evaluating
-//! one can open or close any gate, so it first unparks all classes.
-//!
-//! Invariant: if a pass ends with budget left, no waiting head could start.
 //!
 //! Candidates and rechecks of parked classes use up the entry's budget. Segment moves do not, so
 //! that no head is left at the wrong gate.
@@ -26,14 +21,13 @@
 use crate::engine::context::ApplyContext;
 use crate::engine::gates::Blocked;
 use crate::model::job::{JobNumber, KindNumber, ScopeNumber, ServerNumber};
-use crate::model::limits::Mode;
-use crate::model::outcome::{RateOutcome, Reason};
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::index::WakeSource;
 use crate::state::index::interner::InternedSpec;
+use crate::state::index::resource::Resource;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -52,13 +46,13 @@ struct ParkedClass {
 
 /// The progress of one call to [`Pool::schedule`].
 #[derive(Debug, Default)]
-struct Pass {
+pub(super) struct Pass {
     parked: Vec<ParkedClass>,
     /// Servers whose best candidate may be in a parked class. Format 1 lists only those that found
     /// no other candidate.
     servers: BTreeSet<ServerNumber>,
-    /// The order after that of the last unmanaged head evaluated.
-    reached: u64,
+    /// The order after that of the last plain head evaluated.
+    pub(super) reached: u64,
 }
 
 /// The effect of a start on the shared gates.
@@ -135,7 +129,7 @@ impl Pool {
                 } else {
                     self.index.rate_waiters.remove(&(scope, order, pool));
                 }
-                self.refresh_rate(scope);
+                self.refresh_deadlines(scope);
             }
             Gate::Server => {
                 let waiter = (interned.rules.weight, order, pool);
@@ -149,8 +143,8 @@ impl Pool {
     /// Wakes the pool's head if it waits for a slot and one is free.
     pub(crate) fn offer_slot(&mut self, pool: ScopeNumber) {
         let managed = &mut self.index.managed;
-        let holder = managed.pool_holder(pool).map(|holder| holder.rank.job);
-        managed.to_recheck.extend(holder);
+        let holder = managed.lines.holder(&Resource::Slots(pool));
+        managed.to_recheck.extend(holder.map(|it| it.job));
         let Some(scope) = self.scopes.get(&pool) else {
             return;
         };
@@ -185,7 +179,7 @@ impl Pool {
         }
         let managed: Vec<JobNumber> = self.index.managed.rate_waiters(scope).collect();
         for job in managed {
-            self.wake_managed(job);
+            self.wake_managed(job, gate);
         }
     }
 
@@ -196,10 +190,11 @@ impl Pool {
         if head.is_some_and(|head| head.waits == Waits::Alone(Gate::Slot)) {
             self.set_gate(scope, Gate::Due);
         }
-        if let Some(holder) = self.index.managed.pool_holder(scope) {
-            self.wake_managed(holder.rank.job);
+        for resource in [Resource::Slots(scope), Resource::Takes(scope)] {
+            if let Some(holder) = self.index.managed.lines.holder(&resource) {
+                self.make_due(holder.job);
+            }
         }
-        self.wake_quota_waiters(scope);
     }
 
     /// Makes the first head that fits on the server a candidate. Returns whether there was one.
@@ -207,8 +202,9 @@ impl Pool {
         let Some(server) = self.servers.get(&number) else {
             return false;
         };
-        self.index.managed.offer_server(server);
-        let Some((order, pool)) = self.index.fleet.best_fit(server) else {
+        let may_reserve = self.features().schedules_fairly();
+        self.index.managed.offer_server(server, may_reserve);
+        let Some((order, pool)) = self.index.fleet.best_fit(number, server) else {
             return false;
         };
         self.index
@@ -217,36 +213,13 @@ impl Pool {
         true
     }
 
-    /// Evaluates candidates until none remain or the entry's budget is spent (S20).
-    pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
-        let mut pass = Pass::default();
-        loop {
-            if self.recheck_holders() {
-                let reached = pass.reached;
-                self.unpark_all(&mut pass, reached);
-            }
-            if context.budget == 0 {
-                break;
-            }
-            let unmanaged = |pool: &Pool| pool.index.candidates.first().map(|it| it.0);
-            if let Some(rank) = self.index.managed.lines.next()
-                && unmanaged(self).is_none_or(|order| rank.order_bound() <= order)
-            {
-                self.unpark_all(&mut pass, rank.order_bound());
-                self.visit(context);
-                self.consider_managed(rank.job, context);
-            } else if let Some(candidate) = self.index.candidates.pop_first() {
-                self.consider_candidate(candidate, &mut pass, context);
-            } else {
-                break;
-            }
-        }
+    pub(super) fn end_pass(&mut self, pass: Pass) {
         for parked in pass.parked {
             self.unpark(parked, None);
         }
     }
 
-    fn consider_candidate(
+    pub(super) fn consider_candidate(
         &mut self,
         (order, pool, source): (u64, ScopeNumber, WakeSource),
         pass: &mut Pass,
@@ -269,7 +242,7 @@ impl Pool {
         }
         match source {
             WakeSource::Due => {}
-            WakeSource::Rate(scope) => self.refresh_rate(scope),
+            WakeSource::Rate(scope) => self.refresh_deadlines(scope),
             WakeSource::Server(server) => {
                 if self.offer_server_in_pass(server) {
                     pass.servers.insert(server);
@@ -288,7 +261,7 @@ impl Pool {
             .retain(|server| self.offer_server_in_pass(*server));
     }
 
-    fn unpark_all(&mut self, pass: &mut Pass, before: u64) {
+    pub(super) fn unpark_all(&mut self, pass: &mut Pass, before: u64) {
         if pass.parked.is_empty() {
             return;
         }
@@ -296,16 +269,6 @@ impl Pool {
             self.unpark(parked, Some(before));
         }
         self.offer_servers_again(pass);
-    }
-
-    /// Whether an entry ran out of budget before it had evaluated all heads.
-    pub(crate) fn has_leftover_heads(&self) -> bool {
-        !self.index.candidates.is_empty() || self.index.managed.lines.may_have_next()
-    }
-
-    fn visit(&mut self, context: &mut ApplyContext) {
-        context.budget = context.budget.saturating_sub(1);
-        self.index.visited += 1;
     }
 
     /// Whether a candidate is still valid and first at its gate.
@@ -318,43 +281,12 @@ impl Pool {
             }
             WakeSource::Rate(scope) if !self.admits_waiter(scope, (order, pool)) => None,
             WakeSource::Rate(scope) => self.first_rate_waiter(scope),
-            WakeSource::Server(server) => self
+            WakeSource::Server(number) => self
                 .servers
-                .get(&server)
-                .and_then(|server| self.index.fleet.best_fit(server)),
+                .get(&number)
+                .and_then(|server| self.index.fleet.best_fit(number, server)),
         };
         first == Some((order, pool))
-    }
-
-    /// Starts or aborts a head, or returns the gate that it must wait for.
-    pub(super) fn evaluate_head(
-        &mut self,
-        it: &Applicant,
-        context: &mut ApplyContext,
-    ) -> Option<Blocked> {
-        let number = it.number();
-        if self.event_is_missing(&it.interned) {
-            self.end(number, Err(Reason::EventMissing), "".into(), context);
-            return None;
-        }
-        self.claim_take_windows(it);
-        match self.check_gates(it, context.place(), self.now()) {
-            Ok(server) => {
-                self.dequeue(number, it.pool);
-                self.start(it, server, context);
-                None
-            }
-            Err(blocked) if blocked.mode == Some(Mode::Skip) && !it.put_back => {
-                self.header.stats.skipped += 1;
-                self.record_blocked(blocked, &it.interned, RateOutcome::Skipped, context);
-                self.end(number, Err(Reason::RateLimited), "".into(), context);
-                None
-            }
-            Err(blocked) => {
-                self.record_blocked(blocked, &it.interned, RateOutcome::Throttled, context);
-                Some(blocked)
-            }
-        }
     }
 
     /// Moves a lone head to the blocking gate, or parks the head's class.
@@ -372,17 +304,15 @@ impl Pool {
             class,
             open,
             blocked: blocked.gate,
-            is_held: self.first_holder(it).is_some(),
-            open_until: match open {
-                Gate::Rate(scope) => self.hold_bound(scope),
-                _ => None,
-            },
+            is_held: self.blocking_hold(it, self.now()).is_some(),
+            open_until: self.open_until(open),
         })
     }
 
-    pub(super) fn count_throttled(&mut self, gate: Gate, heads: u64) {
-        if matches!(gate, Gate::Rate(_)) {
-            self.header.stats.throttled += heads;
+    fn open_until(&self, gate: Gate) -> Option<u64> {
+        match gate {
+            Gate::Rate(scope) => self.hold_bound(scope),
+            _ => None,
         }
     }
 
@@ -420,10 +350,10 @@ impl Pool {
             .iter()
             .filter(|ticket| Some(ticket.scope) != job.pool);
         let blocked = |scope| !self.is_rate_open(scope, 1, self.now());
-        let server = attempt.server.and_then(|server| self.servers.get(&server));
+        let room = |number| Some(self.index.fleet.room(number, self.servers.get(&number)?));
         Some(Change {
             exhausted_bucket: buckets.into_iter().any(|ticket| blocked(ticket.scope)),
-            room: server.map_or(u32::MAX, |server| server.room()),
+            room: attempt.server.and_then(room).unwrap_or(u32::MAX),
         })
     }
 
@@ -435,8 +365,10 @@ impl Pool {
         change: &Change,
         context: &mut ApplyContext,
     ) -> bool {
+        // The start may have used up what a hold left spare (S92).
+        let is_held = parked.is_held || self.open_until(parked.open) != parked.open_until;
         let class = self.index.classes.get(parked.class);
-        let Some(class) = class.filter(|_| !parked.is_held) else {
+        let Some(class) = class.filter(|_| !is_held) else {
             return false;
         };
         let interned = Arc::clone(&class.key.interned);
@@ -474,7 +406,7 @@ impl Pool {
         self.register_class(class, blocked);
         self.register_class(class, open);
         if let Gate::Rate(scope) = open {
-            self.refresh_rate(scope);
+            self.refresh_deadlines(scope);
             self.drop_unused_scope(scope);
         }
     }

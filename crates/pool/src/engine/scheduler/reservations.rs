@@ -1,0 +1,120 @@
+//! Sets a server's capacity aside for a head (S94).
+//!
+//! The server index counts a reservation as load, so later jobs need no check of their own. A
+//! reservation ends whenever its server changes. Earlier heads then get the first offer, and the
+//! head reserves again if it still has to wait.
+
+use crate::model::job::{JobNumber, ServerNumber};
+use crate::model::queue::{Rank, Reservation};
+use crate::model::scope::Gate;
+use crate::model::server::Server;
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::index::demand::job_targets;
+use crate::state::index::managed::ManagedHead;
+
+/// Maximum number of servers or reservations that one decision examines. Part of the format.
+const SCANNED_MAX: usize = 256;
+
+impl Pool {
+    /// Whether the job reserves a server while it waits for one, since lighter jobs could otherwise
+    /// take each unit that comes free.
+    pub(super) fn drains_server(&self, it: &Applicant) -> bool {
+        it.interned.rules.weight > 1 && self.features().schedules_fairly()
+    }
+
+    fn server_to_reserve(&self, it: &Applicant, rank: Rank) -> Option<(ServerNumber, &Server)> {
+        let targeted = self.index.fleet.targeted(&it.interned.terms.targets);
+        let servers = targeted.take(SCANNED_MAX).filter_map(|number| {
+            let server = &**self.servers.get(&number)?;
+            let reserver = self.index.managed.reserver(number);
+            let is_large = server.definition.max_jobs >= Some(it.interned.rules.weight);
+            let is_free = reserver.is_none_or(|other| other > rank);
+            (server.is_available() && is_large && is_free).then_some((number, server))
+        });
+        servers.min_by_key(|(_, it)| (core::cmp::Reverse(it.room()), &it.definition.id))
+    }
+
+    pub(super) fn reserve_server(&mut self, it: &Applicant, rank: Rank) {
+        let Some((server, chosen)) = self.server_to_reserve(it, rank) else {
+            return;
+        };
+        let reservation = Reservation {
+            server,
+            used: chosen.used,
+            max_jobs: chosen.definition.max_jobs,
+        };
+        if let Some(later) = self.index.managed.reserver(server) {
+            self.make_due(later.job);
+        }
+        self.change_head_gates(rank.job, |it| it.reservation = Some(reservation));
+        self.index_reservation(rank, server);
+    }
+
+    pub(super) fn index_reservation(&mut self, rank: Rank, number: ServerNumber) {
+        let head = self.index.managed.get(rank.job);
+        let weight = head.map(|head| head.job.interned.rules.weight);
+        self.index.managed.set_reserver(number, Some(rank));
+        self.index
+            .fleet
+            .reserve(number, weight, self.servers.get(&number).map(|it| &**it));
+    }
+
+    pub(super) fn release_server(&mut self, job: JobNumber) {
+        let stored = self.head_gates.get(&job).and_then(|it| it.reservation);
+        if let Some(Reservation { server, .. }) = stored {
+            self.change_head_gates(job, |it| it.reservation = None);
+            self.index.managed.set_reserver(server, None);
+            self.index
+                .fleet
+                .reserve(server, None, self.servers.get(&server).map(|it| &**it));
+            self.offer_server(server);
+        }
+    }
+
+    /// Whether the head's reserved server has changed, or it lacks one and can have one now.
+    pub(super) fn must_reserve_again(&self, head: &ManagedHead) -> bool {
+        let it = &head.job;
+        match self
+            .head_gates
+            .get(&head.rank.job)
+            .and_then(|it| it.reservation)
+        {
+            Some(reserved) => !self.servers.get(&reserved.server).is_some_and(|server| {
+                let load = (server.used, server.definition.max_jobs);
+                load == (reserved.used, reserved.max_jobs)
+                    && server.is_available()
+                    && targets(it, server)
+            }),
+            None => {
+                head.status.gate() == Gate::Server
+                    && self.drains_server(it)
+                    && self.server_to_reserve(it, head.rank).is_some()
+            }
+        }
+    }
+
+    /// A server with room for the job that the job itself or a later head has reserved.
+    pub(crate) fn reserved_server_for(&self, it: &Applicant) -> Option<ServerNumber> {
+        let mut reservations = self.index.managed.reservations().rev().peekable();
+        reservations.peek()?;
+        let rank = self.rank_of(it);
+        let later = reservations.take_while(|(reserver, _)| *reserver >= rank);
+        later.take(SCANNED_MAX).map(|(_, it)| it).find(|number| {
+            let server = self.servers.get(number);
+            server.is_some_and(|server| {
+                server.room() >= it.interned.rules.weight && targets(it, server)
+            })
+        })
+    }
+
+    /// Whether the server gate is open for a job that needs a server.
+    pub(crate) fn has_server(&self, it: &Applicant) -> bool {
+        self.server_for(&it.interned).is_some() || self.reserved_server_for(it).is_some()
+    }
+}
+
+fn targets(it: &Applicant, server: &Server) -> bool {
+    let mut targets = job_targets(&it.interned.terms.targets);
+    targets.any(|target| server.target_names().any(|name| name == target))
+}

@@ -1,0 +1,203 @@
+//! Ranks the heads of a quota by what their tenants have been charged (S95).
+//!
+//! This is self-clocked fair queueing. A head's tag is the virtual time at which its tenant will have
+//! paid for it, and the lowest tag goes first. A job pays before it starts, so a tenant that sends
+//! one request at a time gets the same share as one with a backlog, and needs no row in between.
+
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::named_quota::Quota;
+use crate::model::queue::{ManagedQueue, Rank, Tagged, Turn};
+use crate::model::queue_order::{order, priority_of};
+use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::share::{SHARE_US_MAX, ShareClock, Tenant};
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::quotas::{Need, queues_of};
+
+/// A quota's pool and a priority.
+type ClockKey = (ScopeNumber, i8);
+
+impl Applicant {
+    fn clock_key(&self) -> ClockKey {
+        (self.pool, self.priority())
+    }
+
+    fn account_key(&self) -> (ScopeNumber, i8, Tenant) {
+        (self.pool, self.priority(), self.queue.tenant.clone())
+    }
+
+    /// The shortest rate of each unit of the job's quota.
+    fn measured_rates(&self) -> impl Iterator<Item = Need<'_>> {
+        let is_shortest = |quota: &Quota, need: &Need<'_>| {
+            let length_s = need.rate.settings().window_s;
+            let mut same_unit = quota.rates.iter().filter(|it| it.unit == need.rate.unit);
+            same_unit.all(|it| it.settings().window_s >= length_s)
+        };
+        let needs = self.quota_needs();
+        needs.filter(move |need| self.quota.iter().all(|it| is_shortest(&it.quota, need)))
+    }
+
+    /// The time that the quota needs to supply the job's costs, or those of `actual` where it has any.
+    fn share_us(&self, actual: &[Cost]) -> u64 {
+        let shares = self.measured_rates().map(|need| {
+            let cost = LaunchOptions::named_cost(actual, &need.window, &need.rate.unit);
+            let rate = need.rate.settings();
+            let length_us = u128::from(rate.length_us().unsigned_abs());
+            (u128::from(cost.unwrap_or(need.cost)) * length_us).div_ceil(rate.count.max(1).into())
+        });
+        let share = u64::try_from(shares.max().unwrap_or(0)).unwrap_or(u64::MAX);
+        share.clamp(1, SHARE_US_MAX)
+    }
+}
+
+impl Pool {
+    /// The job's rank among heads, or the one that it would get as a head (S64).
+    pub(crate) fn rank_of(&self, it: &Applicant) -> Rank {
+        if let Some(tagged) = it
+            .quota
+            .as_ref()
+            .and_then(|_| self.head_tags.get(&it.number()))
+        {
+            return Rank::tagged(*tagged, it.number());
+        }
+        let queue = self.queues.get(&it.queue);
+        self.rank_at(it, queue.and_then(|queue| queue.turn_at(it.priority())))
+    }
+
+    /// The rank that the job gets if its queue has this turn.
+    pub(super) fn rank_at(&self, it: &Applicant, turn: Option<Turn>) -> Rank {
+        match it.quota {
+            Some(_) => Rank::tagged(self.tagged_at(it, turn), it.number()),
+            None => Rank::new(it.order, turn),
+        }
+    }
+
+    fn tagged_at(&self, it: &Applicant, turn: Option<Turn>) -> Tagged {
+        let tag = self.tag_of(it);
+        let (lower, higher) = self.index.managed.places_around(it.clock_key(), tag);
+        let own = Rank::new(it.order, turn).place;
+        let place = own.max(lower.unwrap_or(own));
+        let place = place.min(higher.unwrap_or(place));
+        Tagged { place, tag }
+    }
+
+    fn tag_of(&self, it: &Applicant) -> u64 {
+        match self.head_tags.get(&it.number()) {
+            Some(tagged) => tagged.tag,
+            None => self.balance_of(it).saturating_add(it.share_us(&[])),
+        }
+    }
+
+    /// The account of the job's tenant, or the amount at which it would open.
+    fn balance_of(&self, it: &Applicant) -> u64 {
+        let account = self.share_accounts.get(&it.account_key()).copied();
+        account.unwrap_or_else(|| {
+            let clock = self.share_clocks.get(&it.clock_key());
+            clock.map_or(0, |clock| clock.opening_balance(&it.queue.tenant))
+        })
+    }
+
+    /// Fixes the tag and place of a governed head that is new or has a new turn.
+    pub(crate) fn place_head(&mut self, queue: &ManagedQueue) {
+        let head = (self.quotas.len() > 0).then(|| self.applicant(queue.head));
+        let Some(it) = head.flatten().filter(|it| it.quota.is_some()) else {
+            return;
+        };
+        let tagged = self.tagged_at(&it, queue.turn_at(it.priority()));
+        self.head_tags.insert(queue.head, tagged);
+        if self.share_accounts.get(&it.account_key()).is_none() {
+            let balance = self.balance_of(&it);
+            self.share_accounts.insert(it.account_key(), balance);
+            self.change_clock(it.clock_key(), |clock| clock.remember(&it.queue.tenant, 0));
+        }
+    }
+
+    /// Accounts for a start, while the job is still in its queue if it has waited.
+    pub(crate) fn account_for_start(&mut self, it: &Applicant) {
+        if !self.has_clock(it) {
+            return;
+        }
+        let tag = self.tag_of(it);
+        self.change_clock(it.clock_key(), |clock| clock.advance(tag));
+        if self.share_accounts.get(&it.account_key()).is_some() {
+            self.add_to_account(it, it.share_us(&[]), 0);
+        }
+    }
+
+    pub(crate) fn account_for_charge(&mut self, it: &Applicant) {
+        if self.has_clock(it) {
+            self.add_to_account(it, it.share_us(&[]), 0);
+        }
+    }
+
+    pub(crate) fn account_for_settlement(&mut self, it: &Applicant, actual: &[Cost]) {
+        if !actual.is_empty() && self.has_clock(it) {
+            self.add_to_account(it, it.share_us(actual), it.share_us(&[]));
+        }
+    }
+
+    fn add_to_account(&mut self, it: &Applicant, added: u64, returned: u64) {
+        let clock = self
+            .share_clocks
+            .get(&it.clock_key())
+            .map_or(0, |it| it.now);
+        let lengths = it.measured_rates().map(|it| it.rate.settings().length_us());
+        let lowest = clock.saturating_sub(lengths.max().unwrap_or(0).unsigned_abs());
+        let balance = self
+            .balance_of(it)
+            .saturating_add(added)
+            .saturating_sub(returned);
+        let balance = balance.clamp(lowest, clock.saturating_add(SHARE_US_MAX));
+        let key = it.account_key();
+        if self
+            .share_accounts
+            .change(&key, |it| *it = balance)
+            .is_none()
+        {
+            self.change_clock(it.clock_key(), |clock| clock.remember(&key.2, balance));
+        }
+    }
+
+    /// Closes the account and the clock that only a job which left its queue kept open.
+    pub(crate) fn close_accounts(&mut self, pool: ScopeNumber, left: JobNumber, priority: i8) {
+        if self.quota_at(pool).is_none() {
+            return;
+        }
+        let tenant = self.launch_options(left).tenant.clone();
+        let queues = queues_of(pool, tenant.as_ref());
+        if queues.iter().any(|it| self.has_priority(it, priority)) {
+            return;
+        }
+        let balance = self
+            .share_accounts
+            .remove(&(pool, priority, tenant.clone()));
+        if !self.has_queued_at((pool, priority)) {
+            self.share_clocks.remove(&(pool, priority));
+        } else if let Some(balance) = balance {
+            self.change_clock((pool, priority), |clock| clock.remember(&tenant, balance));
+        }
+    }
+
+    fn has_clock(&self, it: &Applicant) -> bool {
+        it.quota.is_some() && self.has_queued_at(it.clock_key())
+    }
+
+    pub(crate) fn has_queued_at(&self, (pool, priority): ClockKey) -> bool {
+        let known = self.index.scopes.get(&pool).into_iter();
+        let mut queues = known.flat_map(|known| [&known.queue, &known.tenant_jobs]);
+        queues.any(|jobs| {
+            jobs.first_from(order(priority, JobNumber(0)))
+                .map(priority_of)
+                == Some(priority)
+        })
+    }
+
+    /// A clock at 0 without debts has no row.
+    fn change_clock(&mut self, key: ClockKey, change: impl FnOnce(&mut ShareClock)) {
+        let mut clock = self.share_clocks.remove(&key).unwrap_or_default();
+        change(&mut clock);
+        if clock != ShareClock::default() {
+            self.share_clocks.insert(key, clock);
+        }
+    }
+}
