@@ -25,12 +25,13 @@ def test_killed_caller_is_gone_after_its_lease(each: Each, cluster):
         id = holder.call("permit", quota=quota, lease_s=SHORT_LEASE_S)["id"]
         waiter.send("permit", quota=full, lease_s=SHORT_LEASE_S)
         (queued,) = wait_for(lambda: cluster.jobs(full, "queued"), "the waiter")
+        assert cluster.job(id)["lease_s"] == queued["lease_s"] == SHORT_LEASE_S
         holder.kill()
         waiter.kill()
         cluster.wait_for_usage(quota, running=0, queued=0)
         cluster.wait_for_usage(full, running=0, queued=0)
         for job in (cluster.job(id), cluster.job(queued["id"])):
-            assert (job["reason"], job["lease_s"]) == ("lease_expired", SHORT_LEASE_S)
+            assert job["reason"] == "lease_expired"
 
 
 def test_lease_is_renewed_while_the_event_loop_is_blocked(each: Each, cluster):

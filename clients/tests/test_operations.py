@@ -129,7 +129,7 @@ def test_unknown_fields_and_codes_are_tolerated(each: Each, cluster):
         relay.edit = add_unknown_data
         driver = case.driver({**cluster.env("admin"), "FERMATA_URL": relay.url})
         driver.call("define", quota=quota, max=1, rate="3/1h")
-        assert driver.call("permit", quota=quota)["fencing_token"] > 0
+        assert driver.call("permit", quota=quota)["fencing_token"]["index"] > 0
         driver.call("leave")
         driver.call("take", quota=quota)
         driver.call("charge", quota=quota, cost={"requests": 1})
