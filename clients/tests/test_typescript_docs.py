@@ -41,12 +41,15 @@ def test_typescript_quickstart(cluster, example):
 
 def test_typescript_openai_example(cluster, vendor, example):
     sdk = {"OPENAI_BASE_URL": vendor.base_url("openai"), "OPENAI_API_KEY": vendor.account().key}
-    assert output(example("openai.mjs"), {**cluster.env(), **sdk}) == f"{TEXT}\n"
+    assert output(example("openai.mjs"), {**cluster.env("submitter"), **sdk}) == f"{TEXT}\n"
     assert cluster.used("gpt") == {"requests": 1, "tokens": INPUT_TOKENS + OUTPUT_TOKENS}
 
 
 def test_typescript_web_handler_answers_429(cluster, example):
-    command, env = example("web-handler.mjs"), client_environment({**cluster.env(), "PORT": "0"})
+    command, env = (
+        example("web-handler.mjs"),
+        client_environment({**cluster.env("submitter"), "PORT": "0"}),
+    )
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE) as server:
         try:
             port = int(server.stdout.readline())

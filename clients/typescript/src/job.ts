@@ -9,7 +9,7 @@ const POLL_MS = 30_000;
 export interface SubmitOptions {
   /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
   id?: string;
-  params?: Record<string, unknown>;
+  params?: object;
   quota?: string;
   cost?: Cost;
   tenant?: string;
