@@ -114,7 +114,7 @@ pub struct GateStatus {
     /// When the backoff of the pool or bucket ends (S66).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backoff_until: Option<Timestamp>,
-    /// An earlier job that holds the gate until it can start (S64).
+    /// An earlier job that holds the gate. Only jobs that cannot delay it pass (S64, S92).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserved_by: Option<String>,
     /// The tenant, if this slot or rate is one of the quota's per-tenant limits (S84).

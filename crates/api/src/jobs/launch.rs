@@ -86,7 +86,7 @@ pub struct Launch {
         deserialize_with = "costs::<_, 1>"
     )]
     pub cost: BTreeMap<String, u64>,
-    /// The tenant. Tenants take turns within a priority (S69).
+    /// The tenant. Tenants take turns within a priority (S69), and in a quota by cost (S95).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
     /// False drops the `rate` limits of the event and all later sources (S73).

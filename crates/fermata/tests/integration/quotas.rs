@@ -280,7 +280,7 @@ fn why_names_the_job_that_reserved_a_rate() {
         .run_line("job submit e --cost rate:tokens=500 --wait end")
         .assert_exit(0, "code 0");
     cluster
-        .run_line("job submit e --id big --tenant a --cost rate:tokens=900")
+        .run_line("job submit e --id big --tenant a --cost rate:tokens=1000")
         .assert_exit(0, "queued");
     cluster
         .run_line("job submit e --id small --tenant b")

@@ -93,7 +93,7 @@ pageTest(
       await cluster.api("PUT", `events/${id}`, { limits: [bucket("tokens", 1e12)] });
     }
     await cluster.launch("large", 1, { cost: { "rate:tokens": 1e12 - 100 } });
-    await cluster.launch("large", 1, { id: "essay", cost: { "rate:tokens": 5000 } });
+    await cluster.launch("large", 1, { id: "essay", cost: { "rate:tokens": 1e12 } });
     await cluster.launch("small", 1, { id: "title", cost: { "rate:tokens": 20 } });
     await open("pools");
     const usage = cells(page.locator("tr", { hasText: /^rate:tokens/ }), "Usage");

@@ -8,6 +8,7 @@ pub(crate) mod bulk_cancel;
 pub(crate) mod cluster;
 pub(crate) mod definitions;
 pub(crate) mod dry_run;
+pub(crate) mod full_queue;
 pub(crate) mod impact;
 pub(crate) mod jobs;
 pub(crate) mod keys;

@@ -17,8 +17,8 @@ use fermata_pool::named_quota::{QuotaUse, pool_of};
 use fermata_pool::outcome::{Outcome, Standing};
 use http::{HeaderMap, StatusCode};
 
-use super::rate_headers;
 use super::take::CONTENDED_RETRY_MS;
+use super::{full_queue, rate_headers};
 use crate::convert::from_api::invalid;
 use crate::convert::{named_quotas, rates, to_api};
 use crate::idempotency::job_id::{self, IdSeed};
@@ -95,6 +95,7 @@ impl AppState {
             }
             Ok(_) => Ok(self.receipt(&request)),
             Err(mut error) => match error.problem.code {
+                ErrorCode::RateLimited if request.timeout_s > 0 => Ok(self.deny_wait(&request)),
                 ErrorCode::RateLimited => Ok(self.deny_use(&request)),
                 ErrorCode::IdConflict => {
                     error.problem.detail =
@@ -139,6 +140,20 @@ impl AppState {
         self.with_quota_headers(request, json(StatusCode::OK, &receipt))
     }
 
+    /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the
+    /// blocked gate is the cause (S80).
+    fn deny_wait(&self, request: &QuotaUse) -> Response {
+        let name = pool_of(&request.quota);
+        let cause = self.replica.read(|pool| {
+            let has_queue = pool.quota_of_pool(&name)?.queue > 0;
+            has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref()))
+        });
+        match cause {
+            Some(cause) => self.denial(request, &cause),
+            None => self.deny_use(request),
+        }
+    }
+
     fn deny_use(&self, request: &QuotaUse) -> Response {
         let (name, at) = (pool_of(&request.quota), self.replica.now());
         let cause = self.replica.read(|pool| {
@@ -152,6 +167,10 @@ impl AppState {
         });
         let cause =
             cause.unwrap_or_else(|| format!("{name} is in use by waiting jobs or other takes"));
+        self.denial(request, &cause)
+    }
+
+    fn denial(&self, request: &QuotaUse, cause: &str) -> Response {
         let mut problem =
             ProblemDetails::new(ErrorCode::RateLimited, format!("take denied; {cause}"));
         problem.retry_after_ms = self.quota_wait_ms(request).map(|ms| match ms {

@@ -6,11 +6,13 @@ use fermata_api::jobs::{
     AbortReason, BatchResponse, BatchResult, Job, MinimalBatchResponse, MinimalJob,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::Pool;
 use fermata_pool::outcome::{JobOutcome, Standing};
 use http::{HeaderValue, StatusCode};
 
 use super::in_batch;
 use crate::convert::{rates, to_api};
+use crate::handlers::full_queue;
 use crate::handlers::rate_headers::{self, Rate};
 use crate::protocol::response::{self, json};
 use crate::state::AppState;
@@ -153,12 +155,14 @@ impl AppState {
     /// Describes the non-rate limit that rejected the job.
     fn blocking_limit(&self, job: &Job) -> Option<String> {
         let pool = job.pool.as_deref()?;
-        if let Some(cause) = self.blocking_tenant_limit(job) {
-            return Some(cause);
-        }
         match job.reason? {
-            AbortReason::ConcurrencyLimited => Some(format!("; {pool} has no free slot")),
-            AbortReason::QueueFull => Some(format!("; the queue of {pool} is full")),
+            AbortReason::ConcurrencyLimited => self
+                .blocking_tenant_max(job)
+                .or_else(|| Some(format!("; {pool} has no free slot"))),
+            AbortReason::QueueFull => self.replica.read(|state| {
+                let cause = full_queue::cause(state, pool, job.tenant.as_deref());
+                Some(format!("; {cause}"))
+            }),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let targets = pool.job(&job.id)?.terms.targets.join(", ");
                 let of = match targets.is_empty() {
@@ -173,22 +177,13 @@ impl AppState {
         }
     }
 
-    /// Describes the per-tenant limit that rejected the job (S84).
-    fn blocking_tenant_limit(&self, job: &Job) -> Option<String> {
+    /// Describes the tenant's own `max`, if the tenant has reached it (S84).
+    fn blocking_tenant_max(&self, job: &Job) -> Option<String> {
         let (quota, tenant) = (job.quota.as_deref()?, job.tenant.as_deref()?);
-        self.replica.read(|pool| {
-            let limits = &pool.quota(quota)?.definition.per_tenant;
-            let usage = pool.quota_usage(quota, Some(tenant), pool.stamp().at)?;
-            let (field, used, limit) = match job.reason? {
-                AbortReason::ConcurrencyLimited => ("max", usage.running, limits.max?),
-                AbortReason::QueueFull => ("queue", usage.queued, limits.queue?),
-                _ => return None,
-            };
-            (used >= limit).then(|| {
-                format!(
-                    "; tenant \"{tenant}\" is at per_tenant.{field} {limit} of quota \"{quota}\""
-                )
-            })
+        let slots = |pool: &Pool| pool.tenant_slots(job.pool.as_deref()?, tenant);
+        let (running, max) = self.replica.read(slots)?;
+        (running >= max).then(|| {
+            format!("; tenant \"{tenant}\" is at per_tenant.max {max} of quota \"{quota}\"")
         })
     }
 

@@ -34,7 +34,8 @@ async fn why_shows_the_cost_and_the_reservation() {
     let node = node().await;
     for (id, cost, state) in [
         ("a", 60, "starting"),
-        ("big", 90, "queued"),
+        // It needs the whole window, so any other start would delay it (S92).
+        ("big", 100, "queued"),
         ("small", 1, "queued"),
     ] {
         assert_eq!(
@@ -45,7 +46,7 @@ async fn why_shows_the_cost_and_the_reservation() {
     let big = get(&node, "jobs/big/why").await["gates"][1].take();
     assert_eq!(
         (&big["cost"], &big["open"]),
-        (&json!(90), &json!(false)),
+        (&json!(100), &json!(false)),
         "{big}"
     );
     let small = get(&node, "jobs/small/why").await["gates"][1].take();

@@ -1,0 +1,31 @@
+//! Explains why a queue has no room for a launch or take (S16, S80, S84).
+
+use fermata_pool::Pool;
+
+/// Names the limit that was reached and, in a quota, the tenant that has queued the most.
+pub(crate) fn cause(pool: &Pool, name: &str, tenant: Option<&str>) -> String {
+    let of_tenant = tenant.and_then(|tenant| tenant_limit(pool, name, tenant));
+    of_tenant.unwrap_or_else(|| {
+        let largest = largest_backlog(pool, name).unwrap_or_default();
+        format!("the queue of {name} is full{largest}")
+    })
+}
+
+fn tenant_limit(pool: &Pool, name: &str, tenant: &str) -> Option<String> {
+    let quota = pool.quota_of_pool(name)?;
+    let (quota, limit) = (&quota.name, quota.per_tenant.queue?);
+    let usage = pool.quota_usage(quota, Some(tenant), pool.stamp().at)?;
+    (usage.queued >= limit)
+        .then(|| format!("tenant \"{tenant}\" is at per_tenant.queue {limit} of quota \"{quota}\""))
+}
+
+fn largest_backlog(pool: &Pool, name: &str) -> Option<String> {
+    let quota = pool.quota_of_pool(name)?;
+    let (tenant, own) = pool.largest_backlog(name)?;
+    let all = pool.quota_usage(&quota.name, None, pool.stamp().at)?.queued;
+    let verb = quota.per_tenant.queue.map_or("set", |_| "lower");
+    Some(format!(
+        ", and tenant \"{tenant}\" has {own} of the {all} queued; \
+         {verb} per_tenant.queue to leave room for other tenants"
+    ))
+}
