@@ -6,7 +6,7 @@ use std::fmt;
 const PREFIX: &str = "  quotas:";
 
 /// Each counter's name, and its least average per run. Some runs never leave format 1.
-const COUNTERS: [(&str, u64); 12] = [
+const COUNTERS: [(&str, u64); 16] = [
     ("starts", 20),
     ("refunds", 1),
     ("takes", 3),
@@ -19,7 +19,24 @@ const COUNTERS: [(&str, u64); 12] = [
     ("permits", 2),
     ("waits", 1),
     ("denials", 2),
+    ("rounds", 1),
+    ("two-gates", 1),
+    ("passes", 2),
+    ("yields", 1),
 ];
+
+/// The counters of the scheduling invariants, by their position in [`COUNTERS`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Counter {
+    /// Rounds for which a head that ranked first waited.
+    Rounds = 12,
+    /// Heads that ranked first, and waited both for a slot and for a rate.
+    TwoGates,
+    /// Grants from a rate for which another head waited.
+    Passes,
+    /// Heads that waited with open gates, because they would have delayed another.
+    Yields,
+}
 
 /// The counters of one or more runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +61,10 @@ impl Coverage {
         for (total, count) in self.0.iter_mut().zip(counts) {
             *total += count;
         }
+    }
+
+    pub(crate) fn count(&mut self, counter: Counter) {
+        self.0[counter as usize] += 1;
     }
 
     /// Adds the counters that a run printed.

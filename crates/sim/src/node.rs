@@ -155,6 +155,7 @@ async fn watch(replica: Replica, node: Node) {
                 .record(EventKind::Entry, &node.network.host, message.as_bytes());
             node.observer
                 .state(node.number, index, status.digest, stamp);
+            replica.read(|pool| node.observer.queues(index, pool));
         }
         node.observer.status(status);
         while let Ok(event) = events.try_recv() {

@@ -9,6 +9,8 @@ mod history;
 mod honest_health;
 mod liveness;
 mod named_quotas;
+mod no_starvation;
+mod no_waste;
 mod one_cluster;
 mod one_leader;
 mod quotas;
@@ -19,7 +21,9 @@ mod timestamps;
 use crate::clock;
 use crate::coverage::Coverage;
 use crate::protocol::{Request, Response};
+use crate::quotas::fair::Timeline;
 use fermata_audit::{History, Record, quota};
+use fermata_pool::Pool;
 use fermata_pool::outcome::{Applied, Standing};
 use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +53,8 @@ pub(crate) struct Observations {
     progress: fresh_reads::ProgressLog,
     /// The newest format that any node has applied.
     format: u32,
+    /// A timestamp from before the rise to format 3, once that has happened.
+    backfills_since_us: Option<i64>,
     statuses: BTreeMap<u64, Status>,
     isolated: honest_health::Isolated,
     /// Health checks, and those that found the node ready.
@@ -57,6 +63,9 @@ pub(crate) struct Observations {
     history: History,
     quotas: quota::History,
     named_quotas: BTreeMap<String, quota::named::History>,
+    timelines: BTreeMap<&'static str, Timeline>,
+    /// The last entry that the timelines have seen.
+    timelines_index: u64,
     coverage: Coverage,
     stopped: Vec<u64>,
     violations: Vec<String>,
@@ -106,6 +115,25 @@ impl Observer {
         access: impl FnOnce(&mut quota::named::History) -> R,
     ) -> R {
         access(self.lock().named_quotas.entry(name.to_owned()).or_default())
+    }
+
+    /// Reads or extends the timelines of the quotas whose scheduling is checked, by name.
+    pub(crate) fn timelines<R>(
+        &self,
+        access: impl FnOnce(&mut BTreeMap<&'static str, Timeline>) -> R,
+    ) -> R {
+        access(&mut self.lock().timelines)
+    }
+
+    /// Adds a node's state after an entry to the timelines, unless they are further already.
+    pub(crate) fn queues(&self, index: u64, pool: &Pool) {
+        let mut observed = self.lock();
+        if index > observed.timelines_index {
+            observed.timelines_index = index;
+            for timeline in observed.timelines.values_mut() {
+                timeline.record(index, pool);
+            }
+        }
     }
 
     /// What those histories exercised. Set by [`Observer::check`].
@@ -202,6 +230,10 @@ impl Observer {
         history::check(&mut observed);
         quotas::check(&mut observed);
         named_quotas::check(&mut observed);
+        for timeline in std::mem::take(&mut observed.timelines).values() {
+            no_starvation::check(&mut observed, timeline);
+            no_waste::check(&mut observed, timeline);
+        }
         observed.violations.clone()
     }
 

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 pub(super) fn check(observed: &mut Observations) {
     observed.quotas.quotas = expected_quotas();
     observed.quotas.starts = starts(observed);
-    let report = quota::check(&observed.quotas);
+    let since_us = observed.backfills_since_us.unwrap_or(i64::MAX);
+    let report = quota::check_with_backfilling(&observed.quotas, since_us);
     observed.coverage.add(&report.counts);
     for violation in report.violations {
         observed.violate(violation.to_string());

@@ -4,6 +4,7 @@
 //! queue per pool and one result per job.
 
 mod completions;
+pub(crate) mod fair;
 mod named;
 mod operator;
 mod plan;
@@ -12,8 +13,10 @@ mod tenants;
 pub(crate) use completions::complete;
 pub(crate) use plan::{expected_quotas, is_metered};
 
+use crate::protocol::{Request, Response};
 use crate::users::User;
 use fermata_pool::format::QUOTAS;
+use fermata_pool::named_quota::Quota;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;
@@ -43,10 +46,24 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(operator::back_off(client()));
     clients.spawn(operator::take(client()));
     clients.spawn(named::run(client()));
+    clients.spawn(fair::run(client()));
     while let Some(result) = clients.join_next().await {
         result?;
     }
     Ok(())
+}
+
+/// Stores a named quota, retrying until the outcome is known.
+async fn put(user: &User, quota: Quota) {
+    let request = Request::PutQuota(Box::new(quota));
+    let mut response = Response::Unknown;
+    while response == Response::Unknown {
+        response = user.send(request.clone()).await;
+    }
+    if !matches!(response, Response::Done(_)) {
+        user.observer
+            .violate(format!("{request:?} returned {response:?}"));
+    }
 }
 
 /// Returns false if the faults end before the cluster reaches the format.

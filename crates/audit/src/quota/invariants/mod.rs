@@ -12,9 +12,16 @@ use super::history::History;
 use super::report::Report;
 use super::usage;
 
-/// Checks the history against every invariant.
+/// Checks a history of format 2 against every invariant.
 #[must_use]
 pub fn check(history: &History) -> Report {
+    check_with_backfilling(history, i64::MAX)
+}
+
+/// Like [`check`], for a cluster that may have been on format 3 from the timestamp `since_us`. A
+/// cheaper job may then pass one that waits (S92).
+#[must_use]
+pub fn check_with_backfilling(history: &History, since_us: i64) -> Report {
     let attempts = Attempts::of(history);
     let mut report = Report::default();
     for attempt in &attempts.observed {
@@ -35,6 +42,6 @@ pub fn check(history: &History) -> Report {
     backoff::check(history, &attempts, &mut report);
     throttle::check(history, &mut report);
     tenant_order::check(&attempts, &mut report);
-    turns::check(history, &attempts, &mut report);
+    turns::check(history, &attempts, since_us, &mut report);
     report
 }

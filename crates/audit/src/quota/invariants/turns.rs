@@ -2,19 +2,26 @@
 //!
 //! > S69: When a head starts, its queue takes a new turn after all turns taken so far. The turn lasts
 //! > while the queue has jobs of that priority. S64: While a gate is held, no job of a later rank
-//! > passes it.
+//! > passes it. S92: From format 3, it passes if it cannot delay the holder.
 //!
 //! Between two starts from one tenant's backlog, every other tenant that waited all that time must
 //! have started a job. A refunded start uses a turn too, and so may a start in another pool (S70).
-//! A tenant that needs a window of its own may be passed.
+//! A tenant that needs a window of its own may be passed, and from format 3 so may one whose head costs
+//! more than the passing job. A head that costs no more could have started in that job's place.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use crate::quota::attempts::{Attempt, Attempts};
 use crate::quota::history::{History, Job, Span};
 use crate::quota::report::{Invariant, Report};
 
-pub(super) fn check(history: &History, attempts: &Attempts<'_>, report: &mut Report) {
+pub(super) fn check(
+    history: &History,
+    attempts: &Attempts<'_>,
+    backfills_since_us: i64,
+    report: &mut Report,
+) {
     for (position, first) in attempts.observed.iter().enumerate() {
         let later = &attempts.observed[position + 1..];
         let Some(distance) = later.iter().position(|it| it.shares_queue(first)) else {
@@ -27,8 +34,11 @@ pub(super) fn check(history: &History, attempts: &Attempts<'_>, report: &mut Rep
             continue;
         }
         let span = Span::new(first.start.at_us, second.start.at_us);
-        for tenant in waiting_tenants(first, &later[distance + 1..]) {
-            if needs_other_windows(history, tenant, second.job) {
+        let may_backfill = second.start.at_us >= backfills_since_us;
+        for (tenant, waiting) in waiting_tenants(first, &later[distance + 1..]) {
+            if needs_other_windows(history, tenant, second.job)
+                || may_backfill && head_may_cost_more(history, waiting, second)
+            {
                 continue;
             }
             report.counts.turns += 1;
@@ -46,14 +56,29 @@ pub(super) fn check(history: &History, attempts: &Attempts<'_>, report: &mut Rep
     }
 }
 
-/// The other tenants with a job among `later` that waited with `first`, at its priority.
-fn waiting_tenants<'a>(first: &Attempt<'_>, later: &[Attempt<'a>]) -> BTreeSet<&'a str> {
+/// Each other tenant's first job among `later` that waited with `first`, at its priority.
+fn waiting_tenants<'a>(first: &Attempt<'_>, later: &[Attempt<'a>]) -> BTreeMap<&'a str, &'a Job> {
     later
         .iter()
+        .rev()
         .filter(|it| it.job.pool == first.job.pool && it.job.tenant != first.job.tenant)
         .filter(|it| it.job.priority == first.job.priority && it.waited_during(first))
-        .filter_map(|it| it.job.tenant.as_deref())
+        .filter_map(|it| Some((it.job.tenant.as_deref()?, it.job)))
         .collect()
+}
+
+/// Whether the head of the queue in which `waiting` was may have cost more than `passing`. It was that
+/// job, or an unfinished one that precedes it.
+fn head_may_cost_more(history: &History, waiting: &Job, passing: &Attempt<'_>) -> bool {
+    let at_us = passing.start.at_us;
+    let order = |job: &Job| (Reverse(job.priority), job.launched.map(|it| it.number));
+    let jobs = history.jobs.values();
+    jobs.filter(|job| job.pool == waiting.pool && job.tenant == waiting.tenant)
+        .filter(|job| order(job) <= order(waiting))
+        .filter(|job| job.launched.is_none_or(|it| it.at_us <= at_us))
+        .filter(|job| job.end.is_none_or(|it| it.at_us >= at_us))
+        .flat_map(|job| &job.costs)
+        .any(|(window, cost)| Some(cost) > passing.job.costs.get(window))
 }
 
 /// Whether the tenant's head may have waited for a window that `passing` does not use.

@@ -3,7 +3,7 @@
 use super::builder::{Builder, at, unknown};
 use fermata_audit::quota::Disposition::Requeued;
 use fermata_audit::quota::Invariant::{TenantOrder, Turns};
-use fermata_audit::quota::{Style, check};
+use fermata_audit::quota::{Style, check, check_with_backfilling};
 
 fn launch(jobs: &[&str]) -> Builder {
     let empty = Builder::new(Style::Fixed);
@@ -66,6 +66,22 @@ fn skipping_a_tenant_needs_a_reason() {
         let history = passed().edit(late, |job| job.launched.as_mut().unwrap().at_us = 3_000_000);
         history.passes();
     }
+}
+
+#[test]
+fn only_a_cheaper_job_backfills_and_only_on_format_3() {
+    let passed = |head_cost, next_cost| {
+        let jobs = launch(&["a1", "a2"]).launch("b1", head_cost);
+        start(jobs.launch("b2", next_cost), &["a1", "a2", "b1", "b2"])
+    };
+    let violations = |history: Builder, since_us| {
+        let report = check_with_backfilling(&history.0, since_us);
+        Vec::from_iter(report.violations.iter().map(|it| it.invariant))
+    };
+    assert_eq!(violations(passed(2, 1), 0), []);
+    assert_eq!(violations(passed(2, 1), 3_002_000), [Turns]);
+    assert_eq!(violations(passed(1, 2), 0), [Turns]);
+    passed(2, 1).violates(Turns);
 }
 
 #[test]

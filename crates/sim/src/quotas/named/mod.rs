@@ -3,7 +3,6 @@
 mod clients;
 mod plan;
 
-use crate::protocol::{Request, Response};
 use crate::users::User;
 use fermata_audit::quota::Span;
 use fermata_pool::format::NAMED_QUOTAS;
@@ -43,15 +42,7 @@ pub(super) async fn run(user: User) {
 
 async fn put(user: &User, name: &str, edit: u64) {
     let earliest_us = user.observer.committed_us();
-    let request = Request::PutQuota(Box::new(plan::stored(name, edit)));
-    let mut response = Response::Unknown;
-    while response == Response::Unknown {
-        response = user.send(request.clone()).await;
-    }
-    if !matches!(response, Response::Done(_)) {
-        user.observer
-            .violate(format!("{request:?} returned {response:?}"));
-    }
+    super::put(user, plan::stored(name, edit)).await;
     let when = Span::new(earliest_us, user.observer.committed_us());
     let definition = plan::expected(name, edit, when);
     user.observer
