@@ -1,6 +1,8 @@
 """Configuration, node selection, retries and errors."""
 
+import asyncio
 import pickle
+import time
 
 import httpx2
 import pytest
@@ -111,3 +113,14 @@ def test_unknown_submission_keeps_and_reports_its_id(node):
 def test_errors_can_be_pickled(error):
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+def test_busy_process_is_not_mistaken_for_a_silent_node(node):
+    async def stall():
+        # Stalls the client's own loop, as a call that holds the GIL does.
+        time.sleep(0.5)  # noqa: ASYNC251
+        await asyncio.sleep(0.02)
+
+    node.intercept = lambda request, _: request.method == "POST" and stall()
+    assert Fermata(unavailable_timeout=0.3).quota("q").try_take()
+    assert len(node.bodies("take")) == 1

@@ -1,6 +1,7 @@
 """Decorators, and the races and faults that real nodes rarely produce."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import gc
 
@@ -8,7 +9,7 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import AsyncFermata, Fermata, FermataError, LeaseLost, _cluster, _lease
+from fermata_client import AsyncFermata, Fermata, FermataError, LeaseLost, _lease, _line
 
 
 def test_decorated_function_and_generator_hold_a_permit(node, quota):
@@ -133,7 +134,7 @@ def test_cancellation_that_overtakes_its_launch_reserves_the_id(node, async_quot
 
 
 def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):
-    monkeypatch.setattr(_cluster, "WAITERS_MAX", 2)
+    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
     node.intercept = lambda request, body: "timeout_s" in request.url.params and asyncio.sleep(60)
 
     async def main():
@@ -157,3 +158,18 @@ def test_closing_the_client_releases_its_permits(node):
         permit = fermata.quota("q").acquire()
     assert permit.lost
     assert node.running() == 0
+
+
+def test_backlog_of_one_tenant_does_not_keep_others_out_of_the_queue(monkeypatch):
+    monkeypatch.setattr(_line, "GROUPS_MAX", 2)
+    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
+    line = _line.Line()
+    tickets = {name: concurrent.futures.Future() for name in ("a1", "a2", "a3", "b1", "b2", "c1")}
+    for name, ticket in tickets.items():
+        line.join(name[0], ticket)
+    admitted = []
+    for name in ("b1", "b2", "a1", "a2", "a3", "c1"):
+        admitted.append(" ".join(other for other, ticket in tickets.items() if ticket.done()))
+        line.leave(name[0], tickets.pop(name))
+    assert admitted == ["a1 a2 b1", "a1 a2 c1", "a1 a2 c1", "a2 a3 c1", "a3 c1", "c1"]
+    assert not any(vars(line).values())

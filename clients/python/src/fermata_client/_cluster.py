@@ -4,36 +4,22 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import math
 import os
 import weakref
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
 from ._config import Config
 from ._errors import FermataError, Unavailable
 from ._http import Http, Json
+from ._line import Line
 from ._runtime import log, loop, now, spawn
 
 T = TypeVar("T")
 
-# Waiters in the cluster's queue for one quota, tenant and priority. Each needs a connection and
-# renewals, so the rest wait in this process.
-WAITERS_MAX = 100
 # How long closing waits for releases. It covers giving up on a frozen leader.
 CLOSE_WAIT_S = 5
-
-
-class _Line:
-    def __init__(self) -> None:
-        self.admitted: set[asyncio.Future[None]] = set()
-        self.waiting: OrderedDict[asyncio.Future[None], None] = OrderedDict()
-
-    def admit(self) -> None:
-        if self.waiting and len(self.admitted) < WAITERS_MAX:
-            ticket, _ = self.waiting.popitem(last=False)
-            self.admitted.add(ticket)
-            ticket.set_result(None)
 
 
 class Cluster:
@@ -49,7 +35,7 @@ class Cluster:
         self.definitions: dict[str, tuple[float, Json]] = {}
         self._operations: set[asyncio.Task[Any]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
-        self._lines: dict[Hashable, _Line] = {}
+        self._lines: dict[str, Line] = {}
         self._is_exiting = False
         self._finalizer: weakref.finalize[Any, Any] | None = None
 
@@ -115,22 +101,18 @@ class Cluster:
         log.warning("failing open: continuing without quota %r: %s", quota, error)
 
     @contextlib.asynccontextmanager
-    async def turn(self, key: Hashable, deadline: float) -> AsyncIterator[None]:
+    async def turn(self, quota: str, group: Hashable, deadline: float) -> AsyncIterator[None]:
         """Admits waiters in order. One whose deadline has passed goes ahead, to ask the cluster once."""
-        line = self._lines.setdefault(key, _Line())
-        ticket = loop().create_future()
-        line.waiting[ticket] = None
-        line.admit()
+        line, ticket = self._lines.setdefault(quota, Line()), loop().create_future()
+        line.join(group, ticket)
         try:
             if not ticket.done():
-                await asyncio.wait([ticket], timeout=min(deadline - now(), 1e9))
+                await asyncio.wait([ticket], timeout=deadline - now() if deadline < math.inf else None)
             yield
         finally:
-            line.waiting.pop(ticket, None)
-            line.admitted.discard(ticket)
-            line.admit()
-            if not line.admitted and self._lines.get(key) is line:
-                del self._lines[key]
+            line.leave(group, ticket)
+            if line.is_empty():
+                del self._lines[quota]
 
     async def close(self) -> None:
         """Ends all waits, releases all permits and closes the connections."""

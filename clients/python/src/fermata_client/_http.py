@@ -1,10 +1,12 @@
 """Sends one operation to the cluster, with leader discovery and retries. All operations are idempotent."""
 
 import asyncio
+import contextlib
 import json
 import math
 import random
 import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
@@ -14,12 +16,12 @@ import httpx2
 from ._config import Config
 from ._errors import ApiError, FermataError, QueueFull, QuotaTimeout, Unavailable
 from ._nodes import Nodes
-from ._runtime import log, now, spawn
+from ._runtime import Timeout, log, now, spawn
 
 Json = dict[str, Any]
+Trace = Callable[[str, object], Awaitable[None]]
 
 RESPONSE_TIMEOUT_S = 3.0
-CONNECT_TIMEOUT_S = 2.0
 # A frozen node keeps its connections open, so a node with slow requests is checked this often.
 CHECK_INTERVAL_S = 1.0
 CHECK_TIMEOUT_S = 2.0
@@ -27,6 +29,8 @@ CHECK_TIMEOUT_S = 2.0
 FAILOVER_S = 2.0
 # Connections for short requests, and as many again for renewals.
 REQUESTS_MAX = 32
+# Long polls that are still connecting. A burst of TLS handshakes would otherwise time out.
+CONNECTING_MAX = 16
 # Further waiters ask once a second instead.
 LONG_POLLS_MAX = 400
 # Nodes close a connection after 30 idle seconds.
@@ -82,7 +86,10 @@ class Http:
         self._config = config
         self._nodes = Nodes(config.urls)
         limits = httpx2.Limits(max_connections=None, max_keepalive_connections=64, keepalive_expiry=IDLE_S)
+        # Two pools, because each request scans its whole pool.
         self._pool = httpx2.AsyncHTTPTransport(verify=config.tls, limits=limits)
+        self._long_poll_pool = httpx2.AsyncHTTPTransport(verify=config.tls, limits=limits)
+        self._connecting = asyncio.Semaphore(CONNECTING_MAX)
         self._requests = asyncio.Semaphore(REQUESTS_MAX)
         self._renewals = asyncio.Semaphore(REQUESTS_MAX)
         self._long_polls = asyncio.Semaphore(LONG_POLLS_MAX)
@@ -95,6 +102,7 @@ class Http:
             check.cancel()
         self._checks.clear()
         await self._pool.aclose()
+        await self._long_poll_pool.aclose()
 
     async def send(self, call: Call) -> Json:
         """Repeats a call until it gets a final response, or no leader was found in time."""
@@ -103,20 +111,20 @@ class Http:
         misconfigured: dict[str, FermataError] = {}
         pause = 0.01
         while True:
-            call.held = self._hold(call)
-            slots = self._long_polls if call.held else self._renewals if call.is_renewal else self._requests
-            async with slots:
+            call.held = 0 if self.is_saturated() else self._seconds_left(call)
+            async with self._slot(call) as trace:
                 url = self._nodes.current
                 try:
-                    return await self._attempt(call, url, is_retry=gives_up_at is not None)
+                    return await self._attempt(call, url, trace, is_retry=gives_up_at is not None)
                 except _Failure as error:
                     failure = error
             self._nodes.failed(url, failure.is_silent)
             log.debug("%s %s%s failed: %s", call.method, url, call.path, failure)
             if failure.error and url in self._nodes.seeds:
                 misconfigured[url] = failure.error
-            # A long poll that went well for a while ends the previous outage.
-            if gives_up_at is None or (call.held and self._healthy_at > call.sent_at):
+            # An outage counts from the last sign of life, such as a long poll that went well for a while.
+            was_alive = self._healthy_at > call.sent_at and (failure.is_silent or now() > call.sent_at + 1)
+            if gives_up_at is None or (was_alive and now() < call.deadline):
                 gives_up_at = min(now() + patience, max(now() + FAILOVER_S, call.deadline))
             is_futile = not self._has_responded and misconfigured.keys() == self._nodes.seeds
             if is_futile or now() + pause >= gives_up_at:
@@ -125,26 +133,43 @@ class Http:
             await asyncio.sleep(pause * random.uniform(0.5, 1))
             pause = min(pause * 2, 0.25)
 
+    @contextlib.asynccontextmanager
+    async def _slot(self, call: Call) -> AsyncIterator[Trace | None]:
+        """Waits for room to send a request. This time does not count as the node's."""
+        if not call.held:
+            async with self._renewals if call.is_renewal else self._requests:
+                yield None
+            return
+
+        async def trace(event: str, _: object) -> None:
+            if event.endswith("send_request_headers.started"):
+                await connecting.aclose()
+
+        async with self._long_polls, contextlib.AsyncExitStack() as connecting:
+            await connecting.enter_async_context(self._connecting)
+            # The wait may have used up some of the time.
+            call.held = min(call.held, self._seconds_left(call))
+            yield trace
+
     def is_saturated(self) -> bool:
         """Whether requests that would long-poll return at once."""
         return self._long_polls.locked()
 
-    def _hold(self, call: Call) -> int:
-        if self.is_saturated():
-            return 0
-        # Long polls last whole seconds.
+    def _seconds_left(self, call: Call) -> int:
+        """The length of the next long poll, which must be whole seconds."""
         left = max(0.0, min(call.hold, call.deadline - now()))
         return math.ceil(left) if call.is_interruptible else math.floor(left + 0.05)
 
-    async def _attempt(self, call: Call, url: str, is_retry: bool) -> Json:
+    async def _attempt(self, call: Call, url: str, trace: Trace | None, is_retry: bool) -> Json:
         key, was_applied = self._config.key, call.may_be_applied
         timeout = call.held + min(call.response_timeout, self._config.unavailable_timeout)
         request = self._request(call, url, timeout)
+        request.extensions = {"trace": trace}
         call.sent_at, call.may_be_applied = now(), True
-        exchange = spawn(self._exchange(request))
+        exchange = spawn(_exchange(self._long_poll_pool if call.held else self._pool, request))
         interrupt_at = call.deadline if call.is_interruptible and call.held and not is_retry else math.inf
         try:
-            await self._supervise(exchange, url, min(call.sent_at + timeout, interrupt_at))
+            await self._supervise(exchange, url, Timeout(timeout), interrupt_at)
         finally:
             is_done = exchange.done()
             exchange.cancel()
@@ -155,7 +180,7 @@ class Http:
         try:
             response = exchange.result()
         except (httpx2.RequestError, OSError) as error:
-            if isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout):
+            if isinstance(error, httpx2.ConnectError):
                 call.may_be_applied = was_applied
             raise _connection_failure(url, error) from error
         return self._result(url, response, key)
@@ -169,28 +194,19 @@ class Http:
         }
         headers = {name: value for name, value in fields.items() if value}
         query = {**call.query, "timeout_s": str(call.held)} if call.held else {}
-        extensions = {"timeout": {"connect": CONNECT_TIMEOUT_S}}
-        return httpx2.Request(
-            call.method, url + call.path, params=query, headers=headers, json=call.body, extensions=extensions
-        )
+        return httpx2.Request(call.method, url + call.path, params=query, headers=headers, json=call.body)
 
-    async def _exchange(self, request: httpx2.Request) -> httpx2.Response:
-        response = await self._pool.handle_async_request(request)
-        try:
-            await response.aread()
-        finally:
-            await response.aclose()
-        return response
-
-    async def _supervise(self, exchange: asyncio.Task[httpx2.Response], url: str, until: float) -> None:
+    async def _supervise(
+        self, exchange: asyncio.Task[httpx2.Response], url: str, timeout: Timeout, until: float
+    ) -> None:
         """Waits for a response, and fails early if its node is frozen or the leader has changed."""
-        await asyncio.wait([exchange], timeout=min(CHECK_INTERVAL_S, until - now()))
+        await asyncio.wait([exchange], timeout=min(CHECK_INTERVAL_S, timeout.left(), until - now()))
         first_term = None
-        while not exchange.done() and now() < until:
+        while not exchange.done() and (left := min(timeout.left(), until - now())) > 0:
             check = self._checks.get(url)
             if check is None or check.done():
                 check = self._checks[url] = spawn(self._check(url))
-            await asyncio.wait([exchange, check], timeout=until - now(), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([exchange, check], timeout=left, return_when=asyncio.FIRST_COMPLETED)
             if exchange.done() or not check.done() or check.cancelled():
                 continue
             term = check.result()
@@ -203,9 +219,11 @@ class Http:
     async def _check(self, url: str) -> int | None:
         """Returns the leader's term, 0 if the node does not tell, or None if the node is of no use."""
         request = self._request(Call("GET", "/v1/cluster/leader"), url, CHECK_TIMEOUT_S)
-        exchange = spawn(self._exchange(request))
+        exchange = spawn(_exchange(self._pool, request))
         try:
-            await asyncio.wait([exchange], timeout=CHECK_TIMEOUT_S)
+            timeout = Timeout(CHECK_TIMEOUT_S)
+            while not exchange.done() and timeout.left():
+                await asyncio.wait([exchange], timeout=timeout.left())
             if not exchange.done() or exchange.exception():
                 return None
         finally:
@@ -225,6 +243,7 @@ class Http:
         self._has_responded = True
         self._nodes.learn(url, response.headers)
         if body is not None and response.is_success:
+            self._healthy_at = now()
             return body
         error = ApiError(status, body or {"detail": f"{url} did not respond like a fermata node"})
         if status >= 500 and error.code not in ("no_server", "cluster_full"):
@@ -242,6 +261,15 @@ class Http:
         raise error
 
 
+async def _exchange(pool: httpx2.AsyncHTTPTransport, request: httpx2.Request) -> httpx2.Response:
+    response = await pool.handle_async_request(request)
+    try:
+        await response.aread()
+    finally:
+        await response.aclose()
+    return response
+
+
 def _decode(response: httpx2.Response) -> Json | None:
     try:
         body = json.loads(response.content)
@@ -257,4 +285,4 @@ def _connection_failure(url: str, error: Exception) -> _Failure:
     # A node that is killed during the handshake also causes an SSLError, but not one of these.
     if isinstance(cause, ssl.SSLCertVerificationError) or "WRONG_VERSION_NUMBER" in str(cause):
         return _Failure(str(cause), error=FermataError(f"TLS handshake with {url} failed: {cause}"))
-    return _Failure(str(error) or type(error).__name__, is_silent=isinstance(error, httpx2.TimeoutException))
+    return _Failure(str(error) or type(error).__name__)

@@ -128,7 +128,7 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            async with self.cluster.turn((options.quota, options.tenant, options.priority), self.deadline):
+            async with self.cluster.turn(options.quota, (options.tenant, options.priority), self.deadline):
                 await self._wait()
         except Unavailable as error:
             self.cluster.fail_open(options.quota, error)

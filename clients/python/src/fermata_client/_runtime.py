@@ -9,12 +9,16 @@ import logging
 import os
 import selectors
 import socket
+import sys
 import threading
 import time
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+
+# The most that a busy loop adds to a timeout.
+BUSY_MAX_S = 20
 
 log = logging.getLogger("fermata_client")
 
@@ -25,13 +29,35 @@ def now() -> float:
     return time.monotonic() if clock is None else time.clock_gettime(clock)
 
 
+# A forked child would share an epoll instance with its parent.
+if sys.platform == "win32":
+    _BaseSelector = selectors.SelectSelector
+else:
+    _BaseSelector = selectors.PollSelector
+
+
+class _Selector(_BaseSelector):
+    idle_s = 0.0
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        began = now()
+        events = super().select(timeout)
+        if timeout != 0:
+            self.idle_s += now() - began
+        return events
+
+
 class Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
-        # A forked child would share an epoll instance with its parent.
-        super().__init__(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        self._timed_selector = _Selector()
+        super().__init__(self._timed_selector)
         self._tasks: set[asyncio.Task[Any]] = set()
         self.thread = threading.Thread(target=self.run_forever, name="fermata", daemon=True)
         self.thread.start()
+
+    def idle_s(self) -> float:
+        """How long the loop has had nothing to do."""
+        return self._timed_selector.idle_s
 
     def keep(self, task: asyncio.Task[Any]) -> None:
         """Keeps a task alive until it ends. Its result may be ignored."""
@@ -67,6 +93,22 @@ def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     task = loop().create_task(coroutine)
     loop().keep(task)
     return task
+
+
+class Timeout:
+    """A timeout for a node, which does not count the time in which this process is the slow one.
+
+    Otherwise a starved process would drop working connections, and get slower still by replacing them.
+    """
+
+    def __init__(self, seconds: float) -> None:
+        self._idle_end = loop().idle_s() + seconds
+        self._latest_end = now() + seconds + BUSY_MAX_S
+
+    def left(self) -> float:
+        seconds = min(self._idle_end - loop().idle_s(), self._latest_end - now())
+        # Waking up takes some busy time, so the rest would shrink without ever reaching 0.
+        return seconds if seconds > 0.01 else 0
 
 
 def _after_fork() -> None:

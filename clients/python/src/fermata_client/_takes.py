@@ -57,7 +57,7 @@ async def take(cluster: Cluster, options: Options) -> None:
     if options.timeout != 0:
         call.hold, call.deadline, call.is_interruptible = HOLD_MAX_S, deadline, True
     try:
-        async with cluster.turn(("take", options.quota, options.tenant, options.priority), deadline):
+        async with cluster.turn(options.quota, ("take", options.tenant, options.priority), deadline):
             await _wait(cluster, call, deadline)
     except (asyncio.CancelledError, Unavailable) as error:
         if call.hold and call.may_be_applied:
