@@ -2,6 +2,7 @@ import os
 import shutil
 import signal
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,9 @@ def vendor() -> Iterator[Vendor]:
 def commands(request: pytest.FixtureRequest, installed: Installed) -> dict[str, list[str]]:
     """The command line of each selected kind of driver."""
     kinds = request.config.getoption("--driver") or KINDS
+    languages = {"node_dir" if kind == "typescript" else "python" for kind in kinds}
+    with ThreadPoolExecutor() as builds:
+        list(builds.map(lambda name: getattr(installed, name), languages))
     return {kind: installed.driver_command(kind) for kind in kinds}
 
 

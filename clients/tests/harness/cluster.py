@@ -37,7 +37,7 @@ class Cluster:
         self._failed: Node | None = None
         (directory / "bootstrap.key").write_text(self.keys["admin"])
         names = [f"--node=n{id}" for id in (1, 2, 3)]
-        subprocess.run([binary, "certs", "--dir", directory, *names], env={}, check=True)
+        subprocess.check_output([binary, "certs", "--dir", directory, *names], env={})
         self.http = httpx.Client(
             verify=ssl.create_default_context(cafile=self.ca), trust_env=False, timeout=TIMEOUT_S
         )
