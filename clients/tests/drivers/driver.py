@@ -62,7 +62,7 @@ def describe_error(error):
 
 def describe_permit(permit):
     token = permit.fencing_token
-    return {"id": permit.id, "fencing_token": token and dataclasses.astuple(token)}
+    return {"id": permit.id, "fencing_token": token and dataclasses.asdict(token)}
 
 
 def describe_job(job):
