@@ -41,7 +41,7 @@ def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
         permit = driver.call("permit", quota=quota, tenant="acme", priority=5)
         job = cluster.job(permit["id"])
         assert (job["state"], job["tenant"], job["priority"]) == ("active", "acme", 5)
-        assert permit["fencing_token"] == job["start_index"]
+        assert permit["fencing_token"] == [job["start_index"][n] for n in ("index", "ordinal")]
         assert driver.call("lost") == {"lost": False}
         driver.call("leave")
         job = cluster.job(permit["id"])
@@ -129,7 +129,7 @@ def test_unknown_fields_and_codes_are_tolerated(each: Each, cluster):
         relay.edit = add_unknown_data
         driver = case.driver({**cluster.env("admin"), "FERMATA_URL": relay.url})
         driver.call("define", quota=quota, max=1, rate="3/1h")
-        assert driver.call("permit", quota=quota)["fencing_token"]["index"] > 0
+        assert driver.call("permit", quota=quota)["fencing_token"] > [0, 0]
         driver.call("leave")
         driver.call("take", quota=quota)
         driver.call("charge", quota=quota, cost={"requests": 1})
