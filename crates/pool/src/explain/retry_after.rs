@@ -1,6 +1,7 @@
 //! The times behind the `Retry-After` and `RateLimit` headers.
 
 use crate::explain::contention::Contender;
+use crate::model::attribute::find_attribute;
 use crate::model::id::bucket_name;
 use crate::model::named_quota::QuotaUse;
 use crate::model::quota::Take;
@@ -89,7 +90,8 @@ impl Pool {
         })
     }
 
-    /// The first time at or after `at` when a relaunch of an aborted job would start or queue.
+    /// The first time at or after `at` when a relaunch of an aborted job would start, or
+    /// queue if it has no queue timeout.
     /// Returns `None` if waiting alone does not help, or if other jobs compete for the capacity.
     #[must_use]
     pub fn admits_at(&self, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
@@ -108,7 +110,9 @@ impl Pool {
         let relaunch = self.applicant_in(pool, number, job);
         let forecast = self.forecast(&relaunch, 0, at, calendar);
         let has_queue = interned.rules.queue.is_some() || interned.names_quota;
-        let admits = match relaunch.may_wait && !self.is_quota_queue_full(&relaunch) {
+        // A job that may time out again is not helped by a place in the queue.
+        let may_time_out = find_attribute!(self.job_attributes(number), QueueTimeout).is_some();
+        let admits = match !may_time_out && !self.is_quota_queue_full(&relaunch) {
             true => forecast.admits_from(at, has_queue),
             false => forecast.all_open(at),
         };
