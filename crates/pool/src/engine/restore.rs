@@ -244,12 +244,12 @@ impl Pool {
         for queue in &managed {
             self.index_head(queue);
         }
+        for (scope, _) in &scopes {
+            self.refresh_deadlines(*scope);
+        }
         self.update_stale_spares();
         // Sets aside the heads that are held back, so that they do not count as leftover work.
         self.index.managed.lines.next();
-        for (scope, _) in &scopes {
-            self.refresh_rate(*scope);
-        }
         let servers: Vec<ServerNumber> = self.servers.iter().map(|(number, _)| *number).collect();
         for server in servers {
             self.offer_server(server);
