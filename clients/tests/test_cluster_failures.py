@@ -55,7 +55,7 @@ def test_permits_and_waiters_survive_the_leader(each: Each, cluster, how):
         holder.call("leave")
         granted = waiter.result()
         assert granted["id"] == queued["id"]
-        assert granted["fencing_token"] > held["fencing_token"]
+        assert granted["fencing_token"]["index"] > held["fencing_token"]["index"]
         waiter.call("leave")
         taker.result()
         cluster.wait_for_usage(quota, running=0, queued=0)

@@ -1,9 +1,13 @@
 """Each operation on a healthy cluster."""
 
 import subprocess
+import time
 
 from harness.scenario import Case, Each
 from harness.wait import wait_for
+
+# On a busy machine a response can take this long, and the client then checks for a frozen node.
+PROBE_AFTER_S = 0.9
 
 
 def test_permit_takes_two_requests_and_take_one(each: Each, cluster):
@@ -11,17 +15,31 @@ def test_permit_takes_two_requests_and_take_one(each: Each, cluster):
     def _(case: Case):
         driver, relay = case.relayed_driver()
         quota = case.quota(max=1, tokens=1000)
+        driver.wait_until_ready()
+        slowest_s = 0.0
+
+        def call(op, **arguments):
+            nonlocal slowest_s
+            started = time.monotonic()
+            reply = driver.call(op, **arguments)
+            slowest_s = max(slowest_s, time.monotonic() - started)
+            return reply
+
+        def requests():
+            excused = "GET /v1/cluster/leader" if slowest_s >= PROBE_AFTER_S else None
+            return [request for request in relay.take_requests() if request != excused]
+
         # The second round would show a request that a new client skips.
         for _ in range(2):
-            id = driver.call("permit", quota=quota, cost={"tokens": 100})["id"]
-            driver.call("leave", settle={"tokens": 40})
-            assert relay.take_requests() == ["POST /v1/jobs", f"POST /v1/jobs/{id}/completed"]
+            id = call("permit", quota=quota, cost={"tokens": 100})["id"]
+            call("leave", settle={"tokens": 40})
+            assert requests() == ["POST /v1/jobs", f"POST /v1/jobs/{id}/completed"]
             for op in ("take", "try_take"):
-                driver.call(op, quota=quota, cost={"tokens": 5})
-                assert relay.take_requests() == [f"POST /v1/quotas/{quota}/take"]
+                call(op, quota=quota, cost={"tokens": 5})
+                assert requests() == [f"POST /v1/quotas/{quota}/take"]
         driver.end_input()
         assert driver.exit_code() == 0
-        assert relay.take_requests() == []
+        assert requests() == []
         assert cluster.used(quota) == {"requests": 6, "tokens": 100}
 
 
@@ -41,7 +59,7 @@ def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
         permit = driver.call("permit", quota=quota, tenant="acme", priority=5)
         job = cluster.job(permit["id"])
         assert (job["state"], job["tenant"], job["priority"]) == ("active", "acme", 5)
-        assert permit["fencing_token"] == [job["start_index"][n] for n in ("index", "ordinal")]
+        assert permit["fencing_token"] == job["start_index"]
         assert driver.call("lost") == {"lost": False}
         driver.call("leave")
         job = cluster.job(permit["id"])
@@ -129,7 +147,7 @@ def test_unknown_fields_and_codes_are_tolerated(each: Each, cluster):
         relay.edit = add_unknown_data
         driver = case.driver({**cluster.env("admin"), "FERMATA_URL": relay.url})
         driver.call("define", quota=quota, max=1, rate="3/1h")
-        assert driver.call("permit", quota=quota)["fencing_token"] > [0, 0]
+        assert driver.call("permit", quota=quota)["fencing_token"]["index"] > 0
         driver.call("leave")
         driver.call("take", quota=quota)
         driver.call("charge", quota=quota, cost={"requests": 1})

@@ -29,10 +29,7 @@ const takeOptions = (command) => ({
   signal: current.signal,
 });
 const permitOptions = (command) => ({ ...takeOptions(command), leaseMs: ms(command.lease_s) });
-const permitReply = ({ id, fencingToken: token }) => ({
-  id,
-  fencing_token: token ? [token.index, token.ordinal] : null,
-});
+const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
 const jobReply = ({ id, state }) => ({ id, state });
 
 const operations = {

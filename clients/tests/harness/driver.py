@@ -39,11 +39,14 @@ class Driver:
                 self._lines.put(line)
         self._lines.put("")
 
-    def send(self, op: str, **arguments: Any) -> None:
-        """Starts a command without waiting for its reply."""
+    def wait_until_ready(self) -> None:
         if not self._is_ready:
             assert self.reply() == {"ready": True}
             self._is_ready = True
+
+    def send(self, op: str, **arguments: Any) -> None:
+        """Starts a command without waiting for its reply."""
+        self.wait_until_ready()
         assert self.process.stdin
         print(json.dumps({"op": op, **arguments}), file=self.process.stdin, flush=True)
 
