@@ -22,7 +22,9 @@ Json = dict[str, Any]
 Trace = Callable[[str, object], Awaitable[None]]
 
 RESPONSE_TIMEOUT_S = 3.0
-# A frozen node keeps its connections open, so a node with slow requests is checked this often.
+# A frozen node keeps its connections open, so a node with slow requests is checked. A request that
+# is only a little slow causes no extra traffic.
+CHECK_AFTER_S = 2.0
 CHECK_INTERVAL_S = 1.0
 CHECK_TIMEOUT_S = 2.0
 # A failure just before the caller's deadline gets this long, so that an election is no outage.
@@ -200,7 +202,7 @@ class Http:
         self, exchange: asyncio.Task[httpx2.Response], url: str, timeout: Timeout, until: float
     ) -> None:
         """Waits for a response, and fails early if its node is frozen or the leader has changed."""
-        await asyncio.wait([exchange], timeout=min(CHECK_INTERVAL_S, timeout.left(), until - now()))
+        await asyncio.wait([exchange], timeout=min(CHECK_AFTER_S, timeout.left(), until - now()))
         first_term = None
         while not exchange.done() and (left := min(timeout.left(), until - now())) > 0:
             check = self._checks.get(url)
