@@ -253,6 +253,10 @@ impl Pool {
                 self.clear_gate(job, gate);
                 self.wake_managed(job, gate);
             } else if self.must_let_go(head) {
+                // Otherwise a closed rate would end each reservation before the server has drained.
+                if gate == Gate::Server && self.must_reserve_again(head) {
+                    self.clear_gate(job, gate);
+                }
                 self.make_due(job);
             } else {
                 self.index.managed.lines.stale.insert(job);
