@@ -1,9 +1,11 @@
-//! Pins the commands, attributes and rows of named quotas (S78–S89).
+//! Pins the commands, attributes and rows of named quotas and fair scheduling (S78–S95).
 
 use super::encoding::fixture_of;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch};
+use fermata_pool::command::{
+    Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition,
+};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, ZoneCalendar};
 use fermata_pool::outcome::Outcome;
@@ -141,15 +143,102 @@ fn snapshot_with_quotas_and_calendars() {
     }) {}
     assert!(deadlines > 0);
 
-    let mut reader = RowReader::default();
-    reader.push(&fixture_of(3, "snapshot-quotas", &stream));
-    let mut restore = Restore::default();
-    while let Some(row) = reader.next_row().unwrap() {
-        restore.push(row).unwrap();
-    }
-    let restored = restore.finish().unwrap();
+    let restored = restore(&fixture_of(3, "snapshot-quotas", &stream));
     assert_eq!(restored.digest(), pool.digest());
     assert!(restored.calendars().eq(&PERIODS.map(calendar)));
     let usage = restored.quota_usage("llm", Some("acme"), NOW).unwrap();
     assert_eq!((usage.queued, usage.rates[0].used), (1, 900));
+}
+
+/// A heavy job has waited for a slot, and now waits for a server that it has reserved.
+#[test]
+fn snapshot_with_tags_accounts_and_a_reservation() {
+    let job = |id: &str, executor, weight| {
+        let kind = LimitKind::Job(JobLimit {
+            weight: Some(weight),
+            cap_key: Some("llm".into()),
+            ..JobLimit::default()
+        });
+        let own = Limit {
+            enabled: true,
+            kind,
+        };
+        let queue = Limit {
+            enabled: true,
+            kind: LimitKind::Queue(QueueLimit { amount: 9 }),
+        };
+        Command::Launch(Box::new(Launch {
+            id: id.into(),
+            executor: Some(executor),
+            limits: vec![own, queue],
+            ..Launch::default()
+        }))
+    };
+    let mut commands = vec![Command::Takeover, Command::RaiseFormat { to: 3 }];
+    commands.extend([
+        put_quota("llm"),
+        Command::PutServer {
+            server: ServerDefinition {
+                id: "s".into(),
+                enabled: true,
+                max_jobs: Some(2),
+                ..ServerDefinition::default()
+            },
+            if_revision: None,
+        },
+        Command::ServerSeen(Holder {
+            server: "s".into(),
+            incarnation: "1".into(),
+        }),
+        Command::Launch(Box::new(Launch {
+            id: "light".into(),
+            ..Launch::default()
+        })),
+        job("first", Executor::Caller, 1),
+        job("second", Executor::Caller, 1),
+        job("heavy", Executor::Server, 2),
+        Command::Cancel {
+            job: "first".into(),
+        },
+        Command::Cancel {
+            job: "second".into(),
+        },
+    ]);
+    let mut pool = Pool::new();
+    for outcome in pool
+        .apply(
+            1,
+            &Entry {
+                commands,
+                ..entry()
+            },
+        )
+        .outcomes
+        .unwrap()
+    {
+        assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    }
+    let (mut stream, mut rows) = (Vec::new(), 0);
+    pool.begin_walk().unwrap();
+    while pool.walk(100, &mut |row| {
+        encode_row(row, &mut stream).unwrap();
+        rows += usize::from(matches!(
+            row,
+            Row::HeadGates(..) | Row::HeadTag(..) | Row::ShareClock(..) | Row::ShareAccount(..)
+        ));
+    }) {}
+    assert_eq!(rows, 4);
+    let restored = restore(&fixture_of(3, "snapshot-scheduling", &stream));
+    assert_eq!(restored.digest(), pool.digest());
+    restored.check_invariants().unwrap();
+}
+
+fn restore(bytes: &[u8]) -> Pool {
+    let mut reader = RowReader::default();
+    reader.push(bytes);
+    let mut restore = Restore::default();
+    while let Some(row) = reader.next_row().unwrap() {
+        restore.push(row).unwrap();
+    }
+    restore.finish().unwrap()
 }
