@@ -1700,7 +1700,7 @@ export interface components {
              * @description The slots or units that the job must leave unused because its priority is negative (S85).
              */
             reserve?: number | null;
-            /** @description An earlier job that holds the gate until it can start (S64). */
+            /** @description An earlier job that holds the gate. Only jobs that cannot delay it pass (S64, S92). */
             reserved_by?: string | null;
             /** @description The tenant, if this slot or rate is one of the quota's per-tenant limits (S84). */
             tenant?: string | null;
@@ -1750,7 +1750,7 @@ export interface components {
              * @description The slots or units that the job must leave unused because its priority is negative (S85).
              */
             reserve?: number | null;
-            /** @description An earlier job that holds the gate until it can start (S64). */
+            /** @description An earlier job that holds the gate. Only jobs that cannot delay it pass (S64, S92). */
             reserved_by?: string | null;
             /** @description The tenant, if this slot or rate is one of the quota's per-tenant limits (S84). */
             tenant?: string | null;
@@ -1792,7 +1792,7 @@ export interface components {
              * @description The slots or units that the job must leave unused because its priority is negative (S85).
              */
             reserve?: number | null;
-            /** @description An earlier job that holds the gate until it can start (S64). */
+            /** @description An earlier job that holds the gate. Only jobs that cannot delay it pass (S64, S92). */
             reserved_by?: string | null;
             /** @description The tenant, if this slot or rate is one of the quota's per-tenant limits (S84). */
             tenant?: string | null;
@@ -2125,7 +2125,7 @@ export interface components {
              *     allowed if the caller executes the job.
              */
             targets?: string[];
-            /** @description The tenant. Tenants take turns within a priority (S69). */
+            /** @description The tenant. Tenants take turns within a priority (S69), and in a quota by cost (S95). */
             tenant?: string | null;
             workflow?: components["schemas"]["WorkflowNode"] | null;
         };
