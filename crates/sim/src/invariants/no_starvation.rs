@@ -1,12 +1,11 @@
 //! No head starves.
 //!
-//! > S97: A managed head that fits its limits and ranks first starts after at most 3 waits for each
-//! > of its gates. Each other head goes first at most until its tenant's account passes the head's
-//! > tag.
+//! > S97: Once a managed head that fits its limits ranks first, it starts within 3 times the sum of
+//! > its gates' longest waits. Only finitely many jobs go first.
 //!
-//! Failovers stretch waits, so they are measured in *rounds*. A round lasts for one window and until
-//! the jobs that ran at its beginning have ended, and thus outlasts the wait that was in progress. An
-//! edit or a backoff voids the guarantee, and the count begins again.
+//! Failovers stretch waits, so they are counted in *rounds*, 3 for each gate (S93). A round lasts for
+//! one window and until the jobs that ran at its beginning have ended, and thus outlasts the wait that
+//! was in progress. An edit or a backoff voids the guarantee, and the count begins again.
 
 use super::Observations;
 use crate::coverage::Counter;
