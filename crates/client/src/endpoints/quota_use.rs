@@ -237,10 +237,17 @@ impl ChargeBuilder {
 impl TakeOutcome {
     fn of(response: Result<QuotaReceipt, ClientError>) -> Result<Self, ClientError> {
         match response {
-            Err(error) if error.code() == Some(ErrorCode::RateLimited) => Ok(Self::Denied {
-                retry_after: error.retry_after(),
-                problem: error.into_problem()?,
-            }),
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::RateLimited | ErrorCode::QueueFull)
+                ) =>
+            {
+                Ok(Self::Denied {
+                    retry_after: error.retry_after(),
+                    problem: error.into_problem()?,
+                })
+            }
             response => response.map(Self::Granted),
         }
     }

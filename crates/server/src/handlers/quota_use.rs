@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::headers::IDEMPOTENCY_KEY;
-use fermata_api::jobs::{Job, JobState};
+use fermata_api::jobs::{AbortReason, Job, JobState};
 use fermata_api::named_quotas::{QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
@@ -108,8 +108,13 @@ impl AppState {
         }
     }
 
-    /// The response to a take that waited and has ended.
-    pub(crate) fn ended_take_response(&self, job: Job) -> Response {
+    /// The response to a take that waited and has ended. One whose time is up is withdrawn by
+    /// cancelling it, so only an early cancellation is somebody else's.
+    pub(crate) fn ended_take_response(&self, job: Job, is_early: bool) -> Response {
+        if is_early && job.reason == Some(AbortReason::Cancelled) {
+            let detail = format!("take \"{}\" was cancelled while it waited", job.id);
+            return response::problem(&ProblemDetails::new(ErrorCode::Final, detail));
+        }
         let is_charged = job.state == JobState::Complete;
         let request = named_quotas::use_of_job(job);
         match is_charged {
@@ -149,7 +154,7 @@ impl AppState {
             has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref()))
         });
         match cause {
-            Some(cause) => self.denial(request, &cause),
+            Some(cause) => self.denial(request, ErrorCode::QueueFull, &cause),
             None => self.deny_use(request),
         }
     }
@@ -167,12 +172,11 @@ impl AppState {
         });
         let cause =
             cause.unwrap_or_else(|| format!("{name} is in use by waiting jobs or other takes"));
-        self.denial(request, &cause)
+        self.denial(request, ErrorCode::RateLimited, &cause)
     }
 
-    fn denial(&self, request: &QuotaUse, cause: &str) -> Response {
-        let mut problem =
-            ProblemDetails::new(ErrorCode::RateLimited, format!("take denied; {cause}"));
+    fn denial(&self, request: &QuotaUse, code: ErrorCode, cause: &str) -> Response {
+        let mut problem = ProblemDetails::new(code, format!("take denied; {cause}"));
         problem.retry_after_ms = self.quota_wait_ms(request).map(|ms| match ms {
             0 => CONTENDED_RETRY_MS,
             ms => ms,

@@ -90,7 +90,7 @@ async fn wait(
         let ended = waiter
             .until_ended(&parts.headers, take, begun + timeout + grace)
             .await?;
-        response = app.ended_take_response(ended);
+        response = app.ended_take_response(ended, begun.elapsed() < timeout);
         keep_cluster_headers(&parts.headers, &mut response);
     }
     if !response.status().is_server_error() {

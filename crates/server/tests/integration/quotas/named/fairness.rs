@@ -39,12 +39,8 @@ async fn assert_no_room(node: &Node, tenant: &str, cause: &str) {
     let batch = json!({"jobs": [job(tenant, 1)]});
     let item = ok(node.post("/v1/jobs", batch).await)["results"][0]["problem"].take();
     let taken = node.post(WAITING_TAKE, take(tenant, 1)).await.json();
-    for (problem, code) in [
-        (launched, "queue_full"),
-        (item, "queue_full"),
-        (taken, "rate_limited"),
-    ] {
-        assert_fields(&problem, &json!({"status": 429, "code": code}));
+    for problem in [launched, item, taken] {
+        assert_fields(&problem, &json!({"status": 429, "code": "queue_full"}));
         let detail = problem["detail"].as_str().expect("a detail");
         assert!(detail.ends_with(cause), "{detail}");
     }

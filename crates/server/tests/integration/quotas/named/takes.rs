@@ -105,6 +105,30 @@ async fn a_denied_take_does_not_stay_in_the_queue() {
     assert_eq!(used(&node).await, json!([0, 0]));
 }
 
+#[tokio::test]
+async fn a_cancelled_take_is_not_reported_as_rate_limited() {
+    let node = node_with(llm()).await;
+    ok(node.post(TAKE, tokens(1000)).await);
+    let cancel = async {
+        until_queued(&node, 1).await;
+        let id = get(&node, "jobs?state=queued").await["items"][0]["id"].take();
+        let path = format!("/v1/jobs/{}/cancel", id.as_str().expect("an id"));
+        ok(node.post(&path, json!({})).await);
+    };
+    let (cancelled, ()) = tokio::join!(node.post(WAITING_TAKE, tokens(1)), cancel);
+    assert_eq!(cancelled.outcome(), (409, "final".to_owned()));
+}
+
+#[tokio::test]
+async fn a_permit_that_times_out_is_told_when_the_rate_opens() {
+    let node = node_with(llm()).await;
+    ok(node.post(TAKE, tokens(1000)).await);
+    let launch = json!({"quota": "llm", "executor": "caller", "queue_timeout_s": 1});
+    let problem = node.post("/v1/jobs?wait=start", launch).await.json();
+    assert_eq!(problem["code"], "rate_limited");
+    assert!(problem["retry_after_ms"].as_u64() > Some(0), "{problem}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_takes_survive_a_leader_change_and_leave_with_their_client() {
     let nodes = harness::three_nodes().await;
