@@ -131,6 +131,14 @@ fn cheap_jobs_and_takes_do_not_starve_an_expensive_job() {
                 cost: 1,
             };
             let taken = cluster.apply(Command::Take(Box::new(take)));
+            // These charges leave the window together with the first, so they delay nothing (S92).
+            if formats.state > 2 && style != Style::TokenBucket {
+                assert_eq!((taken, cluster.starts.len()), (Outcome::Done, 21));
+                cluster.tick();
+                assert_eq!(cluster.starts[21..], ["expensive"]);
+                assert_eq!(cluster.now, BEGIN.plus_s(60));
+                continue;
+            }
             assert_eq!(taken, Outcome::Refused(Refusal::RateLimited));
             let view = cluster.pool.job("cheap0").expect("launched");
             let rates = cluster.pool.job_rates(&view, cluster.now);

@@ -1,0 +1,181 @@
+//! Random limits, and random clients that keep them busy.
+
+use super::driver::{Driver, Pace, Random};
+use super::work::{Kind, MS, STYLES, Window, Work};
+use fermata_pool::named_quota::Quota;
+
+/// The longest that a job runs.
+pub(super) const RUN_US_MAX: i64 = 900 * MS;
+/// The longest window, in seconds.
+pub(super) const PER_S_MAX: u64 = 3;
+/// The least and most tokens that any window of tokens allows.
+pub(super) const TOKENS: (u64, u64) = (60, 120);
+/// The least tokens that a job in the quota costs, also after its settlement.
+pub(super) const TOKENS_MIN: u64 = 4;
+
+#[derive(Clone, Debug)]
+pub(super) struct Workload {
+    pub(super) quota: Quota,
+    pub(super) servers: Vec<(String, u64)>,
+    /// A job without costs for each pool that has no quota.
+    pools: Vec<Work>,
+    keys: Vec<(String, Window)>,
+    pub(super) clients: Vec<Client>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Client {
+    pub(super) work: Work,
+    pub(super) in_flight: u64,
+    /// Whether each request has a new tenant.
+    changes_tenant: bool,
+}
+
+fn window(random: &mut Random, (least, most): (u64, u64)) -> Window {
+    let (count, per_s) = (random.between(least, most), random.between(1, PER_S_MAX));
+    Window::new(count, per_s, random.pick(&STYLES))
+}
+
+fn quota(random: &mut Random) -> Quota {
+    let mut quota = window(random, TOKENS).quota();
+    if random.one_in(2) {
+        quota
+            .rates
+            .push(window(random, (3, 12)).of_unit("requests"));
+    }
+    if random.one_in(3) {
+        let rate = window(random, TOKENS).of_unit("tokens");
+        quota.per_tenant.rates.push(rate);
+    }
+    quota.max = random.pick(&[None, Some(1), Some(2), Some(4)]);
+    quota.per_tenant.max = random.pick(&[None, None, Some(1), Some(2)]);
+    quota.reserve_percent = random.pick(&[0, 0, 25]);
+    quota
+}
+
+/// A cost that is often small and sometimes all that fits.
+fn cost(random: &mut Random, least: u64, most: u64) -> u64 {
+    match random.between(0, 3) {
+        0 => most,
+        1 => random.between(least, most),
+        _ => random.between(least, least.max(most / 5)),
+    }
+}
+
+impl Workload {
+    /// Each client has one of the `priorities`.
+    pub(super) fn new(random: &mut Random, priorities: &[i8]) -> Workload {
+        let servers = (0..random.between(1, 2)).map(|it| (format!("s{it}"), random.between(1, 5)));
+        let servers = servers.collect();
+        let keys = (0..3).map(|it| (format!("k{it}"), window(random, (2, 12))));
+        let keys = keys.collect();
+        let pools = (0..4).map(|number| Work {
+            window: random.one_in(4).then(|| window(random, (4, 12))),
+            ..Work::in_pool(&format!("p{number}"), random.between(0, 3))
+        });
+        let mut workload = Workload {
+            pools: pools.collect(),
+            quota: quota(random),
+            servers,
+            keys,
+            clients: Vec::new(),
+        };
+        for _ in 0..random.between(4, 10) {
+            let priority = random.pick(priorities);
+            let client = Client {
+                work: workload.request(random, priority),
+                in_flight: random.between(1, 4),
+                changes_tenant: random.one_in(8),
+            };
+            workload.clients.push(client);
+        }
+        workload
+    }
+
+    /// Removes all costs, tenants and takes, and the clients of the quota.
+    pub(super) fn make_plain(&mut self) {
+        let is_job = |work: &Work| work.kind == Kind::Job && !work.is_governed();
+        self.clients.retain(|it| is_job(&it.work));
+        for client in &mut self.clients {
+            client.changes_tenant = false;
+            (client.work.tenant, client.work.tokens) = (None, 1);
+            client.work.actual = None;
+            client.work.keys.iter_mut().for_each(|key| key.cost = 1);
+        }
+    }
+
+    /// A job that fits its limits, and needs each key and a server with a chance of 1 in `odds`.
+    pub(super) fn job(&self, random: &mut Random, priority: i8, odds: u64) -> Work {
+        let has_costs = !random.one_in(3);
+        let mut work = match random.one_in(2) {
+            true => self.governed(random, priority),
+            false => random.pick(&self.pools).priority(priority),
+        };
+        if let Some(window) = work.window.filter(|_| has_costs) {
+            work.tokens = cost(random, 1, window.count);
+        }
+        if work.is_governed() && random.one_in(3) {
+            work.actual = Some(random.between(TOKENS_MIN, work.tokens));
+        }
+        for (name, window) in &self.keys {
+            if random.one_in(odds) {
+                let most = if has_costs { window.count } else { 1 };
+                work = work.key(name, *window, cost(random, 1, most));
+            }
+        }
+        if random.one_in(odds) {
+            let (server, capacity) = random.pick(&self.servers);
+            work.weight = cost(random, 1, capacity);
+            work.target = random.one_in(2).then_some(server);
+        }
+        work.tenant = tenant(random);
+        work.runs(random.between(50_000, RUN_US_MAX as u64) as i64)
+    }
+
+    /// Adds the servers and clients to a driver.
+    pub(super) fn start(&self, driver: &mut Driver) {
+        for (id, capacity) in &self.servers {
+            driver.add_server(id, *capacity);
+        }
+        for (number, client) in self.clients.iter().cloned().enumerate() {
+            let (mut sent, mut random) = (0, Random(number as u64));
+            driver.add_client(Pace::InFlight(client.in_flight), move || {
+                let (mut work, longest) = (client.work.clone(), client.work.run_us as u64);
+                sent += 1;
+                if client.changes_tenant && work.kind != Kind::KeyTake {
+                    work = work.tenant(&format!("new{number}-{sent}"));
+                }
+                work.runs(random.between(longest / 2, longest) as i64)
+            });
+        }
+    }
+
+    fn governed(&self, random: &mut Random, priority: i8) -> Work {
+        let shared = self.quota.rates[0].count;
+        let unreserved = shared - self.quota.reserve(shared, priority);
+        let own = self.quota.per_tenant.rates.iter().map(|it| it.count);
+        let most = own.fold(unreserved, u64::min);
+        Work::in_quota(cost(random, TOKENS_MIN, most)).priority(priority)
+    }
+
+    fn request(&self, random: &mut Random, priority: i8) -> Work {
+        let pause_us = random.between(50_000, 500_000) as i64;
+        match random.between(0, 9) {
+            0 => {
+                let (name, window) = random.pick(&self.keys);
+                let take = Work::in_pool("none", 0).kind(Kind::KeyTake).runs(pause_us);
+                take.key(&name, window, cost(random, 1, window.count))
+            }
+            1 | 2 => Work {
+                kind: random.pick(&[Kind::Take, Kind::WaitingTake]),
+                tenant: tenant(random),
+                ..self.governed(random, priority).runs(pause_us)
+            },
+            _ => self.job(random, priority, 4),
+        }
+    }
+}
+
+fn tenant(random: &mut Random) -> Option<String> {
+    (!random.one_in(3)).then(|| format!("t{}", random.between(0, 3)))
+}
