@@ -1,5 +1,6 @@
 //! Complexity tests, based on the pool's step counter.
 
+mod backfill;
 mod backlog;
 mod named_quotas;
 mod tenants;
