@@ -1,0 +1,32 @@
+//! Replays an hour of a mixed workload in each window style, and fails if it misses a target.
+//!
+//! Time is virtual, so the figures are the same on every machine. `docs/benchmarks.md` has the
+//! method.
+
+#![expect(clippy::expect_used, reason = "a panic fails the benchmark")]
+
+#[path = "../tests/integration/fairness/driver.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod driver;
+#[path = "../tests/integration/fairness/mixed.rs"]
+mod mixed;
+#[path = "../tests/integration/fairness/work.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod work;
+
+use std::process::ExitCode;
+
+const MINUTES: i64 = 60;
+
+fn main() -> ExitCode {
+    let mut code = ExitCode::SUCCESS;
+    for style in work::STYLES {
+        let figures = mixed::replay(style, MINUTES);
+        println!("{style:?}: {figures}");
+        if !figures.meet_targets() {
+            eprintln!("{style:?} missed a target");
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
+}
