@@ -159,6 +159,10 @@ impl Pool {
         };
         if self.index.managed.get(number).is_some() {
             self.block_managed(it, blocked.gate);
+            // Displacing a head may have ended the reservation or hold that blocked the job (S94).
+            if self.features().schedules_fairly() {
+                self.index.managed.to_recheck.insert(number);
+            }
         } else {
             self.set_gate(it.pool, blocked.gate);
         }
