@@ -246,5 +246,6 @@ pub(crate) fn quota_use(
 pub(crate) fn use_of_job(job: Job) -> QuotaUse {
     let mut request = quota_use(&job.quota.unwrap_or_default(), job.cost, job.tenant);
     request.priority = job.priority.get();
+    request.timeout_s = job.queue_timeout_s.unwrap_or(0);
     request
 }

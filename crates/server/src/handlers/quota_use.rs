@@ -11,6 +11,7 @@ use fermata_api::jobs::{AbortReason, Job, JobState};
 use fermata_api::named_quotas::{QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::named_quota::{QuotaUse, pool_of};
@@ -170,8 +171,12 @@ impl AppState {
             rate_headers::blocking(pool, needs, Some(&name), at, &self.calendar())
                 .or_else(overridden)
         });
-        let cause =
+        let mut cause =
             cause.unwrap_or_else(|| format!("{name} is in use by waiting jobs or other takes"));
+        let usage = |pool: &Pool| Some(pool.quota_usage(&request.quota, None, at)?.queued);
+        if request.timeout_s == 0 && self.replica.read(usage) > Some(0) {
+            cause.push_str("; other work is waiting, so set timeout_s to get a turn");
+        }
         self.denial(request, ErrorCode::RateLimited, &cause)
     }
 

@@ -5,14 +5,14 @@
 //! one request at a time gets the same share as one with a backlog, and needs no row in between.
 
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::named_quota::Quota;
+use crate::model::named_quota::QuotaRate;
 use crate::model::queue::{ManagedQueue, Rank, Tagged, Turn};
 use crate::model::queue_order::{order, priority_of};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::model::share::{SHARE_US_MAX, ShareClock, Tenant};
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
-use crate::state::quotas::{Need, queues_of};
+use crate::state::quotas::queues_of;
 
 /// A quota's pool and a priority.
 type ClockKey = (ScopeNumber, i8);
@@ -26,28 +26,31 @@ impl Applicant {
         (self.pool, self.priority(), self.queue.tenant.clone())
     }
 
-    /// The shortest rate of each unit of the job's quota.
-    fn measured_rates(&self) -> impl Iterator<Item = Need<'_>> {
-        let is_shortest = |quota: &Quota, need: &Need<'_>| {
-            let length_s = need.rate.settings().window_s;
-            let mut same_unit = quota.rates.iter().filter(|it| it.unit == need.rate.unit);
-            same_unit.all(|it| it.settings().window_s >= length_s)
-        };
-        let needs = self.quota_needs();
-        needs.filter(move |need| self.quota.iter().all(|it| is_shortest(&it.quota, need)))
-    }
-
     /// The time that the quota needs to supply the job's costs, or those of `actual` where it has any.
     fn share_us(&self, actual: &[Cost]) -> u64 {
-        let shares = self.measured_rates().map(|need| {
+        let shares = self.quota_needs().map(|need| {
             let cost = LaunchOptions::named_cost(actual, &need.window, &need.rate.unit);
-            let rate = need.rate.settings();
-            let length_us = u128::from(rate.length_us().unsigned_abs());
-            (u128::from(cost.unwrap_or(need.cost)) * length_us).div_ceil(rate.count.max(1).into())
+            supply_us(need.rate, cost.unwrap_or(need.cost))
         });
-        let share = u64::try_from(shares.max().unwrap_or(0)).unwrap_or(u64::MAX);
-        share.clamp(1, SHARE_US_MAX)
+        shares.max().unwrap_or(0).clamp(1, SHARE_US_MAX)
     }
+
+    /// How far an account may fall behind the clock: the share of one full window.
+    fn credit_us_max(&self) -> u64 {
+        let rates = || self.quota.iter().flat_map(|it| &it.quota.rates);
+        let credits = rates().filter_map(|rate| {
+            let same_unit = rates().filter(|other| other.unit == rate.unit);
+            Some(supply_us(rate, same_unit.map(|it| it.count).min()?))
+        });
+        credits.max().unwrap_or(0)
+    }
+}
+
+/// The time that a rate needs to supply this many units.
+fn supply_us(rate: &QuotaRate, units: u64) -> u64 {
+    let length_us = u128::from(rate.settings().length_us().unsigned_abs());
+    let time_us = (u128::from(units) * length_us).div_ceil(rate.count.max(1).into());
+    u64::try_from(time_us).unwrap_or(u64::MAX)
 }
 
 impl Pool {
@@ -141,8 +144,7 @@ impl Pool {
             .share_clocks
             .get(&it.clock_key())
             .map_or(0, |it| it.now);
-        let lengths = it.measured_rates().map(|it| it.rate.settings().length_us());
-        let lowest = clock.saturating_sub(lengths.max().unwrap_or(0).unsigned_abs());
+        let lowest = clock.saturating_sub(it.credit_us_max());
         let balance = self
             .balance_of(it)
             .saturating_add(added)
