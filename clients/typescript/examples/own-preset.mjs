@@ -2,6 +2,6 @@ export const salesforce = {
   async refusal(response) {
     if (response.status !== 403) return undefined;
     const errors = await response.json();
-    return errors?.[0]?.errorCode === "REQUEST_LIMIT_EXCEEDED" ? 600_000 : undefined;
+    return errors?.[0]?.errorCode === "REQUEST_LIMIT_EXCEEDED" ? 60_000 : undefined;
   },
 };

@@ -30,8 +30,8 @@ export function readConnection(options: FermataOptions): Connection {
   const key = options.apiKey || variable("API_KEY");
   const apiKey = keyFile ? readKey(keyFile) : key && checkKey(key, "API key");
   const caCert = options.caCert ?? variable("CA_CERT");
-  if (caCert && !read(caCert, "CA file").includes("-----BEGIN CERTIFICATE-----")) {
-    throw new FermataError("invalid CA file: expected PEM certificates");
+  if (caCert && !read(caCert, named("CA file", caCert)).includes("-----BEGIN CERTIFICATE-----")) {
+    throw new FermataError(`invalid ${named("CA file", caCert)}: expected PEM certificates`);
   }
   const url = options.url ?? variable("URL") ?? "http://127.0.0.1:7400";
   const urls = (typeof url === "string" ? url : url.join()).split(",");
@@ -45,17 +45,26 @@ export function readConnection(options: FermataOptions): Connection {
     apiKeyFile: keyFile && statSync(keyFile).isFile() ? resolve(keyFile) : undefined,
     caCert: caCert && resolve(caCert),
     unavailableTimeoutMs: checkMs("unavailableTimeoutMs", timeoutMs),
+    failsOpen: options.failOpen === true,
   };
 }
 
 /** @internal */
-export const readKey = (file: string) => checkKey(read(file, "API key file"), "API key file");
+export function readKey(file: string): string {
+  const what = named("API key file", file);
+  return checkKey(read(file, what), what);
+}
+
+/** Names a file in an error, unless its path looks like a secret that was given by mistake. */
+function named(what: string, file: string): string {
+  const isSecret = /^(?!\/)[\w+/=-]{32,}$|\n/.test(file);
+  return `${what} ${isSecret ? "(expected a path, not its contents)" : JSON.stringify(file)}`;
+}
 
 function read(file: string, what: string): string {
   try {
     return readFileSync(file, "utf8");
   } catch (error) {
-    // The message omits the path, which may be a key given by mistake.
     throw new FermataError(`cannot read the ${what}: ${(error as NodeJS.ErrnoException).code}`);
   }
 }

@@ -1,3 +1,4 @@
+import { shown } from "./errors";
 import type { Cost } from "./protocol";
 
 const COST_MAX = 1e12;
@@ -10,7 +11,7 @@ export function checkCost(cost: Cost): Cost {
   const amounts = Object.entries(cost).map(([unit, amount]) => {
     if (typeof amount !== "number" || !(amount >= 0 && amount <= COST_MAX)) {
       throw new RangeError(
-        `invalid cost.${unit}: got ${amount}, expected a number from 0 to 10^12`,
+        `invalid cost.${unit}: got ${shown(amount)}, expected a number from 0 to 10^12`,
       );
     }
     return [unit, Math.ceil(amount)] as const;

@@ -1,4 +1,5 @@
 // Converts a quota's definition to the HTTP API's form. The cluster validates the numbers.
+import { shown } from "./errors";
 import { parseSeconds } from "./time";
 
 export interface QuotaLimits {
@@ -18,18 +19,29 @@ export interface QuotaDefinition extends QuotaLimits {
 }
 
 /** @internal */
-export function encodeDefinition({ perTenant, reservePercent, ...limits }: QuotaDefinition) {
+export function encodeDefinition(definition: QuotaDefinition) {
+  // No default, because an empty definition would remove the limits of an existing quota.
+  const { perTenant, reservePercent, ...limits } = checkObject("definition", definition);
   return {
-    per_tenant: perTenant && encodeLimits(perTenant),
+    per_tenant: perTenant && encodeLimits(checkObject("perTenant", perTenant), "perTenant."),
     reserve_percent: reservePercent,
     ...encodeLimits(limits),
   };
 }
 
+function checkObject<T>(name: string, value: T): T {
+  if (typeof value === "object" && value !== null) return value;
+  throw new TypeError(`invalid ${name}: got ${shown(value)}, expected limits such as { max: 5 }`);
+}
+
 // Unknown fields are passed on, so that the cluster rejects a misspelt limit.
-function encodeLimits({ rate = [], ...rest }: QuotaLimits) {
-  // JSON would turn NaN into null, which means unlimited.
-  if (Number.isNaN(rest.max)) throw new RangeError("invalid max: got NaN, expected an integer");
+function encodeLimits({ rate = [], ...rest }: QuotaLimits, prefix = "") {
+  for (const [name, value] of Object.entries({ max: rest.max, queue: rest.queue })) {
+    // JSON would turn NaN into null, which means unlimited.
+    if (value != null && value !== Infinity && !Number.isInteger(value)) {
+      throw new TypeError(`invalid ${prefix}${name}: got ${shown(value)}, expected an integer`);
+    }
+  }
   return { rates: [rate].flat().map(parseRate), ...rest };
 }
 

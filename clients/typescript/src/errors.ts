@@ -1,3 +1,5 @@
+import { inspect } from "node:util";
+
 /** The base class of this package's errors. */
 export class FermataError extends Error {
   override name = "FermataError";
@@ -25,7 +27,7 @@ export class Unavailable extends FermataError {
   override name = "Unavailable";
 }
 
-/** The cluster rejected the request. */
+/** The cluster rejected the request, or someone cancelled it while it waited. */
 export class ApiError extends FermataError {
   override name = "ApiError";
 
@@ -37,14 +39,21 @@ export class ApiError extends FermataError {
     /** The path of the invalid field, such as `cost.tokens`. */
     readonly field?: string,
   ) {
-    super(detail);
+    const omitsField = status === 400 && field && !detail.includes(field);
+    super(omitsField ? `${field}: ${detail}` : detail);
   }
 }
 
-/** The permit was cancelled or could not be renewed, so the work must stop. */
+/** A held permit was cancelled or could not be renewed, so the work must stop. */
 export class LeaseLost extends FermataError {
   override name = "LeaseLost";
 }
+
+/**
+ * Shows an invalid value, so that "5" differs from 5.
+ * @internal
+ */
+export const shown = (value: unknown) => inspect(value, { depth: 0, maxStringLength: 40 });
 
 /** @internal */
 export function messageOf(error: unknown): string {

@@ -1,29 +1,32 @@
 // A `fetch` that holds a permit for each request. Only the estimated cost reaches the cluster.
 import { follow } from "./abort";
 import { isJson, messageObserver, ResponseBody } from "./body";
-import { FermataError, QuotaTimeout, Unavailable } from "./errors";
+import { checkCost } from "./cost";
+import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
 import { parseJson } from "./json";
 import type { Permit } from "./permit";
 import type { Preset, VendorRequest } from "./presets";
 import type { Cost } from "./protocol";
-import { checkMs } from "./time";
+import { checkMs, now } from "./time";
 
 export interface FetchOptions {
+  /** The cost of each request, in the units that the preset does not estimate. */
+  cost?: Cost;
   tenant?: string;
   priority?: number;
-  /** How long a request may wait for permits, including its retries. Default: no limit. */
+  /** How long a request may wait for permits, including its retries. Default: 10 minutes. */
   timeoutMs?: number;
   leaseMs?: number;
   /** How often a refused request waits its turn again, up to 10. Default: 3. */
   maxRetries?: number;
-  /** Aborts a request that has held its permit for this long. Default: 10 minutes. */
+  /** Aborts a response body that is still open this long after its headers. Default: 10 minutes. */
   maxHoldMs?: number;
   /** Sends the requests. Default: the global `fetch`. */
   fetch?: typeof fetch;
 }
 
 type Input = Parameters<typeof fetch>[0];
-type Acquire = (cost: Cost | undefined, signal: AbortSignal | undefined) => Promise<Permit>;
+type Acquire = (cost: Cost | undefined, timeoutMs: number, signal?: AbortSignal) => Promise<Permit>;
 
 /** The cluster requeues a throttled job at most this often. */
 const RETRIES_MAX = 10;
@@ -31,22 +34,29 @@ const RETRIES_MAX = 10;
 /** @internal */
 export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acquire) {
   const { maxRetries = 3, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
+  const { timeoutMs = 600_000 } = options;
+  const cost = options.cost === undefined ? undefined : checkCost(options.cost);
+  if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
   checkMs("maxHoldMs", maxHoldMs, 1);
   if (!Number.isInteger(maxRetries) || maxRetries < 0 || maxRetries > RETRIES_MAX) {
-    throw new RangeError(`invalid maxRetries: got ${maxRetries}, expected 0 to ${RETRIES_MAX}`);
+    throw new RangeError(
+      `invalid maxRetries: got ${shown(maxRetries)}, expected 0 to ${RETRIES_MAX}`,
+    );
   }
   return async (input: Input, init?: RequestInit): Promise<Response> => {
     const { request, signal, isReplayable, sent } = await prepare(input, init);
     // The vendors' SDKs fetch such a URL to detect features.
     if (request.url.startsWith("data:")) return send(input, init);
-    const estimate = preset.estimate?.(request);
-    let next = acquire(estimate, signal);
+    const estimate = cost ? { ...cost, ...preset.estimate?.(request) } : preset.estimate?.(request);
+    const deadline = now() + timeoutMs;
+    let next = acquire(estimate, timeoutMs, signal);
     for (let retries = isReplayable ? maxRetries : 0; ; retries--) {
-      const permit = await next.catch(ownRefusal);
+      const permit = await next.catch((error) => ownRefusal(error, signal));
       if (permit instanceof Response) return permit;
-      const hold = new Hold(permit, signal, maxHoldMs);
+      const hold = new Hold(permit, signal);
       try {
         const response = await send(input, { ...sent, signal: hold.signal });
+        hold.limit(maxHoldMs);
         const { status, headers } = response;
         const body = new ResponseBody(response);
         const refusal = await preset.refusal?.({ status, headers, json: () => body.json() });
@@ -55,8 +65,9 @@ export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acq
           return await relay(response, body.stream(observe, hold.end), hold);
         }
         if (refusal !== "permanent") permit.throttled(refusal);
+        const isInTime = refusal !== "permanent" && now() + refusal < deadline;
         // Without the cluster there is no backoff to wait for.
-        if (refusal === "permanent" || retries === 0 || !permit.fencingToken) {
+        if (!isInTime || retries === 0 || !permit.fencingToken) {
           // The backoff must not wait for the caller to read the body.
           await permit.end("failed");
           const final = { status: refusal === "permanent" ? status : 429, isFinal: true };
@@ -76,15 +87,19 @@ export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acq
 class Hold {
   readonly #permit: Permit;
   readonly #controller = new AbortController();
-  readonly #timer: NodeJS.Timeout;
   readonly #unfollow: (() => void)[];
+  #timer: NodeJS.Timeout | undefined;
   #isOver = false;
 
-  constructor(permit: Permit, signal: AbortSignal | undefined, maxHoldMs: number) {
+  constructor(permit: Permit, signal: AbortSignal | undefined) {
     this.#permit = permit;
     this.#unfollow = [follow(signal, this.#controller), follow(permit.signal, this.#controller)];
+  }
+
+  /** Bounds the time for which the response's body may stay open. */
+  limit(maxHoldMs: number): void {
     this.#timer = setTimeout(() => {
-      void this.fail(new FermataError(`the request outlasted maxHoldMs (${maxHoldMs} ms)`));
+      void this.fail(new FermataError(`the response body outlasted maxHoldMs (${maxHoldMs} ms)`));
     }, maxHoldMs).unref();
   }
 
@@ -169,14 +184,23 @@ async function relay(
 }
 
 /** Turns a failure to get a permit into a response, because SDKs would retry an exception. */
-function ownRefusal(error: unknown): Response {
-  if (!(error instanceof QuotaTimeout || error instanceof Unavailable)) throw error;
+function ownRefusal(error: unknown, signal: AbortSignal | undefined): Response {
+  signal?.throwIfAborted();
+  if (!(error instanceof FermataError) || error instanceof LeaseLost) throw error;
   const headers = new Headers({ "x-should-retry": "false", "fermata-error": error.name });
-  const isLimit = error instanceof QuotaTimeout;
-  if (isLimit && error.retryAfterMs !== undefined) {
+  if (error instanceof QuotaTimeout && error.retryAfterMs !== undefined) {
     headers.set("retry-after", String(Math.ceil(error.retryAfterMs / 1000)));
   }
-  const type = isLimit ? "rate_limit_error" : "fermata_unavailable";
-  const body = { error: { type, message: `fermata: ${error.message}` } };
-  return Response.json(body, { status: isLimit ? 429 : 503, headers });
+  const [status, cause] = classify(error);
+  const code = `fermata_${cause}`;
+  const message = `fermata, not the vendor, refused this request: ${error.message}`;
+  const body = { type: "error", error: { type: code, code, message } };
+  return Response.json(body, { status, headers });
+}
+
+function classify(error: FermataError): [status: number, cause: string] {
+  if (error instanceof QuotaTimeout) return [429, "quota_timeout"];
+  if (error instanceof Unavailable) return [503, "unavailable"];
+  if (error instanceof ApiError && error.status >= 400) return [error.status, error.code];
+  return [502, "error"];
 }

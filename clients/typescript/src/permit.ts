@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { follow } from "./abort";
 import { checkCost } from "./cost";
-import { FermataError, LeaseLost } from "./errors";
+import { FermataError, LeaseLost, shown } from "./errors";
 import type { Cost, FencingToken, Grant, PermitDemand, Report } from "./protocol";
 import type { Session } from "./session";
 import { holders, nextId } from "./thread";
@@ -59,6 +59,7 @@ export class Permit {
       lose: (reason) => this.#lose(reason),
       report: () => ({ ...this.#report, outcome: "failed" }),
     });
+    if (grant.warning) origin.session.warnRarely(grant.warning);
   }
 
   /**
@@ -81,10 +82,11 @@ export class Permit {
   /** Reports the vendor's refusal. The release then pauses the quota for all its users. */
   throttled(retryAfterMs: number): void {
     this.#checkHeld();
-    if (!(Number.isFinite(retryAfterMs) && retryAfterMs >= 0)) {
-      throw new RangeError(`invalid retryAfterMs: got ${retryAfterMs}, expected 0 or more`);
+    if (!Number.isFinite(retryAfterMs)) {
+      throw new RangeError(`invalid retryAfterMs: got ${shown(retryAfterMs)}, expected a number`);
     }
-    this.#report.throttledMs = retryAfterMs;
+    // A delay that was computed from a reset time can be negative.
+    this.#report.throttledMs = Math.max(0, retryAfterMs);
   }
 
   /** Frees the slot. It never rejects, and further calls do nothing. */

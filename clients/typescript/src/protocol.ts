@@ -43,6 +43,7 @@ export interface Connection {
   apiKeyFile?: string;
   caCert?: string;
   unavailableTimeoutMs: number;
+  failsOpen: boolean;
 }
 
 /** A request that is safe to repeat. */
@@ -54,6 +55,8 @@ export interface ApiRequest {
   idempotencyKey?: string;
   /** Makes it a long poll that ends at this time. */
   pollUntil?: number;
+  /** Unlike other plain requests, a charge may fail open. */
+  isCharge?: boolean;
 }
 
 /** What a permit or a take asks for. */
@@ -78,6 +81,8 @@ export interface Grant {
   fencingToken?: FencingToken;
   /** Shared memory with the time until which the permit is valid. A blocked thread can read it. */
   validUntil?: BigInt64Array;
+  /** Set if an estimate has none of the quota's units. */
+  warning?: string;
 }
 
 /** How the work under a permit ended. */
@@ -121,10 +126,10 @@ export function encodeError(error: unknown): ErrorData {
 }
 
 export function decodeError(data: ErrorData): FermataError {
-  const { name, message, status = 0, code = "", field, retryAfterMs } = data;
+  const { name, message, status = 0, code = "", detail = "", field, retryAfterMs } = data;
   switch (name) {
     case "ApiError":
-      return new ApiError(status, code, message, field);
+      return new ApiError(status, code, detail, field);
     case "QuotaTimeout":
       return new QuotaTimeout(message, retryAfterMs);
     case "QueueFull":

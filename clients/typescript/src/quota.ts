@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { checkCost } from "./cost";
-import { QuotaTimeout } from "./errors";
+import { QuotaTimeout, shown } from "./errors";
 import { type FetchOptions, limitedFetch } from "./fetch";
 import { Permit } from "./permit";
 import { findPreset, type Preset, type PresetName } from "./presets";
@@ -76,7 +76,10 @@ export class Quota {
       .catch((error) => this.#session.failOpen(error, this.name));
   }
 
-  /** Charges the rates if they have room now. */
+  /**
+   * Charges the rates if they have room now. Test `ok`: the result is an object, so
+   * `if (await quota.tryTake())` is always true.
+   */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
     try {
       await this.take({ ...options, timeoutMs: 0 });
@@ -93,27 +96,28 @@ export class Quota {
     const path = `${quotaPath(this.name)}/charge`;
     const body = JSON.stringify({ cost, tenant });
     await this.#session
-      .request({ method: "POST", path, body, idempotencyKey: randomUUID() })
+      .request({ method: "POST", path, body, idempotencyKey: randomUUID(), isCharge: true })
       .catch((error) => this.#session.failOpen(error, this.name));
   }
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
   fetch(preset: PresetName | Preset = "default", options: FetchOptions = {}): typeof fetch {
-    const { tenant, priority, timeoutMs, leaseMs } = options;
-    checkOptions(options, ["leaseMs", "maxRetries", "maxHoldMs", "fetch"]);
-    return limitedFetch(findPreset(preset), options, (cost, signal) =>
+    checkOptions(options, ["cost", "leaseMs", "maxRetries", "maxHoldMs", "fetch"]);
+    const { tenant, priority, leaseMs } = options;
+    return limitedFetch(findPreset(preset), options, (cost, timeoutMs, signal) =>
       this.#acquire({ tenant, priority, timeoutMs, leaseMs, cost, signal }, true),
     );
   }
 
-  #acquire({ leaseMs = LEASE_MS_DEFAULT, ...options }: PermitOptions, isEstimate: boolean) {
-    const leaseS = Math.ceil(checkMs("leaseMs", leaseMs, 1000) / 1000);
-    const demand = { ...this.#demand(options), leaseS, isEstimate };
+  #acquire(options: PermitOptions, isEstimate: boolean) {
+    const base = this.#demand(options, ["leaseMs"]);
+    const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
+    const demand = { ...base, leaseS, isEstimate };
     return Permit.acquire(this.#session, demand, options.signal);
   }
 
-  #demand(options: TakeOptions): Demand {
-    checkOptions(options, ["cost", "signal"]);
+  #demand(options: TakeOptions, further: string[] = []): Demand {
+    checkOptions(options, ["cost", "signal", ...further]);
     const { cost, tenant, priority, timeoutMs = Infinity } = options;
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
     return {
@@ -128,9 +132,12 @@ export class Quota {
 }
 
 /** A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1. */
-function checkOptions(options: object, further: string[]): void {
+function checkOptions(options: ChargeOptions, further: string[]): void {
   if (typeof options !== "object") throw new TypeError("invalid options: expected an object");
   const known = ["tenant", "priority", "timeoutMs", ...further];
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown) throw new TypeError(`unknown option "${unknown}": expected ${known.join(", ")}`);
+  if (typeof (options.tenant ?? "") !== "string") {
+    throw new TypeError(`invalid tenant: got ${shown(options.tenant)}, expected a string`);
+  }
 }

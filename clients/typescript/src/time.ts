@@ -1,4 +1,5 @@
 import { hrtime } from "node:process";
+import { shown } from "./errors";
 
 /** Timers overflow shortly after this. */
 export const DURATION_MS_MAX = 24 * 86_400_000;
@@ -12,7 +13,7 @@ export const now = () => Number(nanoseconds()) / 1e6;
 /** Validates an option that is a duration. */
 export function checkMs(name: string, value: number, min = 0): number {
   if (typeof value === "number" && value >= min && value <= DURATION_MS_MAX) return value;
-  throw new RangeError(`invalid ${name}: got ${value}, expected ${min} ms to 24 days`);
+  throw new RangeError(`invalid ${name}: got ${shown(value)}, expected ${min} ms to 24 days`);
 }
 
 /** Parses the CLI's durations, such as `90` or `1h30m`. Returns NaN for anything else. */

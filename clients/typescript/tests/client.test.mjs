@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { Fermata, LeaseLost, QueueFull, QuotaTimeout, Unavailable } from "fermata-client";
-import { eventually, HANG, node, problem } from "./stand-in.mjs";
+import { eventually, HANG, node, problem, serve } from "./stand-in.mjs";
 
 const isLaunch = ({ path }) => path === "/v1/jobs";
 
@@ -38,6 +39,15 @@ test("invalid input is named and never sent", async (t) => {
   await assert.rejects(quota.charge({ cost: { tokens: NaN } }), /invalid cost.tokens/);
   await assert.rejects(quota.acquire({ timeoutMs: -1 }), /invalid timeoutMs/);
   await assert.rejects(quota.acquire({ leaseMs: 30 }), /invalid leaseMs/);
+  await assert.rejects(quota.acquire({ lease: 5 }), /unknown option "lease".*leaseMs/);
+  await assert.rejects(quota.take({ timeoutMs: "5" }), /got '5'/);
+  await assert.rejects(quota.take({ tenant: 42 }), /invalid tenant: got 42/);
+  const define = (definition) => new Fermata(cluster.url).defineQuota("q", definition);
+  await assert.rejects(define(), /invalid definition/);
+  await assert.rejects(define({ perTenant: { max: "5" } }), /invalid perTenant.max: got '5'/);
+  assert.throws(() => new Fermata({ apiKeyFile: "no.key" }), /API key file "no.key": ENOENT/);
+  assert.throws(() => new Fermata({ caCert: "no.pem" }), /CA file "no.pem": ENOENT/);
+  assert.throws(() => new Fermata({ apiKeyFile: "k".repeat(40) }), /^(?!.*kkk).*expected a path/);
   assert.throws(() => quota.fetch("opnai"), /unknown preset/);
   assert.throws(() => quota.fetch({ tenant: "acme" }), /options come second/);
   assert.throws(() => new Fermata("http://me:secret@127.0.0.1"), /invalid URL "…@127.0.0.1"/);
@@ -94,8 +104,84 @@ test("only an outage fails open, also if the wait times out first", async (t) =>
   assert.equal(await quota.run((permit) => permit.fencingToken, { timeoutMs: 10 }), undefined);
   assert.match(warnings.join(), /failing open.*"q".*no_leader/);
   response = problem(429, "queue_full");
+  await eventually(async () => !(await quota.tryTake()).ok);
   await assert.rejects(quota.acquire(), QueueFull);
   await assert.rejects(quota.take(), QueueFull);
+  response = problem(429, "rate_limited");
+  await assert.rejects(quota.take(), { name: "QuotaTimeout" });
+});
+
+test("later calls fail open at once until a probe succeeds", async (t) => {
+  let isDown = true;
+  const cluster = await node(t, () => isDown && problem(503, "no_leader"));
+  const warn = t.mock.fn();
+  const options = { url: cluster.url, unavailableTimeoutMs: 50, failOpen: true, logger: { warn } };
+  const quota = new Fermata(options).quota("q");
+  await quota.charge();
+  const writes = () => cluster.requests.filter(({ method }) => method === "POST").length;
+  const before = writes();
+  await Promise.all([quota.take(), quota.charge(), quota.run(() => {})]);
+  assert.deepEqual([writes(), warn.mock.callCount()], [before, 1]);
+  isDown = false;
+  await eventually(() => quota.run((permit) => permit.fencingToken));
+});
+
+test("one silent node does not use up a timeout", async (t) => {
+  const working = await node(t);
+  const quota = async (options) => {
+    const silent = await node(t, () => HANG);
+    return new Fermata({ url: [silent.url, working.url], ...options }).quota("q");
+  };
+  await Promise.all([
+    quota({ unavailableTimeoutMs: 500 }).then((it) => it.charge()),
+    quota().then((it) => it.run(() => {}, { timeoutMs: 1000 })),
+    quota().then((it) => it.take({ timeoutMs: 100 })),
+  ]);
+  assert.equal(working.bodies("/completed").length, 1);
+});
+
+test("cancelled waiter is an ApiError, and gives up a slot that it just got", async (t) => {
+  let job = { state: "aborted", reason: "cancelled", ended_at: "2027" };
+  const cluster = await node(t, ({ path }) => {
+    if (path.endsWith("/take")) return problem(409, "final");
+    return !path.endsWith("/completed") && [200, job];
+  });
+  const quota = new Fermata(cluster.url).quota("q");
+  const cancelled = { name: "ApiError", status: 409, code: "final" };
+  await assert.rejects(quota.take(), cancelled);
+  await assert.rejects(quota.acquire(), cancelled);
+  job = { state: "active", attempt: 1, cancel: true };
+  await assert.rejects(quota.acquire(), cancelled);
+  assert.equal(cluster.bodies("/completed").length, 1);
+});
+
+test("permit's timeout has the quota and the cluster's cause and delay", async (t) => {
+  const denial = problem(429, "rate_limited", { retry_after_ms: 9000 });
+  const cluster = await serve(t, ({ path, body }) =>
+    path === "/v1/jobs" ? sleep(body.queue_timeout_s * 1000, denial) : [200, { leader: {} }],
+  );
+  const fermata = new Fermata(cluster.url);
+  // Starting the worker thread would use up a part of the timeout.
+  await fermata.quota("q").charge();
+  await assert.rejects(fermata.quota("q").acquire({ timeoutMs: 1000 }), {
+    name: "QuotaTimeout",
+    message: /quota "q".*rate_limited/,
+    retryAfterMs: 9000,
+  });
+});
+
+test("negative throttle counts as 0", async (t) => {
+  const cluster = await node(t);
+  await new Fermata(cluster.url).quota("q").run((permit) => permit.throttled(-1));
+  assert.deepEqual(cluster.bodies("/completed")[0].throttled, { retry_after_s: 0 });
+});
+
+test("rejected field is named", async (t) => {
+  const cluster = await node(t, () => problem(400, "invalid_json", { field: "priority" }));
+  await assert.rejects(new Fermata(cluster.url).quota("q").take({ priority: 1.5 }), {
+    message: "priority: invalid_json",
+    detail: "invalid_json",
+  });
 });
 
 test("abort blocks the ID of a launch that has not arrived", async (t) => {

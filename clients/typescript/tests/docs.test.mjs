@@ -25,6 +25,6 @@ test("own preset starts a backoff only for its error code", async (t) => {
   assert.deepEqual(await response.json(), [{ errorCode: "FORBIDDEN" }]);
   assert.deepEqual(
     cluster.bodies("/completed").map(({ throttled }) => throttled),
-    [{ retry_after_s: 600 }, undefined],
+    [{ retry_after_s: 60 }, undefined],
   );
 });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Fermata, LeaseLost } from "fermata-client";
 import { eventually, node, problem, serve } from "./stand-in.mjs";
 
@@ -31,6 +32,67 @@ test("permit is held until the body is cancelled, aborted or overdue", async (t)
   const overdue = quota.fetch("default", { maxHoldMs: 100 })(vendor.url);
   await eventually(() => overdue.catch(() => {}) && completions().length === 3);
   await assert.rejects(async () => (await overdue).text(), /maxHoldMs/);
+});
+
+test("maxHoldMs does not count the wait for the headers", async (t) => {
+  const { vendor, quota } = await setUp(t, () => sleep(100, [204]));
+  assert.equal((await quota.fetch("default", { maxHoldMs: 10 })(vendor.url)).status, 204);
+});
+
+test("delay beyond the timeout returns the vendor's refusal", async (t) => {
+  const { vendor, cluster, quota, completions } = await setUp(t, () => [
+    429,
+    "mine",
+    { "retry-after": "601" },
+  ]);
+  const response = await quota.fetch()(vendor.url);
+  assert.deepEqual([response.status, await response.json()], [429, "mine"]);
+  assert.deepEqual(
+    cluster.bodies("/v1/jobs").map((it) => it.queue_timeout_s > 590),
+    [true],
+  );
+  assert.deepEqual(completions()[0].throttled, { retry_after_s: 601 });
+});
+
+test("rejection is a final response that names fermata", async (t) => {
+  const { vendor, quota } = await setUp(t, endless, () => problem(404, "unknown_pool"));
+  const response = await quota.fetch()(vendor.url);
+  assert.deepEqual([response.status, response.headers.get("x-should-retry")], [404, "false"]);
+  const { error } = await response.json();
+  assert.equal(error.code, "fermata_unknown_pool");
+  assert.match(error.message, /^fermata, not the vendor.*unknown_pool$/);
+});
+
+test("cost option adds to the estimate", async (t) => {
+  const { vendor, cluster, quota } = await setUp(t, () => [204]);
+  const cost = { images: 2, tokens: 1 };
+  await quota.fetch({ estimate: () => ({ tokens: 5 }) }, { cost })(vendor.url);
+  assert.deepEqual(cluster.bodies("/v1/jobs")[0].cost, { images: 2, tokens: 5 });
+});
+
+test("dropped unit is reported once, and counts soon after the quota gains it", async (t) => {
+  let unit = "token";
+  const vendor = await serve(t, () => [204]);
+  const cluster = await node(t, ({ path, body }) => {
+    if (path === "/v1/quotas/q") return [200, { rates: [{ unit, count: 900 }] }];
+    const isUnknown = body?.cost?.tokens && unit !== "tokens";
+    return isUnknown && problem(400, "invalid_request", { field: "cost" });
+  });
+  const warn = t.mock.fn();
+  const quota = new Fermata({ url: cluster.url, logger: { warn } }).quota("q");
+  const send = () => quota.fetch({ estimate: () => ({ tokens: 5 }) })(vendor.url);
+  const began = performance.now();
+  await send();
+  await send();
+  unit = "tokens";
+  await eventually(async () => {
+    await Promise.all([send(), send()]);
+    return cluster.bodies("/v1/jobs").at(-1).cost.tokens;
+  });
+  const reads = () => cluster.bodies("/v1/quotas/q").length;
+  assert.ok(reads() <= 1 + (performance.now() - began) / 2000);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /"q" counts token, but the estimate has tokens/);
 });
 
 test("short or absent body frees the permit without being read", async (t) => {

@@ -14,6 +14,8 @@ import { Definitions } from "./units";
 
 /** How long a node has to respond, after the end of a long poll. */
 export const RESPONSE_MS = 3000;
+/** Long enough to give up on one silent node and ask another. */
+export const FAILOVER_MS = RESPONSE_MS + 2000;
 /** A frozen node looks like an idle long poll, so a node with slow requests is probed this often. */
 const PROBE_INTERVAL_MS = 1000;
 const PROBE_TIMEOUT_MS = 1500;
@@ -58,6 +60,9 @@ export class Cluster {
   #respondedAt = -Infinity;
   /** The failures since a node last responded. */
   #failure: { message: string; firstAt: number; lastAt: number } | undefined;
+  /** Why a call failed open, until a node responds again. */
+  #outage: Unavailable | undefined;
+  #isAwaitingRecovery = false;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -71,6 +76,20 @@ export class Cluster {
     const { lane = request.pollUntil === undefined ? "short" : "poll", began = now() } = options;
     const retry = () => this.#retry<T>(request, options, began);
     return lane === null ? retry() : this.lanes.run(lane, options.signal, retry);
+  }
+
+  /** Runs a call that may fail open. After one has, the others fail at once until a node responds. */
+  async unlessDown<T>(call: () => Promise<T>): Promise<T> {
+    if (this.#outage) throw this.#outage;
+    try {
+      return await call();
+    } catch (error) {
+      if (this.#connection.failsOpen && error instanceof Unavailable) {
+        this.#outage = error;
+        void this.#awaitRecovery();
+      }
+      throw error;
+    }
   }
 
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
@@ -108,8 +127,11 @@ export class Cluster {
         if (request.pollUntil !== undefined && attempt.probedAt) {
           [failedMs, countedAt] = [0, attempt.probedAt];
         }
-        // Capped, so that a pause of this process does not count as an outage.
-        failedMs += Math.min(now() - countedAt, RESPONSE_MS + PAUSE_MS_MAX);
+        // Capped, so that a pause of this process does not count as an outage,
+        // and so that one slow node leaves time for another.
+        const mayTryAnother = failedMs === 0 && this.#nodes.current !== attempt.url;
+        const shareMs = mayTryAnother ? limitMs / 2 : Infinity;
+        failedMs += Math.min(now() - countedAt, RESPONSE_MS + PAUSE_MS_MAX, shareMs);
         countedAt = now();
         if (failedMs >= limitMs) {
           // The configured URLs may lead to a new cluster by now.
@@ -167,6 +189,7 @@ export class Cluster {
   #responded(): void {
     this.#respondedAt = now();
     this.#failure = undefined;
+    this.#outage = undefined;
   }
 
   #failed(url: string, error: unknown): string {
@@ -204,8 +227,26 @@ export class Cluster {
     this.#isWatching = false;
   }
 
-  /** Restarts the requests of a node that is silent or knows no leader. */
-  async #probe(url: string): Promise<void> {
+  /** Probes even without calls, so that the first call after an outage is limited again. */
+  async #awaitRecovery(): Promise<void> {
+    if (this.#isAwaitingRecovery) return;
+    this.#isAwaitingRecovery = true;
+    const unbindAt = now() + this.#connection.unavailableTimeoutMs;
+    while (this.#outage) {
+      const url = this.#nodes.current;
+      const status = await this.#probe(url);
+      // A rejected key must not fail open.
+      if (status >= 400 && status < 500 && status !== 421) this.#responded();
+      if (!this.#outage) break;
+      this.#nodes.failed(url, false);
+      if (now() > unbindAt) this.#nodes.unbind();
+      await sleep(PAUSE_MS_MAX);
+    }
+    this.#isAwaitingRecovery = false;
+  }
+
+  /** Restarts the requests of a node that is silent or knows no leader. Returns its status, or 0. */
+  async #probe(url: string): Promise<number> {
     const request = { method: "GET", path: "/v1/cluster/leader" } as const;
     const response = await this.#exchange(url, request, PROBE_TIMEOUT_MS).catch(() => undefined);
     const isWorking = response?.status === 200 && Boolean(pick(response.body, "leader"));
@@ -214,12 +255,13 @@ export class Cluster {
       this.#responded();
     }
     // Another status says nothing about the node's other requests.
-    if (response && response.status !== 200) return;
+    if (response && response.status !== 200) return response.status;
     for (const attempt of this.#attempts) {
       if (attempt.url !== url) continue;
       if (isWorking) attempt.probedAt = now();
       else attempt.controller.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
     }
+    return response?.status ?? 0;
   }
 }
 
@@ -231,7 +273,7 @@ function rejection({ status, body }: HttpResponse): FermataError {
   const code = text("code") ?? "unexpected_response";
   const detail = text("detail") ?? `unexpected response with status ${status}`;
   if (status !== 429) return new ApiError(status, code, detail, text("field"));
-  // After a queue timeout the cluster reports 0, which says nothing.
+  // A delay of 0 says nothing.
   const retryAfterMs = Number(pick(body, "retry_after_ms")) || undefined;
   return new (code === "queue_full" ? QueueFull : QuotaTimeout)(detail, retryAfterMs);
 }

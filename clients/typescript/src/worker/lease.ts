@@ -5,17 +5,21 @@
 //               └─────────┘ throttled
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ApiError, LeaseLost, messageOf, QuotaTimeout, Unavailable } from "../errors";
-import { CLEANUP_MS, type Grant, type JobView, type PermitDemand, type Report } from "../protocol";
+import { ApiError, messageOf, QuotaTimeout, Unavailable } from "../errors";
+import { type Grant, type JobView, type PermitDemand, type Report } from "../protocol";
 import { now } from "../time";
-import type { Cluster } from "./cluster";
+import { type Cluster, FAILOVER_MS } from "./cluster";
 import { Completion } from "./completion";
 import { laneOf } from "./lanes";
 import { Renewal } from "./renewal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
-import { fit, isCostError, knownUnits } from "./units";
+import { fit, isCostError, knownUnits, mismatch } from "./units";
 
 const POLL_MS = 30_000;
+/** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
+const ROUNDING_MS_MAX = 250;
+/** How long to wait for that explanation. */
+const EXPLANATION_MS = 1000;
 
 /** One job. Every repeat of its launch must have the same body. */
 interface Launch {
@@ -25,6 +29,9 @@ interface Launch {
   completion: Completion;
   /** Whether the job may exist in the cluster. */
   isSent: boolean;
+  /** When to give up, if the cluster should report the timeout before that. */
+  explainedBy?: number;
+  warning?: string;
   /** The job as it was granted. */
   job?: JobView;
 }
@@ -61,7 +68,8 @@ export class Lease {
         if (launch?.job) {
           launch.renewal.requeue();
           // Not abortable, or a withdrawal could overtake it and lose the backoff.
-          const completed = launch.completion.complete(launch.job, this.#fitted(report));
+          const { completion, job } = launch;
+          const completed = this.#fitted(report).then((it) => completion.complete(job, it));
           if (!(await briefly(completed, true))) this.#forget();
         }
         if (now() >= this.#demand.deadline) throw TIMED_OUT;
@@ -83,17 +91,17 @@ export class Lease {
     const { job, completion } = this.#forget() ?? {};
     if (!job || !completion) return undefined;
     const end = async () => {
-      if (await completion.complete(job, this.#fitted(report))) await completion.withdraw();
+      if (await completion.complete(job, await this.#fitted(report))) await completion.withdraw();
       return this.#demand.isEstimate ? undefined : completion.warning;
     };
     return briefly(end().catch(messageOf), "the cluster has not responded yet; retrying");
   }
 
-  #fitted(report: Report): Report {
+  async #fitted(report: Report): Promise<Report> {
     const { quota, isEstimate } = this.#demand;
-    const definition = isEstimate && this.#cluster.definitions.cached(quota);
-    if (!definition || !report.cost) return report;
-    return { ...report, cost: knownUnits(report.cost, definition) };
+    if (!isEstimate || !report.cost) return report;
+    const definition = await this.#cluster.definitions.current(quota, report.cost, knownUnits);
+    return definition ? { ...report, cost: knownUnits(report.cost, definition) } : report;
   }
 
   #forget(): Launch | undefined {
@@ -111,7 +119,12 @@ export class Lease {
       return grant;
     } catch (error) {
       const launch = this.#forget();
-      const isRefused = error instanceof ApiError || error instanceof QuotaTimeout;
+      // A job that was cancelled as it started still has its slot.
+      const isRefused =
+        error instanceof ApiError ? error.code !== "final" : error instanceof QuotaTimeout;
+      if (error instanceof QuotaTimeout) {
+        error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
+      }
       let isAnswered = !launch;
       if (launch?.isSent && !isRefused) {
         const withdrawn = launch.completion.withdraw().then(
@@ -130,7 +143,7 @@ export class Lease {
   async #wait(signal: AbortSignal, began: number): Promise<Grant> {
     const { quota, isEstimate } = this.#demand;
     for (let hasRefitted = false; ;) {
-      const launch = (this.#launch ??= this.#prepare());
+      const launch = (this.#launch ??= await this.#prepare());
       let job;
       try {
         job = await this.#poll(launch, signal, began);
@@ -145,26 +158,36 @@ export class Lease {
         // This process was paused or cut off while it waited, or the job was not requeued.
         this.#forget();
       } else if (job.ended_at || job.cancel) {
-        throw new LeaseLost(`permit ${job.id} ended while it waited: ${job.reason ?? "cancelled"}`);
+        const { reason = "cancelled" } = job;
+        const what = reason === "cancelled" ? reason : `aborted (${reason})`;
+        throw new ApiError(409, "final", `permit "${job.id}" was ${what} while it waited`);
       } else if (job.state === "active" && job.attempt === launch.job?.attempt) {
         // The throttled completion has not arrived yet.
         await sleep(100);
       } else if (job.state === "active" && launch.renewal.isFresh) {
         launch.job = job;
         launch.renewal.hold(job.attempt, this.#onLost);
-        return { id: job.id, fencingToken: job.start_index, validUntil: launch.renewal.validUntil };
+        const { warning, renewal } = launch;
+        return {
+          id: job.id,
+          fencingToken: job.start_index,
+          validUntil: renewal.validUntil,
+          warning,
+        };
       }
     }
   }
 
   /** Sends the launch, or repeats it to wait for the start. */
   async #poll(launch: Launch, signal: AbortSignal, began: number): Promise<JobView> {
-    const { deadline, waits } = this.#demand;
-    // A free quota grants a permit even if the timeout is shorter than a round trip.
-    const isHurried = !launch.isSent && deadline < now() + 1000;
-    const pollUntil = isHurried ? 0 : Math.min(deadline, now() + POLL_MS);
+    const { waits } = this.#demand;
+    const explainedBy = launch.job ? undefined : launch.explainedBy;
+    const deadline = explainedBy ?? this.#demand.deadline;
+    // A free quota grants a permit even if the timeout is too short to reach the leader.
+    const isHurried = !launch.isSent && deadline < now() + FAILOVER_MS;
+    const pollUntil = isHurried && !explainedBy ? 0 : Math.min(deadline, now() + POLL_MS);
     if (waits && launch.isSent && now() >= deadline) throw TIMED_OUT;
-    const end = !waits ? Infinity : isHurried ? now() + CLEANUP_MS : deadline;
+    const end = !waits ? Infinity : isHurried ? now() + FAILOVER_MS : deadline;
     const request = { method: "POST", path: "/v1/jobs?wait=start", body: launch.body } as const;
     const options = { began, lane: null, onSent: () => (launch.isSent = true) };
     const { body, sentAt } = await until(end, signal, (signal) =>
@@ -174,9 +197,16 @@ export class Lease {
     return body;
   }
 
-  #prepare(): Launch {
+  async #prepare(): Promise<Launch> {
     const { quota, cost, tenant, priority, deadline, leaseS, isEstimate } = this.#demand;
-    const definition = isEstimate && this.#cluster.definitions.cached(quota);
+    const { definitions } = this.#cluster;
+    const definition =
+      isEstimate && cost
+        ? await definitions.current(quota, cost, (_, it) => fit(this.#demand, it))
+        : undefined;
+    const timeoutS = Math.max(0, Math.ceil((deadline - now()) / 1000));
+    const expiresAt = now() + timeoutS * 1000;
+    const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
     const id = randomUUID();
     const body = JSON.stringify({
       id,
@@ -187,13 +217,14 @@ export class Lease {
       executor: "caller",
       confirm: true,
       lease_s: leaseS,
-      queue_timeout_s:
-        deadline < Infinity ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : undefined,
+      queue_timeout_s: deadline < Infinity ? timeoutS : undefined,
       // No one would run a retry that the job inherits from the cluster's settings.
       limits: [{ type: "retry", amount: 0, duration: 0 }],
     });
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000);
     const completion = new Completion(this.#cluster, id, quota, leaseS);
-    return { id, body, renewal, completion, isSent: false };
+    const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
+    const warning = definition && mismatch(this.#demand, definition);
+    return { id, body, renewal, completion, explainedBy, warning, isSent: false };
   }
 }

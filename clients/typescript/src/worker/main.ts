@@ -41,19 +41,24 @@ async function run({ type, args, connection }: Call, signal: AbortSignal): Promi
   if (type === "request") {
     // A write is finished even at exit; a long poll is not.
     const isPoll = args.pollUntil !== undefined;
-    return (await cluster.send(args, isPoll ? { signal } : {})).body;
+    const send = () => cluster.send(args, isPoll ? { signal } : {});
+    return (await (args.isCharge ? cluster.unlessDown(send) : send())).body;
   }
-  if (type === "take") return take(cluster, args, signal);
+  if (type === "take") return cluster.unlessDown(() => take(cluster, args, signal));
   const held = leases.get(args.lease);
   leases.delete(args.lease);
   if (type === "release") return held?.release(args.report);
   const onLost = (reason: string) => post({ type: "lost", lease: args.lease, reason });
-  const lease = held ?? new Lease(cluster, args.demand, onLost);
-  const grant = await (type === "acquire"
-    ? lease.acquire(signal)
-    : lease.requeue(args.report, signal));
-  leases.set(args.lease, lease);
-  return grant;
+  const start = async () => {
+    const lease = held ?? new Lease(cluster, args.demand, onLost);
+    const grant = await (type === "acquire"
+      ? lease.acquire(signal)
+      : lease.requeue(args.report, signal));
+    leases.set(args.lease, lease);
+    return grant;
+  };
+  // A held lease must be ended, even in an outage.
+  return held ? start() : cluster.unlessDown(start);
 }
 
 async function exit(reports: Map<number, Report>, done: Int32Array): Promise<void> {

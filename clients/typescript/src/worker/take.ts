@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
-import { FermataError, QueueFull, QuotaTimeout, Unavailable } from "../errors";
-import { CLEANUP_MS, type Demand, quotaPath } from "../protocol";
+import { FermataError, QuotaTimeout, Unavailable } from "../errors";
+import { type Demand, quotaPath } from "../protocol";
 import { now } from "../time";
-import type { Cluster } from "./cluster";
+import { type Cluster, FAILOVER_MS } from "./cluster";
 import { laneOf } from "./lanes";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 
@@ -31,10 +31,9 @@ export async function take(cluster: Cluster, demand: Demand, signal: AbortSignal
         const onSent = () => (mayWait = true);
         return await cluster.send({ ...request, pollUntil }, { signal, began, onSent, lane: null });
       } catch (error) {
-        if (!(error instanceof QuotaTimeout)) throw error;
-        // A full queue has the same error code as a timeout, but is reported at once.
-        if (now() < pollUntil - 50) throw new QueueFull(error.message, error.retryAfterMs);
-        if (pollUntil === deadline) throw error;
+        // Only the end of the cluster's longest wait is a reason to ask again.
+        const isCutShort = pollUntil < deadline && now() > pollUntil - 1000;
+        if (!(error instanceof QuotaTimeout && isCutShort)) throw error;
       }
     }
   };
@@ -57,8 +56,8 @@ export async function take(cluster: Cluster, demand: Demand, signal: AbortSignal
     if (!hasEntered) throw cluster.timeoutError(quota, true);
     // A take that was never sent gets one chance, but must not be charged after its caller left.
     const failure = await (mayWait
-      ? briefly(finish(), TIMED_OUT)
-      : until(now() + CLEANUP_MS, signal, finish));
+      ? briefly(finish(), TIMED_OUT, FAILOVER_MS)
+      : until(now() + FAILOVER_MS, signal, finish));
     if (failure instanceof FermataError) throw failure;
     if (failure) throw cluster.timeoutError(quota, false);
   }

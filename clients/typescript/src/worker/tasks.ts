@@ -39,10 +39,10 @@ export async function until<T>(
   }
 }
 
-/** Waits for a cleanup, or returns `late` after `CLEANUP_MS` and leaves it running. */
-export function briefly<T>(cleanup: Promise<T>, late: T): Promise<T> {
+/** Waits for a cleanup, or returns `late` after `ms` and leaves it running. */
+export function briefly<T>(cleanup: Promise<T>, late: T, ms = CLEANUP_MS): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = setTimeout(resolve, CLEANUP_MS, late);
+    const timer = setTimeout(resolve, ms, late);
     void track(cleanup)
       .then(resolve, reject)
       .finally(() => clearTimeout(timer));
