@@ -92,10 +92,48 @@ def test_take_without_room_to_wait_raises_queue_full(run):
     program = """
 quota = Fermata().quota(name)
 quota.take()
+threading.Thread(target=lambda: quota.acquire(lease=600), daemon=True).start()
+wait_for_queue(quota, 1)
 try:
     quota.take()
     sys.exit("granted")
 except QueueFull as error:
     assert error.retry_after > 3000
 """
-    run(program, queue=0, rates=[{"count": 1, "per_seconds": 3600}])
+    run(program, queue=1, rates=[{"count": 1, "per_seconds": 3600}])
+
+
+def test_permit_that_times_out_has_the_cause_and_delay(run):
+    program = """
+quota = Fermata().quota(name)
+quota.take()
+try:
+    quota.acquire(timeout=1)
+    sys.exit("granted")
+except QuotaTimeout as error:
+    assert f"quota '{name}'" in str(error) and "rate_limited" in str(error), error
+    assert error.retry_after > 3000
+"""
+    run(program, rates=[{"count": 1, "per_seconds": 3600}])
+
+
+def test_sigterm_recipe_stops_a_waiting_thread_pool(run):
+    program = """
+import signal
+from concurrent.futures import ThreadPoolExecutor
+signal.signal(signal.SIGTERM, signal.default_int_handler)
+fermata = Fermata()
+quota = fermata.quota(name)
+quota.take()
+def stop():
+    wait_for_queue(quota, 2)
+    os.kill(os.getpid(), signal.SIGTERM)
+threading.Thread(target=stop).start()
+try:
+    with ThreadPoolExecutor(2) as pool, fermata:
+        list(pool.map(quota(print), range(9)))
+    sys.exit("not interrupted")
+except KeyboardInterrupt:
+    pass
+"""
+    run(program, rates=[{"count": 1, "per_seconds": 3600}])

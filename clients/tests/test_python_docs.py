@@ -31,7 +31,7 @@ def test_introduction_and_jobs(cluster, installed):
     cluster.api("PUT", "/v1/quotas/held", {"rates": [{"count": 1, "per_seconds": 3600}]})
     cluster.api("POST", "/v1/quotas/held/charge", {})
     cluster.api("PUT", "/v1/events/python-docs", {"quota": "held"})
-    jobs = BLOCKS[1].replace("timeout=60", "timeout=0.2").replace('"sync"', '"python-docs"')
+    jobs = BLOCKS[2].replace("timeout=60", "timeout=0.2").replace('"sync"', '"python-docs"')
     program = (BLOCKS[0] + jobs).replace('"llm"', '"python-docs"')
     assert run(installed, cluster.env(), program + "summarize(''); print(job.state)") == "aborted\n"
     assert cluster.used("python-docs") == {"requests": 3, "tokens": 900 + 1 + 300 + 1}

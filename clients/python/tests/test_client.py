@@ -6,9 +6,11 @@ import time
 
 import httpx2
 import pytest
+from conftest import wait_for
 
-from fermata_client import ApiError, Fermata, QueueFull, Unavailable
+from fermata_client import ApiError, Fermata, QueueFull, QuotaTimeout, Unavailable, _http
 from fermata_client._config import complete_url
+from fermata_client._rates import parse_rates
 
 
 @pytest.mark.parametrize(
@@ -37,16 +39,23 @@ def test_url_is_completed_as_in_the_cli(given, has_key, has_ca, expected):
         ("ca_cert", lambda _: Fermata(ca_cert="missing")),
         ("unavailable_timeout", lambda _: Fermata(unavailable_timeout=0)),
         ("rate", lambda _: Fermata().define_quota("q", rate="100 per minute")),
-        ("rate", lambda _: Fermata().define_quota("q", rate="100/minute")),
+        ("rate", lambda _: Fermata().define_quota("q", rate=100)),
+        ("max", lambda _: Fermata().define_quota("q", max="5")),
+        ("max", lambda _: Fermata().define_quota("q", per_tenant={"max": 1.5})),
+        ("per_tenant", lambda _: Fermata().define_quota("q", per_tenant=2)),
+        ("tenant", lambda _: Fermata().submit(tenant=42)),
+        ("tenant", lambda quota: quota.permit(tenant=42)),
+        ("priority", lambda quota: quota.take(priority="high")),
+        ("timeout", lambda quota: quota.take(timeout="5")),
         ("timeout", lambda quota: quota.permit(timeout=float("nan"))),
         ("lease", lambda quota: quota.permit(lease=0)),
-        ("cost of tokens", lambda quota: quota.take(cost={"tokens": 1.5})),
+        ("cost of tokens", lambda quota: quota.take(cost={"tokens": "1"})),
         ("preset", lambda quota: quota.http_client("opnai")),
         ("max_hold", lambda quota: quota.http_client(max_hold=0)),
     ],
 )
 def test_bad_input_names_its_field(node, quota, message, call):
-    with pytest.raises(ValueError, match=message):
+    with pytest.raises((TypeError, ValueError), match=message):
         call(quota)
     assert node.requests == []
 
@@ -65,6 +74,66 @@ def test_definition_uses_the_rate_syntax_of_the_cli(node):
         ],
         "per_tenant": {"rates": [{"unit": "requests", "count": 3, "per_seconds": 60}]},
     }
+
+
+def test_rate_has_the_lengths_and_options_of_the_cli():
+    lengths = {1: "s sec second 1 1000ms", 60: "m min minute 59s1000ms", 3600: "h hour", 86400: "d 23h60m"}
+    for seconds, names in lengths.items():
+        assert {parse_rates(f"1/{name}")[0]["per_seconds"] for name in names.split()} == {seconds}
+    assert parse_rates("1/s,burst=2,style=token-bucket")[0]["style"] == "token_bucket"
+    invalid = "1/ 1/hr 1/1min 1/1h30 1/1500ms 1_0/s A=1/s 1/day,burst=1 1/s,time_zone=UTC 1/s,burst=1,burst=1"
+    for text in [*invalid.split(), "1/s,style=fixed,burst=1"]:
+        with pytest.raises(ValueError, match="rate"):
+            parse_rates(text)
+
+
+def test_floats_are_sent_as_integers(node, quota):
+    Fermata().define_quota("q", max=2.0)
+    quota.take(cost={"a": 10.0, "b": 1.2}, priority=1.0)
+    Fermata().submit(id="j", cost={"a": 0.5})
+    assert [repr(body) for _, body in node.requests] == [
+        "{'max': 2}",
+        "{'cost': {'a': 10, 'b': 2}, 'priority': 1}",
+        "{'id': 'j', 'cost': {'a': 1}}",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("status", "problem", "kind", "text"),
+    [
+        (429, {"code": "queue_full"}, QueueFull, "why"),
+        (429, {"code": "rate_limited"}, QuotaTimeout, "why"),
+        (409, {"code": "final"}, ApiError, "why (409 final)"),
+        (
+            401,
+            {"code": "invalid_request", "reason": "unauthenticated"},
+            ApiError,
+            "why (401 unauthenticated)",
+        ),
+        (403, {"code": "invalid_request"}, ApiError, "why (403 invalid_request)"),
+    ],
+)
+def test_take_reports_the_problem_of_the_server(node, quota, status, problem, kind, text):
+    node.intercept = lambda *_: httpx2.Response(status, json={"detail": "why", **problem})
+    with pytest.raises(kind) as caught:
+        quota.take()
+    assert (type(caught.value), str(caught.value)) == (kind, text)
+
+
+def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatch):
+    monkeypatch.setattr(_http, "PROBE_S", 0.01)
+    node.intercept = lambda *_: httpx2.Response(503, json={"code": "no_leader"})
+    with Fermata(fail_open=True, unavailable_timeout=0.05) as fermata:
+        quota = fermata.quota("q")
+        quota.take()
+        node.requests.clear()
+        quota.take()
+        quota.charge()
+        with quota.permit() as permit:
+            assert quota.try_take() and permit.fencing_token is None
+        assert {request.method for request, _ in node.requests} <= {"GET"}
+        node.intercept = lambda *_: None
+        wait_for(lambda: quota.try_take() and node.bodies("take"))
 
 
 def test_hint_is_followed_with_tls_and_dropped_if_unreachable(node):

@@ -9,7 +9,16 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import AsyncFermata, Fermata, FermataError, LeaseLost, _lease, _line
+from fermata_client import (
+    ApiError,
+    AsyncFermata,
+    Fermata,
+    FermataError,
+    LeaseLost,
+    QuotaTimeout,
+    _lease,
+    _line,
+)
 
 
 def test_decorated_function_and_generator_hold_a_permit(node, quota):
@@ -80,6 +89,8 @@ def test_permit_is_released_when_dropped_but_not_inside_a_block(node, quota):
 
 def test_throttled_permit_leaves_no_job(node, quota):
     with quota.permit() as permit:
+        with pytest.raises(TypeError, match="throttled"):
+            permit.throttled("30")
         permit.throttled(30)
     assert node.bodies("completed")[0]["throttled"] == {"retry_after_s": 30}
     assert node.jobs[permit.id]["state"] == "aborted"
@@ -116,6 +127,24 @@ def test_waiter_queues_again_after_its_lease_expired(node, quota):
     node.intercept = lambda *_: len(node.requests) == 1 and expired
     with quota.permit() as permit:
         assert permit.id != node.bodies("jobs")[0]["id"]
+
+
+def test_cancelled_waiter_is_no_timeout(node, quota):
+    cancelled = httpx2.Response(201, json={"state": "aborted", "reason": "cancelled"})
+    node.intercept = lambda *_: cancelled
+    with pytest.raises(ApiError, match=r"cancelled \(409 final\)"):
+        quota.acquire()
+
+
+@pytest.mark.parametrize(("timeout", "hold"), [(3, "4"), (10, "9"), (2.5, "2")])
+def test_timeout_has_the_cause_and_delay_of_the_server(node, quota, timeout, hold):
+    problem = {"code": "rate_limited", "detail": "no tokens", "retry_after_ms": 1500}
+    node.intercept = lambda *_: httpx2.Response(429, json=problem)
+    with pytest.raises(QuotaTimeout, match="quota 'q': no tokens") as caught:
+        quota.acquire(timeout=timeout)
+    assert caught.value.retry_after == 1.5
+    # The long poll does not end together with the job's own timeout.
+    assert node.requests[0][0].url.params["timeout_s"] == hold
 
 
 def test_cancellation_that_overtakes_its_launch_reserves_the_id(node, async_quota):
@@ -158,6 +187,16 @@ def test_closing_the_client_releases_its_permits(node):
         permit = fermata.quota("q").acquire()
     assert permit.lost
     assert node.running() == 0
+
+
+def test_closing_the_client_stops_a_thread_pool(node):
+    node.intercept = lambda request, _: "timeout_s" in request.url.params and asyncio.sleep(60)
+    with concurrent.futures.ThreadPoolExecutor(2) as pool, Fermata() as fermata:
+        futures = [pool.submit(fermata.quota("q").acquire) for _ in range(5)]
+        wait_for(lambda: len(node.requests) >= 2)
+    fermata.close()
+    assert {str(future.exception()) for future in futures} == {"the client was closed"}
+    assert (len(node.jobs), node.running()) == (2, 0)
 
 
 def test_backlog_of_one_tenant_does_not_keep_others_out_of_the_queue(monkeypatch):

@@ -3,13 +3,14 @@
 import asyncio
 import gzip
 import json
+import time
 
 import httpx
 import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import LeaseLost
+from fermata_client import LeaseLost, _costs
 
 URL = "http://vendor.invalid/secret"
 SSE = {"content-type": "text/event-stream"}
@@ -114,8 +115,9 @@ def test_retries_are_bounded(node, call):
 
 
 def test_delay_beyond_the_timeout_is_not_awaited(call):
-    response = call([(429, {"retry-after": "3600"})], timeout=60)
-    assert (response.headers["retry-after"], call.calls) == ("3600", 1)
+    response = call([(429, {"retry-after": "3600"}, b"own")], timeout=60)
+    assert (response.status_code, response.headers["retry-after"], response.text) == (429, "3600", "own")
+    assert call.calls == 1
 
 
 def test_streamed_upload_backs_off_without_a_retry(node, call):
@@ -142,6 +144,49 @@ def test_open_stream_is_held_for_a_bounded_time(node, call):
             [(200, SSE, b"data: 1\n\n")], on_open=lambda: wait_for(lambda: not node.running()), max_hold=0.02
         )
     assert call.closed == 1
+
+
+def test_max_hold_does_not_count_the_wait_for_headers(node, quota):
+    def vendor(_):
+        time.sleep(0.2)
+        return httpx2.Response(200, json=node.running())
+
+    with httpx2.Client(
+        transport=quota.transport(inner=httpx2.MockTransport(vendor), max_hold=0.01)
+    ) as client:
+        assert client.get(URL).json() == 1
+
+
+def count_only(node, units):
+    """Makes the node's quota count the listed units."""
+
+    def intercept(request, body):
+        if request.method == "GET":
+            return httpx2.Response(200, json={"rates": [{"unit": unit, "count": 1000} for unit in units]})
+        return body.get("cost", {}).keys() - set(units) and httpx2.Response(400, json={"field": "cost"})
+
+    node.intercept = intercept
+
+
+def test_added_rate_is_noticed_while_a_unit_is_dropped(node, call, monkeypatch, caplog):
+    def send(at):
+        monkeypatch.setattr(_costs, "now", lambda: at)
+        call([(200, {})], "openai", content=b'{"max_tokens": 80}')
+        return node.bodies("jobs")[-1].get("cost"), len(node.bodies("quotas/q"))
+
+    count_only(node, ["requests"])
+    assert [send(0), send(1), send(2)] == [(None, 1), (None, 1), (None, 2)]
+    count_only(node, ["tokens"])
+    assert [send(4), send(100)] == [({"tokens": 80}, 3)] * 2
+    assert not caplog.records
+
+
+def test_estimate_that_matches_no_unit_is_logged_once(node, call, caplog):
+    count_only(node, ["token"])
+    for _ in range(2):
+        call([(200, {})], "openai")
+    (message,) = caplog.messages
+    assert "['token']" in message and "['tokens']" in message
 
 
 def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):

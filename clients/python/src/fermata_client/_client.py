@@ -10,6 +10,7 @@ from ._cluster import Cluster
 from ._config import Config, FilePath
 from ._http import Call, Json, path, present
 from ._job import AsyncJob, Job, SubmitOptions
+from ._options import integer
 from ._quota import AsyncQuota, Quota
 from ._rates import Rates, parse_rates
 
@@ -30,9 +31,15 @@ class Definition(TypedDict, total=False):
 
 def _limits(definition: Mapping[str, Any]) -> Json:
     body = present(**definition)
-    if "rate" in body:
-        body["rates"] = parse_rates(body.pop("rate")) + body.get("rates", [])
+    for name in body.keys() & {"max", "queue", "reserve_percent"}:
+        body[name] = integer(name, body[name])
+    if "rate" in body or "rates" in body:
+        body["rates"] = parse_rates(body.pop("rate", [])) + parse_rates(body.get("rates", []))
     if "per_tenant" in body:
+        if not isinstance(body["per_tenant"], Mapping):
+            raise TypeError(
+                f'per_tenant: expected a mapping such as {{"max": 2}}, got {body["per_tenant"]!r}'
+            )
         body["per_tenant"] = _limits(body["per_tenant"])
     return body
 
@@ -83,8 +90,9 @@ class Fermata(_Client):
         return Job(self._cluster, self._cluster.run(self._read_job(id)))
 
     def close(self) -> None:
-        """Ends this client's waits and releases its permits. This also happens at exit."""
-        self._cluster.run(self._cluster.close())
+        """Releases this client's permits. Its waits and later calls raise `FermataError`."""
+        self._cluster.is_closed = True
+        self._cluster.run(self._cluster.close(), is_close=True)
 
     def __enter__(self) -> Self:
         return self
@@ -114,8 +122,9 @@ class AsyncFermata(_Client):
         return AsyncJob(self._cluster, await self._cluster.arun(self._read_job(id)))
 
     async def close(self) -> None:
-        """Ends this client's waits and releases its permits. This also happens at exit."""
-        await self._cluster.arun(self._cluster.close())
+        """Releases this client's permits. Its waits and later calls raise `FermataError`."""
+        self._cluster.is_closed = True
+        await self._cluster.arun(self._cluster.close(), is_close=True)
 
     async def __aenter__(self) -> Self:
         return self

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from ._config import Config
 from ._errors import FermataError, Unavailable
-from ._http import Http, Json
+from ._http import Http, Json, path
 from ._line import Line
 from ._runtime import log, loop, now, spawn
 
@@ -25,6 +25,7 @@ CLOSE_WAIT_S = 5
 class Cluster:
     def __init__(self, config: Config) -> None:
         self.config = config
+        self.is_closed = False
         self.reset()
         _clusters.add(self)
 
@@ -33,28 +34,32 @@ class Cluster:
         self.http = Http(self.config)
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
+        self.refreshes: dict[str, asyncio.Task[None]] = {}
+        self.mismatched: set[str] = set()
         self._operations: set[asyncio.Task[Any]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
         self._lines: dict[str, Line] = {}
         self._is_exiting = False
         self._finalizer: weakref.finalize[Any, Any] | None = None
 
-    def run(self, operation: Coroutine[Any, Any, T]) -> T:
+    def run(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Blocks for an operation. An exception such as KeyboardInterrupt cancels it."""
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
         try:
-            loop().call_soon_threadsafe(self._start, operation, future)
+            loop().call_soon_threadsafe(self._start, operation, future, is_close)
             return future.result()
         finally:
             future.cancel()
 
-    async def arun(self, operation: Coroutine[Any, Any, T]) -> T:
+    async def arun(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Awaits an operation from another event loop. Cancelling the caller cancels it."""
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
-        loop().call_soon_threadsafe(self._start, operation, future)
+        loop().call_soon_threadsafe(self._start, operation, future, is_close)
         return await asyncio.wrap_future(future)
 
-    def _start(self, operation: Coroutine[Any, Any, T], future: concurrent.futures.Future[T]) -> None:
+    def _start(
+        self, operation: Coroutine[Any, Any, T], future: concurrent.futures.Future[T], is_close: bool
+    ) -> None:
         def cancel(_: object) -> None:
             if future.cancelled():
                 loop().call_soon_threadsafe(task.cancel)
@@ -76,7 +81,10 @@ class Cluster:
             self._finalizer = weakref.finalize(self, _disconnect, self.http, os.getpid())
             self._finalizer.atexit = False
         task = spawn(operation)
-        self._operations.add(task)
+        if not is_close:
+            self._operations.add(task)
+            if self.is_closed:
+                task.cancel()
         task.add_done_callback(finish)
         future.add_done_callback(cancel)
 
@@ -98,6 +106,7 @@ class Cluster:
         """Raises the error unless the client fails open."""
         if not self.config.fail_open:
             raise error
+        self.http.note_outage(error, path("quotas", quota))
         log.warning("failing open: continuing without quota %r: %s", quota, error)
 
     @contextlib.asynccontextmanager
@@ -116,7 +125,7 @@ class Cluster:
 
     async def close(self) -> None:
         """Ends all waits, releases all permits and closes the connections."""
-        operations = self._operations - {asyncio.current_task()}
+        operations = [*self._operations, *self.refreshes.values()]
         for operation in operations:
             operation.cancel()
         for release in list(self.releases):
@@ -129,7 +138,7 @@ class Cluster:
     def close_at_exit(self) -> None:
         if self._operations or self.releases or self._cleanups:
             self._is_exiting = True
-            self.run(self.close())
+            self.run(self.close(), is_close=True)
 
 
 _clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()

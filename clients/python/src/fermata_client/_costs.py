@@ -1,55 +1,86 @@
 """Checks costs, and fits a preset's cost to the units and capacity of a quota."""
 
+import asyncio
+import contextlib
 import math
-import operator
-from collections.abc import Mapping
+import numbers
+from collections.abc import Callable, Mapping
 
 from ._cluster import Cluster
-from ._errors import ApiError
-from ._http import Call, Json, path
-from ._runtime import now
+from ._errors import ApiError, FermataError
+from ._http import FAILOVER_S, Call, Json, path
+from ._runtime import log, now, spawn
 
 COST_MAX = 10**12
 # An edit of the quota takes this long to reach a preset that had to be fitted.
-DEFINITION_TTL_S = 60
+DEFINITION_TTL_S = 2
+
+Amounts = dict[str, int]
 
 
-def checked(cost: Mapping[str, int] | None) -> dict[str, int]:
+def checked(cost: Mapping[str, float] | None) -> Amounts:
+    """Rounds fractions up."""
     if not isinstance(cost, Mapping | None):
         raise TypeError(f'cost: expected a mapping such as {{"tokens": 1200}}, got {cost!r}')
     for unit, amount in (cost or {}).items():
-        if not hasattr(amount, "__index__") or not 0 <= amount <= COST_MAX:
-            raise ValueError(f"cost of {unit}: expected an integer from 0 to 10^12, got {amount!r}")
-    return {unit: operator.index(amount) for unit, amount in (cost or {}).items()}
+        if not (is_number(amount) and 0 <= amount <= COST_MAX):
+            raise ValueError(f"cost of {unit}: expected a number from 0 to 10^12, got {amount!r}")
+    return {unit: math.ceil(amount) for unit, amount in (cost or {}).items()}
+
+
+def is_number(value: object) -> bool:
+    return isinstance(value, numbers.Real) and not isinstance(value, bool)
 
 
 def is_rejection(error: ApiError) -> bool:
     return error.status == 400 and (error.field or "").startswith("cost")
 
 
-async def load_definition(cluster: Cluster, quota: str) -> None:
+async def load_definition(cluster: Cluster, quota: str, patience: float | None = None) -> Json:
     """Reads a quota after it rejected a cost. Costs that it accepts need no such request."""
-    definition = await cluster.http.send(Call("GET", path("quotas", quota)))
+    call = Call("GET", path("quotas", quota), unavailable_timeout=patience, may_fail_open=True)
+    definition = await cluster.http.send(call)
     cluster.definitions[quota] = (now() + DEFINITION_TTL_S, definition)
+    return definition
 
 
-def known_definition(cluster: Cluster, quota: str) -> Json | None:
-    expires_at, definition = cluster.definitions.get(quota, (0, None))
-    return definition if now() < expires_at else None
-
-
-def counted(cost: dict[str, int], definition: Json | None) -> dict[str, int]:
-    """Drops the units that no rate counts. A window ID has a colon, and stays."""
-    if definition is None:
+async def adjusted(
+    cluster: Cluster, quota: str, cost: Amounts, adjust: Callable[[Amounts, Json], Amounts]
+) -> Amounts:
+    """Applies the known definition, which must be recent if it drops or caps a unit."""
+    if quota not in cluster.definitions:
         return cost
-    units = {"requests"} | {rate["unit"] for rate in _rates(definition) + _tenant_rates(definition)}
+    expires_at, definition = cluster.definitions[quota]
+    if now() >= expires_at and adjust(cost, definition) != cost:
+        if quota not in cluster.refreshes:
+            cluster.refreshes[quota] = spawn(_refresh(cluster, quota))
+        await asyncio.wait([cluster.refreshes[quota]])
+        _, definition = cluster.definitions[quota]
+    units = _units(definition) - {"requests"}
+    if units and cost.keys() - {"requests"} and units.isdisjoint(cost) and quota not in cluster.mismatched:
+        cluster.mismatched.add(quota)
+        message = "quota %r counts %s, but the preset estimates %s, so those rates miss the real cost"
+        log.warning(message, quota, sorted(units), sorted(cost))
+    return adjust(cost, definition)
+
+
+async def _refresh(cluster: Cluster, quota: str) -> None:
+    try:
+        # The request that follows reports any failure.
+        with contextlib.suppress(FermataError):
+            await load_definition(cluster, quota, min(FAILOVER_S, cluster.config.unavailable_timeout))
+    finally:
+        del cluster.refreshes[quota]
+
+
+def counted(cost: Amounts, definition: Json) -> Amounts:
+    """Drops the units that no rate counts. A window ID has a colon, and stays."""
+    units = _units(definition) | {"requests"}
     return {unit: amount for unit, amount in cost.items() if unit in units or ":" in unit}
 
 
-def fitted(cost: dict[str, int], definition: Json | None, has_tenant: bool, priority: int) -> dict[str, int]:
+def fitted(cost: Amounts, definition: Json, has_tenant: bool, priority: int) -> Amounts:
     """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
-    if definition is None:
-        return cost
     cost = counted(cost, definition)
     reserve_percent = definition.get("reserve_percent", 0) if priority < 0 else 0
     tenant_rates = _tenant_rates(definition) if has_tenant else []
@@ -60,6 +91,10 @@ def fitted(cost: dict[str, int], definition: Json | None, has_tenant: bool, prio
                 capacity = max(1, size - math.ceil(size * percent / 100))
                 cost[rate["unit"]] = min(cost[rate["unit"]], capacity)
     return cost
+
+
+def _units(definition: Json) -> set[str]:
+    return {rate["unit"] for rate in _rates(definition) + _tenant_rates(definition)}
 
 
 def _rates(limits: Json) -> list[Json]:

@@ -34,6 +34,8 @@ class ApiError(FermataError):
         self.status = status
         self.problem = problem
         self.code: str = problem.get("code", "unexpected_response")
+        if status in (401, 403) and self.code == "invalid_request":
+            self.code = problem.get("reason") or self.code
         self.detail: str = problem.get("detail", "")
         self.field: str | None = problem.get("field")
 

@@ -11,7 +11,7 @@ from . import _costs, presets
 from ._cluster import Cluster
 from ._errors import LeaseLost, QuotaTimeout, Unavailable
 from ._lease import Lease
-from ._options import DURATION_MAX_S, HttpOptions, Options
+from ._options import DURATION_MAX_S, HttpOptions, Options, seconds
 from ._runtime import log, now
 from ._usage import UsageReader
 from .presets import Preset
@@ -39,7 +39,7 @@ class Limiter:
         self.options = Options(quota, **rest)
         if not self.retries >= 0:
             raise ValueError(f"retries: expected at least 0, got {self.retries!r}")
-        if not 0 < self.max_hold <= DURATION_MAX_S:
+        if not 0 < seconds("max_hold", self.max_hold) <= DURATION_MAX_S:
             raise ValueError(f"max_hold: expected more than 0 seconds, up to 366 days, got {self.max_hold!r}")
 
 
@@ -48,6 +48,7 @@ class Exchange:
         self._library = library
         self._preset = limiter.preset
         self._retries = limiter.retries
+        self._max_hold = limiter.max_hold
         self._is_replayable = isinstance(request.stream, library.ByteStream)
         self._estimate = dict(limiter.options.cost or {})
         if self._preset.estimate:
@@ -55,7 +56,7 @@ class Exchange:
             view = presets.Request(request.headers, body, request.method, str(request.url))
             self._estimate.update(self._preset.estimate(view))
         options = dataclasses.replace(limiter.options, cost=self._estimate)
-        self.lease = Lease(limiter.cluster, options, is_estimate=True, max_hold=limiter.max_hold)
+        self.lease = Lease(limiter.cluster, options, is_estimate=True)
         self._reader: UsageReader | None = None
         self._is_sse = False
         self._override: tuple[int | None, dict[str, str]] = (None, {})
@@ -64,11 +65,12 @@ class Exchange:
         """The response to a request that got no permit."""
         headers = dict(_NO_RETRY)
         status, code = (503, "fermata_unavailable")
+        message = f"fermata quota {self.lease.options.quota!r}: {error}"
         if isinstance(error, QuotaTimeout):
             status, code = (429, "fermata_quota_timeout")
+            message = f"fermata {error}"
             if error.retry_after is not None:
                 headers["retry-after"] = str(math.ceil(error.retry_after))
-        message = f"fermata quota {self.lease.options.quota!r}: {error}"
         body = {"type": "error", "error": {"type": code, "code": code, "message": message}}
         return self._library.Response(status, headers=headers, json=body)
 
@@ -97,6 +99,7 @@ class Exchange:
 
     def respond(self, response: Any, stream: Any) -> Any:
         """The vendor's response, with a body whose closing releases the permit."""
+        self.lease.limit_hold(self._max_hold)
         status, added = self._override
         headers = response.headers.copy()
         headers.update(added)

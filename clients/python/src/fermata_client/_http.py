@@ -37,6 +37,8 @@ CONNECTING_MAX = 16
 LONG_POLLS_MAX = 400
 # Nodes close a connection after 30 idle seconds.
 IDLE_S = 15
+# During an outage, a probe tries for this long, and then pauses for as long.
+PROBE_S = 0.5
 
 
 def path(collection: str, name: str, action: str = "") -> str:
@@ -66,6 +68,8 @@ class Call:
     response_timeout: float = RESPONSE_TIMEOUT_S
     unavailable_timeout: float | None = None
     is_renewal: bool = False
+    may_fail_open: bool = False
+    """Whether it raises `Unavailable` at once during a known outage."""
 
     # The last attempt's start and long-poll time.
     sent_at: float = -math.inf
@@ -98,8 +102,28 @@ class Http:
         self._checks: dict[str, asyncio.Task[int | None]] = {}
         self._healthy_at = -math.inf
         self._has_responded = False
+        self._outage: str | None = None
+        self._probe: asyncio.Task[None] | None = None
+
+    def note_outage(self, error: Unavailable, probe_path: str) -> None:
+        """Fails the calls that may fail open, until the cluster responds again."""
+        self._outage = str(error)
+        if self._probe is None or self._probe.done():
+            self._probe = spawn(self._await_recovery(probe_path))
+
+    async def _await_recovery(self, probe_path: str) -> None:
+        while self._outage:
+            try:
+                await self.send(Call("GET", probe_path, unavailable_timeout=PROBE_S))
+            except Unavailable:
+                await asyncio.sleep(PROBE_S)
+            except FermataError:
+                # Callers must see a rejection or a misconfiguration.
+                self._outage = None
 
     async def close(self) -> None:
+        if self._probe:
+            self._probe.cancel()
         for check in self._checks.values():
             check.cancel()
         self._checks.clear()
@@ -108,6 +132,8 @@ class Http:
 
     async def send(self, call: Call) -> Json:
         """Repeats a call until it gets a final response, or no leader was found in time."""
+        if self._outage and call.may_fail_open:
+            raise Unavailable(self._outage)
         patience = call.unavailable_timeout or self._config.unavailable_timeout
         gives_up_at: float | None = None
         misconfigured: dict[str, FermataError] = {}
@@ -245,7 +271,7 @@ class Http:
         self._has_responded = True
         self._nodes.learn(url, response.headers)
         if body is not None and response.is_success:
-            self._healthy_at = now()
+            self._healthy_at, self._outage = now(), None
             return body
         error = ApiError(status, body or {"detail": f"{url} did not respond like a fermata node"})
         if status >= 500 and error.code not in ("no_server", "cluster_full"):

@@ -9,6 +9,7 @@ from typing import Any, TypedDict
 from ._cluster import Cluster
 from ._errors import ApiError, QuotaTimeout, Unavailable
 from ._http import Call, Json, path, present
+from ._options import Options
 from ._runtime import now
 
 HOLD_S = 30
@@ -19,7 +20,7 @@ class SubmitOptions(TypedDict, total=False):
     """Makes it safe to repeat the submission. The default is a random one."""
     params: Mapping[str, Any]
     quota: str
-    cost: Mapping[str, int]
+    cost: Mapping[str, float]
     tenant: str | None
     priority: int
     targets: Sequence[str]
@@ -33,6 +34,8 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
     if unknown := options.keys() - SubmitOptions.__annotations__.keys():
         raise TypeError(f"submit() got an unexpected keyword argument {min(unknown)!r}")
     body: Json = {"id": uuid.uuid4().hex} | present(event=event, **options)
+    checked = Options("", options.get("cost"), options.get("tenant"), body.get("priority", 0))
+    body |= {name: getattr(checked, name) for name in body.keys() & {"cost", "priority"}}
     for name in ("delay", "queue_timeout"):
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import functools
 import math
 import os
 import threading
@@ -41,9 +42,7 @@ class FencingToken:
 class Lease:
     """Callers' threads use the public attributes and the methods that are not coroutines."""
 
-    def __init__(
-        self, cluster: Cluster, options: Options, is_estimate: bool = False, max_hold: float | None = None
-    ) -> None:
+    def __init__(self, cluster: Cluster, options: Options, is_estimate: bool = False) -> None:
         self.cluster = cluster
         self.options = options
         self.deadline = options.deadline()
@@ -53,7 +52,6 @@ class Lease:
         self.retry_after: float | None = None
         self.is_released = False
         self._is_estimate = is_estimate
-        self._max_hold = max_hold
         self._hold_timer: asyncio.TimerHandle | None = None
         self._pid = os.getpid()
         self._code = 0
@@ -130,6 +128,8 @@ class Lease:
                 await self._requeue(self.retry_after)
             async with self.cluster.turn(options.quota, (options.tenant, options.priority), self.deadline):
                 await self._wait()
+        except QuotaTimeout as error:
+            raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
         except Unavailable as error:
             self.cluster.fail_open(options.quota, error)
             if self._launch:
@@ -139,12 +139,19 @@ class Lease:
             self._task = None
         else:
             self._task = spawn(self._renew())
-            if self._max_hold:
-                self._hold_timer = loop().call_later(self._max_hold, self._end_hold)
 
-    def _end_hold(self) -> None:
-        self._loss = f"it was held for {self._max_hold:g} s, which is max_hold"
-        log.warning("releasing permit %s: %s; was a response left open?", self.id, self._loss)
+    def limit_hold(self, seconds: float) -> None:
+        """Releases the permit of a response that stays open."""
+
+        def start() -> None:
+            if self._attempt and not self._is_closing:
+                self._hold_timer = loop().call_later(seconds, self._end_hold, seconds)
+
+        loop().call_soon_threadsafe(start)
+
+    def _end_hold(self, seconds: float) -> None:
+        self._loss = f"its response was left open for {seconds:g} s, which is max_hold"
+        log.warning("releasing permit %s: %s", self.id, self._loss)
         self._close()
 
     def _replace_task(self, task: asyncio.Task[None] | None) -> None:
@@ -161,12 +168,17 @@ class Lease:
             # The cluster may not know of the refusal, so back off here.
             self._launch = None
             await asyncio.sleep(delay)
+        elif self._launch:
+            self._launch.deadline = self.deadline
 
-    def _new_launch(self) -> Call:
-        options, cost = self.options, dict(self.options.cost or {})
+    async def _new_launch(self) -> Call:
+        options, cost = self.options, _costs.checked(self.options.cost)
         if self._is_estimate:
-            definition = _costs.known_definition(self.cluster, options.quota)
-            cost = _costs.fitted(cost, definition, options.tenant is not None, options.priority)
+            fit = functools.partial(
+                _costs.fitted, has_tenant=options.tenant is not None, priority=options.priority
+            )
+            cost = await _costs.adjusted(self.cluster, options.quota, cost, fit)
+        left = self.deadline - now()
         self.id = uuid.uuid4().hex
         body = present(
             id=self.id,
@@ -177,21 +189,28 @@ class Lease:
             executor="caller",
             confirm=True,
             lease_s=options.lease,
-            queue_timeout_s=max(0, math.ceil(self.deadline - now())) if self.deadline < math.inf else None,
+            queue_timeout_s=max(0, math.ceil(left)) if left < math.inf else None,
             # No one would execute an inherited retry.
             limits=[{"type": "retry", "amount": 0, "duration": 0}],
         )
-        call = Call("POST", "/v1/jobs", body, {"wait": "start"})
+        call = Call("POST", "/v1/jobs", body, {"wait": "start"}, may_fail_open=True)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, options.lease / 3))
         if options.timeout != 0:
-            call.hold, call.deadline = min(HOLD_MAX_S, round(options.lease / 3)), self.deadline
+            # The cluster counts whole seconds. If it ends the wait on time, await its cause and delay.
+            call.deadline = self.deadline + (1 if left < math.inf and -left % 1 < 0.25 else 0)
         return call
+
+    def _next_hold(self) -> int:
+        hold = 0 if self.options.timeout == 0 else min(HOLD_MAX_S, round(self.options.lease / 3))
+        # A timeout that falls between two long polls is reported without its delay.
+        return hold - 1 if hold > 1 and abs(self.deadline - now() - hold) < 0.5 else hold
 
     async def _wait(self) -> None:
         """Repeats the launch, which also renews its lease, until the job is active."""
         lease, may_refit = self.options.lease, self._is_estimate
         while True:
-            call = self._launch = self._launch or self._new_launch()
+            call = self._launch = self._launch or await self._new_launch()
+            call.hold = self._next_hold()
             try:
                 job = await self.cluster.http.send(call)
             except ApiError as error:
@@ -209,10 +228,9 @@ class Lease:
                 raise
             call.is_interruptible = True
             if job.get("cancel") or job["state"] in _FINAL_STATES:
-                if job.get("reason") != "lease_expired":
-                    raise FermataError(
-                        f"job {self.id} ended while it waited: {job.get('reason', 'cancelled')}"
-                    )
+                if (reason := job.get("reason") or "cancelled") != "lease_expired":
+                    detail = f"job {self.id} ended while it waited for quota {self.options.quota!r}: {reason}"
+                    raise ApiError(409, {"code": "final", "detail": detail, "job": job})
                 log.warning("the lease of job %s expired while it waited; queueing again", self.id)
                 self._launch = None
             elif job["state"] == "active":
@@ -271,9 +289,10 @@ class Lease:
     async def _complete(self, patience: float) -> Json | None:
         """Completes the attempt with as much of its cost as the quota accepts, and returns the job."""
         quota = self.options.quota
-        cost = {**(self.options.cost or {}), **self.settled} if self._is_estimate else dict(self.settled)
+        cost = dict(self.settled)
         if self._is_estimate:
-            cost = _costs.counted(cost, _costs.known_definition(self.cluster, quota))
+            cost = _costs.checked(self.options.cost) | cost
+            cost = await _costs.adjusted(self.cluster, quota, cost, _costs.counted)
         throttled = None if self.retry_after is None else {"retry_after_s": self.retry_after}
         while True:
             body = present(attempt=self._attempt, code=self._code, cost=cost or None, throttled=throttled)
@@ -284,8 +303,7 @@ class Lease:
                     raise
                 if not self._is_estimate:
                     log.warning("permit %s cannot settle all of %s: %s", self.id, cost, error)
-            await _costs.load_definition(self.cluster, quota)
-            counted = _costs.counted(cost, _costs.known_definition(self.cluster, quota))
+            counted = _costs.counted(cost, await _costs.load_definition(self.cluster, quota))
             cost = {} if counted == cost else counted
 
     async def _withdraw(self, launch: Call) -> None:

@@ -11,9 +11,21 @@ from ._runtime import now
 DURATION_MAX_S = 366 * 86400
 
 
+def integer(field: str, value: float) -> int:
+    if not (_costs.is_number(value) and value % 1 == 0):
+        raise TypeError(f"{field}: expected an integer, got {value!r}")
+    return int(value)
+
+
+def seconds(field: str, value: float) -> float:
+    if not _costs.is_number(value):
+        raise TypeError(f"{field}: expected a number of seconds, got {value!r}")
+    return value
+
+
 class TryTakeOptions(TypedDict, total=False):
-    cost: Mapping[str, int] | None
-    """The amount of each unit. The default is 1."""
+    cost: Mapping[str, float] | None
+    """The amount of each unit. The default is 1, and fractions are rounded up."""
     tenant: str | None
     priority: int
     """From -100 to 100, highest first."""
@@ -33,7 +45,7 @@ class HttpOptions(PermitOptions, total=False):
     retries: int
     """How often a request waits its turn again after the vendor refused it."""
     max_hold: float
-    """Seconds after which the permit of an open response is released."""
+    """Seconds from its headers after which a response that is left open loses its permit."""
 
 
 @dataclass(frozen=True)
@@ -41,7 +53,7 @@ class Options:
     """Checked options with their defaults."""
 
     quota: str
-    cost: Mapping[str, int] | None = None
+    cost: Mapping[str, float] | None = None
     tenant: str | None = None
     priority: int = 0
     timeout: float | None = None
@@ -49,9 +61,12 @@ class Options:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "cost", _costs.checked(self.cost))
-        if self.timeout is not None and not self.timeout >= 0:
+        object.__setattr__(self, "priority", integer("priority", self.priority))
+        if not isinstance(self.tenant, str | None):
+            raise TypeError(f"tenant: expected a string, got {self.tenant!r}")
+        if self.timeout is not None and not seconds("timeout", self.timeout) >= 0:
             raise ValueError(f"timeout: expected None or at least 0 seconds, got {self.timeout!r}")
-        if not 1 <= self.lease <= DURATION_MAX_S:
+        if not 1 <= seconds("lease", self.lease) <= DURATION_MAX_S:
             raise ValueError(f"lease: expected 1 second to 366 days, got {self.lease!r}")
         object.__setattr__(self, "lease", math.ceil(self.lease))
 

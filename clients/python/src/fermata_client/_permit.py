@@ -12,7 +12,7 @@ from . import _costs
 from ._cluster import Cluster
 from ._errors import FermataError, LeaseLost
 from ._lease import FencingToken, Lease
-from ._options import DURATION_MAX_S, Options
+from ._options import DURATION_MAX_S, Options, seconds
 from ._runtime import log
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -44,14 +44,14 @@ class _Permit:
         if reason := self._lease.loss():
             raise LeaseLost(f"permit {self.id} is not held: {reason}")
 
-    def settle(self, cost: Mapping[str, int] | None = None, /, **units: int) -> None:
+    def settle(self, cost: Mapping[str, float] | None = None, /, **units: float) -> None:
         """Sets the actual cost, which is reported on release."""
         self._unreleased().settled.update(_costs.checked(cost) | _costs.checked(units))
 
     def throttled(self, retry_after: float) -> None:
         """Records a vendor's refusal. On release, the whole quota backs off for this many seconds."""
-        if math.isnan(retry_after):
-            raise ValueError("retry_after: expected a number of seconds, got nan")
+        if math.isnan(seconds("throttled", retry_after)):
+            raise ValueError("throttled: expected a number of seconds, got nan")
         self._unreleased().retry_after = float(min(max(retry_after, 0), DURATION_MAX_S))
 
     def _unreleased(self) -> Lease:

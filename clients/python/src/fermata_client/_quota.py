@@ -55,7 +55,7 @@ class Quota(_Quota):
         """Charges the quota's rates if they all have room now."""
         return self._cluster.run(_takes.try_take(self._cluster, Options(self.name, **options)))
 
-    def charge(self, cost: Mapping[str, int] | None = None, *, tenant: str | None = None) -> None:
+    def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
         self._cluster.run(_takes.charge(self._cluster, Options(self.name, cost, tenant)))
 
@@ -96,7 +96,7 @@ class AsyncQuota(_Quota):
         """Charges the quota's rates if they all have room now."""
         return await self._cluster.arun(_takes.try_take(self._cluster, Options(self.name, **options)))
 
-    async def charge(self, cost: Mapping[str, int] | None = None, *, tenant: str | None = None) -> None:
+    async def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
         await self._cluster.arun(_takes.charge(self._cluster, Options(self.name, cost, tenant)))
 

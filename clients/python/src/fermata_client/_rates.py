@@ -7,40 +7,57 @@ from typing import Any
 Rate = str | Mapping[str, Any]
 Rates = Rate | Sequence[Rate]
 
-_DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s?)?")
-_RATE = re.compile(r"(?:(\w+)=)?(\d+)/(\w+)((?:,(?:style=\w+|burst=\d+|time_zone=[^,]+))*)")
+_NUMBER = r"\+?[0-9]+"
+_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
+_DURATION = re.compile("".join(f"(?:({_NUMBER}){unit})?" for unit in _UNITS_MS))
+_LENGTHS = {
+    "s": 1,
+    "sec": 1,
+    "second": 1,
+    "m": 60,
+    "min": 60,
+    "minute": 60,
+    "h": 3600,
+    "hour": 3600,
+    "d": 86400,
+}
+_RATE = re.compile(
+    rf"(?:(?P<unit>[a-z][a-z0-9_]*)=)?(?P<count>{_NUMBER})/"
+    r"(?:(?P<period>day|week|month)(?:,time_zone=(?P<time_zone>[^,]+))?|(?P<length>[^,]+)"
+    rf"(?:,style=(?P<style>sliding|fixed|token[_-]bucket)|,burst=(?P<burst>{_NUMBER}))*)"
+)
 
 
 def parse_duration(text: str, field: str) -> int:
-    match = _DURATION.fullmatch(text)
-    if not match:
-        raise ValueError(f"{field}: expected a duration such as 90s or 1h30m, got {text!r}")
-    return sum(
-        int(count or 0) * unit for count, unit in zip(match.groups(), (86400, 3600, 60, 1), strict=True)
-    )
+    match = _DURATION.fullmatch(f"{text}s" if re.fullmatch(_NUMBER, text) else text)
+    if text and match:
+        total_ms = sum(int(n or 0) * ms for n, ms in zip(match.groups(), _UNITS_MS.values(), strict=True))
+        if total_ms % 1000 == 0:
+            return total_ms // 1000
+    raise ValueError(f"{field}: expected a duration in whole seconds, such as 90s or 1h30m, got {text!r}")
 
 
 def parse_rates(rates: Rates) -> list[dict[str, Any]]:
-    if isinstance(rates, str | Mapping):
+    if isinstance(rates, str) or not isinstance(rates, Sequence):
         rates = [rates]
-    return [_parse_rate(rate) if isinstance(rate, str) else dict(rate) for rate in rates]
+    return [dict(rate) if isinstance(rate, Mapping) else _parse_rate(rate) for rate in rates]
 
 
 def _parse_rate(text: str) -> dict[str, Any]:
-    match = _RATE.fullmatch(text)
-    if not match:
+    match = _RATE.fullmatch(str(text))
+    if not match or text.count(",style=") > 1 or text.count(",burst=") > 1:
         raise ValueError(
-            "rate: expected [UNIT=]COUNT/LENGTH[,style=…][,burst=…][,time_zone=…], "
-            f"such as 500/1m or tokens=50000000/month, got {text!r}"
+            "rate: expected [UNIT=]COUNT/DURATION[,style=…][,burst=…] or "
+            f"[UNIT=]COUNT/day|week|month[,time_zone=…], such as tokens=90000/1m, got {text!r}"
         )
-    unit, count, length, options = match.groups()
-    rate: dict[str, Any] = {"unit": unit or "requests", "count": int(count)}
-    if length in ("day", "week", "month"):
-        rate["period"] = length
-    else:
-        rate["per_seconds"] = parse_duration(length, "rate")
-    rate.update(re.findall(r",(\w+)=([^,]+)", options))
+    rate: dict[str, Any] = {"unit": "requests"} | {k: v for k, v in match.groupdict().items() if v}
+    rate["count"] = int(rate["count"])
+    if length := rate.pop("length", None):
+        rate["per_seconds"] = _LENGTHS.get(length) or parse_duration(length, "rate")
+    if "style" in rate:
+        rate["style"] = rate["style"].replace("-", "_")
     if "burst" in rate:
         rate["burst"] = int(rate["burst"])
-        rate.setdefault("style", "token_bucket")
+        if rate.setdefault("style", "token_bucket") != "token_bucket":
+            raise ValueError(f"rate: burst requires style=token_bucket, got {text!r}")
     return rate

@@ -32,7 +32,8 @@ class TakeResult:
 
 def _call(action: str, options: Options) -> Call:
     body = present(cost=options.cost or None, tenant=options.tenant, priority=options.priority or None)
-    return Call("POST", path("quotas", options.quota, action), body, idempotency_key=uuid.uuid4().hex)
+    url = path("quotas", options.quota, action)
+    return Call("POST", url, body, idempotency_key=uuid.uuid4().hex, may_fail_open=True)
 
 
 async def charge(cluster: Cluster, options: Options) -> None:
@@ -74,10 +75,8 @@ async def _wait(cluster: Cluster, call: Call, deadline: float) -> None:
             await cluster.http.send(call)
             return
         except QuotaTimeout as error:
-            # The cluster ends a wait early only if there is no room for it.
-            if call.held and now() < ends - 0.5:
-                raise QueueFull(str(error), error.retry_after) from None
-            if not call.held and now() >= deadline:
+            is_final = now() < ends - 0.5 if call.held else now() >= deadline
+            if is_final or isinstance(error, QueueFull):
                 raise
         # After the deadline, the repeat has no timeout. It withdraws the take, or finds it granted.
         pause = max(0, call.sent_at + WITHDRAW_AFTER_S - now()) if call.held else min(1, deadline - now())
@@ -86,6 +85,6 @@ async def _wait(cluster: Cluster, call: Call, deadline: float) -> None:
 
 async def _withdraw(cluster: Cluster, call: Call) -> None:
     await asyncio.sleep(call.sent_at + WITHDRAW_AFTER_S - now())
-    call.hold, call.deadline = 0, math.inf
+    call.hold, call.deadline, call.may_fail_open = 0, math.inf, False
     with contextlib.suppress(QuotaTimeout):
         await cluster.http.send(call)

@@ -14,7 +14,7 @@ from ._costs import COST_MAX
 PERMANENT: Final = "permanent"
 """A refusal that waiting does not cure, such as a spend limit."""
 
-Cost = Mapping[str, int]
+Cost = Mapping[str, float]
 Refusal = float | Literal["permanent"] | None
 
 
@@ -140,7 +140,7 @@ def _openai_usage(cost: Cost, data: Any) -> Cost:
     return {"tokens": max(cost.get("tokens", 0), total or 0)}
 
 
-def _anthropic_cost(input_tokens: int, output_tokens: int) -> Cost:
+def _anthropic_cost(input_tokens: float, output_tokens: float) -> Cost:
     cost = {
         "tokens": input_tokens + output_tokens,
         "input_tokens": input_tokens,
@@ -160,7 +160,7 @@ def _anthropic_refusal(response: Response) -> Refusal:
     return _delay(response, 1) if response.status == 529 else default_refusal(response)
 
 
-class _AnthropicCost(dict[str, int]):
+class _AnthropicCost(dict[str, float]):
     """Remembers cache writes, which a later event may omit when it corrects the input."""
 
     cache_writes = 0
