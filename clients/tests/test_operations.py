@@ -118,7 +118,8 @@ def test_errors_have_the_same_names(each: Each, cluster):
         driver.fails("QueueFull", "permit", quota=full_queue(case))
         assert driver.fails("ApiError", "define", quota=quota, max=1)["status"] == 403
         stranger = case.driver({"FERMATA_API_KEY": "x" * 40}, fail_open=True)
-        assert stranger.fails("ApiError", "permit", quota=quota)["status"] == 401
+        rejected = stranger.fails("ApiError", "permit", quota=quota)
+        assert (rejected["status"], rejected["code"]) == (401, "unauthenticated")
         assert cluster.used(quota) == {"requests": 1}
 
 

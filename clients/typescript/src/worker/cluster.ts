@@ -270,7 +270,9 @@ function rejection({ status, body }: HttpResponse): FermataError {
     const value = pick(body, name);
     return typeof value === "string" ? value : undefined;
   };
-  const code = text("code") ?? "unexpected_response";
+  // A rejected key has the code `invalid_request`, and a `reason` that says more.
+  const reason = status === 401 || status === 403 ? text("reason") : undefined;
+  const code = reason ?? text("code") ?? "unexpected_response";
   const detail = text("detail") ?? `unexpected response with status ${status}`;
   if (status !== 429) return new ApiError(status, code, detail, text("field"));
   // A delay of 0 says nothing.
