@@ -316,7 +316,7 @@ impl Ledger {
         if other.kind == Kind::KeyTake {
             true
         } else if one.priority == other.priority {
-            first < second || has_turns(one)
+            first < second || has_turns(one) || has_turns(other)
         } else {
             one.priority > other.priority
         }

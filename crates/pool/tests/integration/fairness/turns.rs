@@ -137,6 +137,22 @@ fn share_is_measured_by_the_most_used_rate() {
 }
 
 #[test]
+fn share_is_measured_by_a_longer_rate_that_is_scarcer() {
+    for style in STYLES {
+        let mut quota = Window::new(1_000_000, 1, style).quota();
+        quota.rates.extend([
+            Window::new(100, 1, style).of_unit("requests"),
+            Window::new(10_000, 2, style).of_unit("tokens"),
+        ]);
+        let mut driver = Driver::with_quota(quota);
+        driver.repeat(Pace::Backlog(10), job("b", 2_000));
+        driver.repeat(Pace::Backlog(100), job("a", 100));
+        driver.run_until(2 * SECOND);
+        assert_equal_shares(&mut driver, 12, &style);
+    }
+}
+
+#[test]
 fn stream_of_new_tenants_starves_no_large_job() {
     const WAITING: u64 = 8;
     for style in STYLES {
