@@ -63,8 +63,18 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
     servers(model, pool)?;
     leases(model, pool)?;
     stats(model, pool)?;
-    same("next deadline", model.next_deadline(), pool.next_deadline())?;
+    next_deadline(model, pool)?;
     pool.check_invariants()
+}
+
+/// While a gate is held, the pool may wake early to see whether a held-back head fits (S92).
+fn next_deadline(model: &Model, pool: &Pool) -> Check {
+    let (expected, found) = (model.next_deadline(), pool.next_deadline());
+    let is_early = |at: Instant| at > model.now() && expected.is_none_or(|it| at < it);
+    if found.is_some_and(is_early) && model.is_fair() && !model.holds().is_empty() {
+        return Ok(());
+    }
+    same("next deadline", expected, found)
 }
 
 fn jobs(model: &Model, pool: &Pool) -> Check {

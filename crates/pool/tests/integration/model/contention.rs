@@ -27,7 +27,7 @@ const KEYS: u8 = 8;
 /// The number of events. Each may be deleted and recreated.
 const EVENTS: u8 = 3;
 
-fn enabled(kind: LimitKind) -> Limit {
+pub(crate) fn enabled(kind: LimitKind) -> Limit {
     Limit {
         enabled: true,
         kind,
@@ -253,7 +253,7 @@ fn scope() -> impl Strategy<Value = Box<str>> {
     ]
 }
 
-fn put_override() -> impl Strategy<Value = Operation> {
+pub(crate) fn put_override() -> impl Strategy<Value = Operation> {
     let sizes = (
         weighted(0.7, 0_u32..4),
         weighted(0.3, select(vec![1_u32, 10])),

@@ -1,6 +1,10 @@
 //! The model's admission and scheduling (S12, S16–S21, S80).
 
-use super::history::{Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, override_change};
+use super::coverage::Case;
+use super::history::{
+    Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, Wait, override_change,
+};
+use super::holds::Hold;
 use super::job_spec;
 use super::named_quotas::{is_tenant_window, reserve};
 use super::turns::{Head, queue_of};
@@ -26,7 +30,7 @@ impl Blocked {
     }
 }
 
-fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
+pub(crate) fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
     let mut rates = job_spec::rates(job).into_iter();
     let rate = rates.find(|(scope, ..)| gate == Gate::Rate(scope.clone()));
     let is_backoff = job.quota.is_some() && gate == Gate::Rate(job_spec::pool_of(job));
@@ -121,27 +125,6 @@ impl Model {
             .is_none_or(|max| self.of_tenant(job, |it| it.is_running()) < max)
     }
 
-    /// The servers that could take a job now, by id (S18).
-    fn eligible(&self, job: &Job<'_>) -> Vec<Box<str>> {
-        let weight = u64::from(job_spec::weight(job.limits.expect("resolved")));
-        let jobs = self.jobs();
-        let room = |id: &str, max_jobs: Option<u32>| {
-            let used: u64 = jobs
-                .iter()
-                .filter(|other| other.server() == Some(id))
-                .map(|other| u64::from(job_spec::weight(other.limits.expect("resolved"))))
-                .sum();
-            max_jobs.is_none_or(|max_jobs| used + weight <= u64::from(max_jobs))
-        };
-        self.servers()
-            .iter()
-            .filter(|server| server.online && !server.draining && server.definition.enabled)
-            .map(|server| server.definition)
-            .filter(|it| job.targets(it) && room(&it.id, it.max_jobs))
-            .map(|it| Box::from(&*it.id))
-            .collect()
-    }
-
     fn has_server(&self, job: &Job<'_>) -> bool {
         job.plan.executor == Executor::Caller || !self.eligible(job).is_empty()
     }
@@ -224,29 +207,31 @@ impl Model {
         Some(blocked_at(job, closed.or_else(held)?))
     }
 
-    /// The gate that last blocked a head, or `None` if it is due for evaluation (S20, S32, S33).
     pub(crate) fn waits_for(&self, number: Number) -> Option<Gate> {
-        let jobs = self.jobs();
+        let wait = self.wait_of(&self.jobs(), number);
+        wait.map(|wait| wait.gate.clone())
+    }
+
+    /// What last blocked a head, or `None` if it is due for evaluation (S20, S32, S33).
+    pub(crate) fn wait_of(&self, jobs: &[Job<'_>], number: Number) -> Option<&Wait> {
+        let mut facts = self.facts.iter().enumerate().rev();
+        let (place, wait) = facts.find_map(|(place, fact)| match fact {
+            Fact::Blocked(job, wait) if *job == number => Some((place, wait)),
+            _ => None,
+        })?;
         let job = &jobs[number];
         let pool = job_spec::pool_of(job);
-        let displaces = |other: &Number| {
-            let other = &jobs[*other];
-            other.order() < job.order() && queue_of(other) == queue_of(job)
-        };
-        let mut gate: Option<&Gate> = None;
-        for fact in &self.facts {
-            match fact {
-                Fact::Blocked { job, gate: blocked } if *job == number => gate = Some(blocked),
-                Fact::Started(start) if start.job == number => gate = None,
-                Fact::Due(job) if *job == number => gate = None,
-                Fact::Queued(other) | Fact::Requeued { job: other, .. } if displaces(other) => {
-                    gate = None;
-                }
-                other if gate.is_some_and(|it| wakes(other, it, &pool)) => gate = None,
-                _ => {}
+        let ends_wait = |fact: &Fact| match fact {
+            Fact::Started(start) => start.job == number,
+            Fact::Due(due) => *due == number,
+            Fact::Queued(other) | Fact::Requeued { job: other, .. } => {
+                jobs[*other].order() < job.order() && queue_of(&jobs[*other]) == queue_of(job)
             }
-        }
-        gate.cloned()
+            _ => {
+                wakes(fact, &wait.gate, &pool) || wait.kept.iter().any(|it| wakes(fact, it, &pool))
+            }
+        };
+        (!self.facts[place..].iter().any(ends_wait)).then_some(wait)
     }
 
     /// Whether a gate is open for the job, apart from any hold.
@@ -260,7 +245,7 @@ impl Model {
     }
 
     /// Whether a head is evaluated now, unless an earlier one is (S20, S64).
-    fn is_candidate(&self, head: &Head, job: &Job<'_>, holds: &[(Head, Gate)]) -> bool {
+    pub(crate) fn is_candidate(&self, head: &Head, job: &Job<'_>, holds: &[Hold]) -> bool {
         let held = || self.held_among(holds, job);
         match (self.waits_for(head.job), head.is_managed) {
             (None, true) => held().is_empty(),
@@ -299,15 +284,20 @@ impl Model {
             None => {
                 self.start(number);
                 if head.is_managed {
-                    self.take_turn(number);
+                    self.take_turn(head);
                 }
             }
-            Some(blocked) if blocked.mode == Some(Mode::Skip) && !self.job(number).was_requeued => {
-                self.end(number, Err(Reason::RateLimited));
-            }
             Some(blocked) => {
+                let skips = blocked.mode == Some(Mode::Skip) && !self.job(number).was_requeued;
+                // A backoff aborts no queued job (S96).
+                let backs_off =
+                    matches!(&blocked.gate, Gate::Rate(it) if self.backoff(it).is_some());
+                if skips && !(backs_off && self.is_fair()) {
+                    return self.end(number, Err(Reason::RateLimited));
+                }
+                self.reach_if(skips, Case::SkipDuringBackoff);
                 self.throttle(Some(&blocked));
-                self.block(number, blocked);
+                self.block(number, blocked.gate);
             }
         }
     }
@@ -393,7 +383,7 @@ impl Model {
         if let Some(blocked) =
             blocked.filter(|_| self.heads().iter().any(|head| head.job == number))
         {
-            self.block(number, blocked);
+            self.block(number, blocked.gate);
         }
     }
 
@@ -401,12 +391,21 @@ impl Model {
     pub(crate) fn start(&mut self, number: Number) {
         let job = self.job(number);
         let (charges, confirms) = (job_spec::charges(&job), job.plan.confirms());
-        if job.is_take() {
+        let (server, attempt, is_take) = (self.pick(&job), job.attempt + 1, job.is_take());
+        let mut facts = Vec::from_iter(self.booking_of_start(&job));
+        let is_charge = job.plan.take.as_ref().is_some_and(|it| it.is_charge);
+        if !is_charge {
+            facts.extend(self.backfills(&job).into_iter().map(Fact::Reached));
+        }
+        let is_reserved = server
+            .as_ref()
+            .is_some_and(|it| self.reserver(it).is_some());
+        self.reach_if(is_reserved, Case::StartOnReservedServer);
+        self.facts.extend(facts);
+        if is_take {
             self.charge_all(charges);
             return self.end(number, Ok(0));
         }
-        let server = self.pick(&job);
-        let attempt = job.attempt + 1;
         let mut taken = Vec::new();
         for (scope, settings, units) in charges {
             let window = self.prepare_window(&scope, settings, number);
@@ -449,7 +448,11 @@ impl Model {
             }
         }
         instants.extend(self.server_expiries().into_iter().map(|(_, at)| at));
-        instants.into_iter().min()
+        let first = instants.into_iter().min();
+        match self.is_fair() {
+            true => self.next_backfill(first).or(first),
+            false => first,
+        }
     }
 
     /// When an active job reaches its time limit (S50).

@@ -1,6 +1,9 @@
 //! The model's only state: a list of facts. Every query scans it from the start.
 
+use super::accounts::{Booking, Ledger, Placement};
+use super::coverage::Case;
 use super::job_spec;
+use super::reservations::Reservation;
 use super::turns::Queue;
 use super::windows::Window;
 use fermata_pool::attribute::Attribute;
@@ -28,6 +31,15 @@ pub(crate) enum Gate {
     Slot,
     Rate(Scope),
     Server,
+}
+
+/// What a blocked head waits for, and what it keeps meanwhile (S93, S94).
+#[derive(Clone, Debug)]
+pub(crate) struct Wait {
+    pub(crate) gate: Gate,
+    /// Slots and rates.
+    pub(crate) kept: Vec<Gate>,
+    pub(crate) reservation: Option<Reservation>,
 }
 
 /// A job's snapshot of its definition, without its limits.
@@ -109,11 +121,18 @@ pub(crate) enum Fact {
         due: Instant,
     },
     Queued(Number),
-    /// This gate blocked a queue's head.
-    Blocked {
-        job: Number,
-        gate: Gate,
-    },
+    /// A gate blocked a queue's head.
+    Blocked(Number, Wait),
+    /// The gate that a head waited for opened (S93).
+    Cleared(Number, Gate),
+    /// A job stopped being a managed head.
+    Deposed(Number),
+    /// A head of a quota got its tag, or a new place (S95).
+    Placed(Placement),
+    /// A clock or an account changed (S95).
+    Booked(Ledger, Booking),
+    /// A case that the scenarios must cover occurred.
+    Reached(Case),
     /// A head is due for evaluation again (S64).
     Due(Number),
     /// A bucket or the server gate woke its holder (S70).
@@ -302,6 +321,10 @@ impl<'a> Job<'a> {
 
     pub(crate) fn tenant(&self) -> Option<&str> {
         self.plan.options.tenant.as_deref()
+    }
+
+    pub(crate) fn weight(&self) -> u64 {
+        job_spec::weight(self.limits.expect("resolved")).into()
     }
 
     pub(crate) fn is_final(&self) -> bool {

@@ -5,11 +5,11 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`turns`], [`quotas`], [`named_quotas`], [`workers`], [`apply`], [`commands`] and
-//! [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`] and
-//! [`named_quota_scenarios`] generate scenarios from [`strategies`], [`proposer`] turns them into
-//! entries, and [`run`] applies those. [`compare`], [`invariants`] and [`predictions`] check the
-//! results.
+//! [`turns`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
+//! [`apply`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`named_quota_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
+//! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
+//! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
 //!
 //! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes two thirds of those that reach
 //! format 2 on to the newest format.
@@ -17,13 +17,18 @@
 //! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
 //! failure is shrunk and prints how to reproduce it.
 
+mod accounts;
 mod apply;
 mod commands;
 mod compare;
 mod contention;
+mod coverage;
 mod definitions;
+mod fair_openings;
+mod fair_scenarios;
 mod gates;
 mod history;
+mod holds;
 mod invariants;
 mod job_spec;
 mod named_quota_scenarios;
@@ -32,6 +37,7 @@ mod predictions;
 mod proposer;
 mod quota_scenarios;
 mod quotas;
+mod reservations;
 mod run;
 mod scenarios;
 mod strategies;
@@ -39,6 +45,7 @@ mod turns;
 mod windows;
 mod workers;
 
+use coverage::Coverage;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
 use proposer::Proposer;
@@ -46,7 +53,7 @@ use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 use run::Run;
 use scenarios::Scenario;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 /// Default number of general scenarios.
@@ -59,6 +66,8 @@ const MIXED_GATE_SCENARIOS: u64 = 400;
 const QUOTA_SCENARIOS: u64 = 200;
 /// Default number of scenarios with named quotas.
 const NAMED_QUOTA_SCENARIOS: u64 = 120;
+/// Default number of scenarios in which heads compete for several gates.
+const FAIR_SCENARIOS: u64 = 35;
 /// Default number of scenarios with jobs that keep failing.
 const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
@@ -103,6 +112,7 @@ fn run_scenario(
     scenario: &Scenario,
     upgrade: Upgrade,
     check_interval: usize,
+    coverage: &mut Coverage,
 ) -> Result<usize, String> {
     let mut run = Run::new();
     let mut proposer = Proposer::new(scenario);
@@ -118,14 +128,20 @@ fn run_scenario(
         run.apply(entry)?;
         run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
     }
+    coverage.add(&run.model);
     run.end()
 }
 
 /// Runs random scenarios and shrinks the first failure.
-fn run_scenarios(test: &str, strategy: &impl Strategy<Value = Scenario>, seed: u64, count: u64) {
+fn run_scenarios(
+    test: &str,
+    strategy: &impl Strategy<Value = Scenario>,
+    seed: u64,
+    count: u64,
+) -> Coverage {
     let check_interval = match test {
         "random_mixed_gates" => MIXED_GATE_ENTRIES_PER_PREDICTION,
-        "random_named_quotas" => NAMED_QUOTA_ENTRIES_PER_PREDICTION,
+        "random_named_quotas" | "random_fair_scheduling" => NAMED_QUOTA_ENTRIES_PER_PREDICTION,
         _ => ENTRIES_PER_PREDICTION,
     };
     let config = Config {
@@ -138,7 +154,7 @@ fn run_scenarios(test: &str, strategy: &impl Strategy<Value = Scenario>, seed: u
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(config, rng);
-    let commands = Cell::new(0);
+    let (commands, coverage) = (Cell::new(0), RefCell::new(Coverage::default()));
     // Counts the scenarios before the first failure, so that shrinking keeps the failing upgrade.
     let (passed, is_shrinking) = (Cell::new(0), Cell::new(false));
     let ran = runner.run(&(strategy, 1..=2_u32), |(mut scenario, format)| {
@@ -147,8 +163,13 @@ fn run_scenarios(test: &str, strategy: &impl Strategy<Value = Scenario>, seed: u
             .insert(0, Command::RaiseFormat { to: format });
         let upgrade = UPGRADES[passed.get() % UPGRADES.len()];
         let was_shrinking = is_shrinking.replace(true);
-        let applied =
-            run_scenario(&scenario, upgrade, check_interval).map_err(TestCaseError::fail)?;
+        let applied = run_scenario(
+            &scenario,
+            upgrade,
+            check_interval,
+            &mut coverage.borrow_mut(),
+        )
+        .map_err(TestCaseError::fail)?;
         is_shrinking.set(was_shrinking);
         passed.set(passed.get() + usize::from(!was_shrinking));
         commands.set(commands.get() + applied);
@@ -167,6 +188,7 @@ fn run_scenarios(test: &str, strategy: &impl Strategy<Value = Scenario>, seed: u
              cargo test -p fermata-pool --test integration model::{test}"
         );
     }
+    coverage.into_inner()
 }
 
 fn env_number(name: &str) -> Option<u64> {
@@ -272,6 +294,20 @@ fn random_named_quotas_match_the_model() {
     let (seed, count) = seed_and_count(NAMED_QUOTA_SCENARIOS);
     let scenarios = named_quota_scenarios::scenario();
     run_scenarios("random_named_quotas", &scenarios, seed, count);
+}
+
+#[test]
+fn fixed_seed_fair_scheduling_matches_the_model() {
+    let scenarios = fair_scenarios::scenario();
+    run_scenarios("random_fair_scheduling", &scenarios, 1, FAIR_SCENARIOS).assert_complete();
+}
+
+#[test]
+fn random_fair_scheduling_matches_the_model() {
+    let (seed, count) = seed_and_count(FAIR_SCENARIOS);
+    let scenarios = fair_scenarios::scenario();
+    let coverage = run_scenarios("random_fair_scheduling", &scenarios, seed, count);
+    println!("{:?}", coverage.counts());
 }
 
 #[test]

@@ -27,7 +27,7 @@ const ENTRIES_MAX: usize = 60;
 type Rhythm = (u64, u64);
 
 /// What a launch, take or completion adds.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
     tenant: Option<&'static str>,
     requests: Option<u64>,
@@ -101,6 +101,14 @@ fn edited(stored: &Quota, new: &Quota, part: u8) -> Quota {
 }
 
 impl Usage {
+    pub(crate) fn new(tenant: Option<&'static str>, tokens: Option<u64>) -> Usage {
+        Usage {
+            tenant,
+            tokens,
+            ..Usage::default()
+        }
+    }
+
     /// The costs for work under a quota, or under none.
     fn costs(&self, quota: Option<&Quota>) -> Vec<Cost> {
         let counts_tokens = |quota: &Quota| quota.all_rates().any(|it| &*it.unit == "tokens");
@@ -402,7 +410,7 @@ fn event() -> impl Strategy<Value = Command> {
     })
 }
 
-fn window_operation() -> impl Strategy<Value = Operation> {
+pub(crate) fn window_operation() -> impl Strategy<Value = Operation> {
     let scope = || id("cap:k", 1);
     let sizes = (
         weighted(0.6, select(vec![0_u32, 1, 2, 8])),

@@ -292,6 +292,7 @@ impl Model {
             self.push(Fact::Backoff(pool, until));
             self.push(Fact::Backoff(bucket, None));
         }
+        self.update_accounts(&[]);
         for head in self.heads() {
             if self.job(head.job).quota == Some(quota) {
                 self.push(Fact::Due(head.job));
@@ -447,6 +448,8 @@ impl Model {
         }
         let (number, charges) = (job.number, job_spec::charges(&job));
         if request.id.is_none() {
+            let booking = self.booking_of_start(&job);
+            self.facts.extend(booking);
             self.charge_all(charges);
             return Ok(None);
         }

@@ -1,7 +1,9 @@
 //! The model's settlements, backoffs, throttles and takes (S65–S67, S72).
 
 use super::commands::Response;
+use super::coverage::Case;
 use super::history::{Fact, Gate, Model, Number, Scope};
+use super::holds::Hold;
 use super::job_spec;
 use super::windows::Opening;
 use fermata_pool::attribute::{Attribute, find_attribute};
@@ -108,10 +110,19 @@ impl Model {
         let is_awaited = self.heads().iter().any(|head| {
             self.waits_for(head.job).as_ref() == Some(&gate)
                 && !self.is_oversized(&self.job(head.job), &gate)
+                && !(head.is_managed && self.is_fair())
         });
-        if is_awaited || self.opening(&scope, take.cost) != Opening::Open {
+        let delays = |(head, held): &Hold| {
+            *held == gate && !self.leaves_enough(&self.job(head.job), &scope, take.cost)
+        };
+        if is_awaited
+            || self.opening(&scope, take.cost) != Opening::Open
+            || self.holds().iter().any(delays)
+        {
             return Response::Refused("rate_limited");
         }
+        let is_held = self.holds().iter().any(|(_, held)| *held == gate);
+        self.reach_if(is_held, Case::BackfillByTake);
         let is_used_by_jobs = self.window(&scope).is_some_and(|it| it.newest.is_some());
         if !(is_used_by_jobs && self.has_format(3)) {
             self.prepare_window(&scope, settings, Number::MAX);
@@ -147,6 +158,7 @@ impl Model {
         report: &Report,
         is_interrupted: bool,
     ) {
+        self.settle_account(number, &report.costs);
         for (scope, settings, _) in job_spec::rates(&self.job(number)) {
             if let Some(actual) = job_spec::amount_for(&self.job(number), &report.costs, &scope) {
                 self.settle(number, scope, settings, actual);

@@ -1,6 +1,6 @@
 //! Applies entries to the model and the pool, and compares the two.
 
-use super::history::Model;
+use super::history::{Fact, Model};
 use super::{compare, invariants, predictions};
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Entry, Launch};
@@ -116,6 +116,12 @@ impl Run {
             for command in &entry.commands {
                 let _ = writeln!(text, "    {command:?}");
             }
+        }
+        text.push_str("The model's facts since the last entry:\n");
+        let is_entry = |fact: &Fact| matches!(fact, Fact::Entry { .. });
+        let last = self.model.facts.iter().rposition(is_entry).unwrap_or(0);
+        for fact in &self.model.facts[last..] {
+            let _ = writeln!(text, "    {fact:?}");
         }
         text
     }

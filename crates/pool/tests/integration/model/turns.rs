@@ -1,27 +1,27 @@
-//! The model's tenant queues, turns and holds (S64, S69, S70).
+//! The model's tenant queues, turns and ranks (S64, S69, S70).
 
-use super::gates::{Blocked, gates_of, wakes};
 use super::history::{Fact, Gate, Job, Model, Number, Scope};
 use super::job_spec;
-use super::named_quotas::is_tenant_window;
 use fermata_pool::command::{Command, Executor};
 use std::sync::Arc;
 
 /// A pool or a snapshot, a tenant, and whether the queue is that of takes (S86).
 pub(crate) type Queue = (Scope, Option<Arc<str>>, bool);
 
-/// Priority, then the last job launched before the turn, the turn's place in the history, and the
-/// job. Without a turn, the job stands for itself.
-pub(crate) type Rank = (i16, Number, usize, Number);
+/// The last job launched before a turn, and the turn's position in the history. Without a turn,
+/// the job stands for itself.
+pub(crate) type Place = (Number, usize);
 
-/// A queue and priority, the last job launched before the turn, and the turn's place in the history.
-type Turn = (Queue, i8, Number, usize);
+/// Priority, place, tag (S95) and launch order.
+pub(crate) type Rank = (i16, Place, i64, Number);
 
-fn rank(turns: &[Turn], job: &Job<'_>) -> Rank {
+/// A queue's turn at a priority.
+type Turn = (Queue, i8, Place);
+
+fn turn_of(turns: &[Turn], job: &Job<'_>) -> Place {
     let (queue, priority) = (queue_of(job), job.plan.priority);
     let turn = turns.iter().find(|it| it.1 == priority && it.0 == queue);
-    let (after, place) = turn.map_or((job.number, 0), |it| (it.2, it.3));
-    (job.order().0, after, place, job.number)
+    turn.map_or((job.number, 0), |it| it.2)
 }
 
 /// Whether the job shares its queue with jobs of other pools.
@@ -38,54 +38,6 @@ pub(crate) fn queue_of(job: &Job<'_>) -> Queue {
         job_spec::pool_of(job)
     };
     (owner, job.plan.options.tenant.clone(), job.is_take())
-}
-
-/// The gates of a pool that are held as one (S64, S80).
-#[derive(PartialEq, Eq)]
-enum Hold<'a> {
-    Pool,
-    QuotaSlot,
-    QuotaRates,
-    TenantSlot,
-    TenantRates,
-    Bucket(&'a str),
-    Server,
-}
-
-fn hold_of<'a>(job: &Job<'_>, gate: &'a Gate) -> Hold<'a> {
-    match gate {
-        Gate::Server => Hold::Server,
-        Gate::Rate(scope) if scope.starts_with("rate:") => Hold::Bucket(scope),
-        _ if job.quota.is_none() => Hold::Pool,
-        Gate::TenantSlot => Hold::TenantSlot,
-        // Only a hold blocks a take here (S86).
-        Gate::Slot if job.is_take() => Hold::QuotaRates,
-        Gate::Slot => Hold::QuotaSlot,
-        Gate::Rate(scope) if is_tenant_window(scope) => Hold::TenantRates,
-        Gate::Rate(_) => Hold::QuotaRates,
-    }
-}
-
-fn is_tenant_gate(job: &Job<'_>, gate: &Gate) -> bool {
-    matches!(hold_of(job, gate), Hold::TenantSlot | Hold::TenantRates)
-}
-
-/// Whether two jobs would meet at the gate that the first one holds.
-fn shares(holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
-    let servers = |job: &Job<'_>| {
-        let weight = job_spec::weight(job.limits.expect("resolved"));
-        (job.plan.executor, job.plan.targets.clone(), weight)
-    };
-    let same_pool = || job_spec::pool_of(holder) == job_spec::pool_of(other);
-    let same_tenant = || same_pool() && holder.tenant() == other.tenant();
-    match hold_of(holder, gate) {
-        Hold::Bucket(scope) => uses(other, scope),
-        Hold::Pool | Hold::QuotaRates => same_pool(),
-        Hold::QuotaSlot => same_pool() && !other.is_take(),
-        Hold::TenantRates => same_tenant(),
-        Hold::TenantSlot => same_tenant() && !other.is_take(),
-        Hold::Server => servers(holder) == servers(other),
-    }
 }
 
 fn uses(job: &Job<'_>, scope: &str) -> bool {
@@ -116,7 +68,7 @@ pub(crate) struct Head {
 
 impl Model {
     /// Without options or quotas there are no turns or holds, and the searches for them can be skipped.
-    fn has_options(&self) -> bool {
+    pub(crate) fn has_options(&self) -> bool {
         self.facts.iter().any(|fact| match fact {
             Fact::Launched { plan, .. } => !plan.options.is_default(),
             other => matches!(other, Fact::Configured(Command::PutQuota { .. })),
@@ -138,16 +90,12 @@ impl Model {
                 | Fact::Turn(..)
         );
         if !moves_jobs {
-            if matches!(
-                fact,
-                Fact::Reset(_) | Fact::Configured(_) | Fact::OverrideExpired(_)
-            ) {
-                let woken = self.holds().into_iter().map(|(_, gate)| gate);
-                let woken = woken.filter(|gate| wakes(&fact, gate, ""));
-                self.facts.extend(woken.map(Fact::Contended));
-            }
-            return self.facts.push(fact);
+            return self.push_waking(fact);
         }
+        let turned = match &fact {
+            Fact::Turn(queues, _) => queues.clone(),
+            _ => Vec::new(),
+        };
         let before = self.heads();
         self.facts.push(fact);
         let jobs = self.jobs();
@@ -156,9 +104,31 @@ impl Model {
         let lost = lost.into_iter();
         self.facts
             .extend(lost.map(|(queue, priority, ..)| Fact::TurnLost(queue, priority)));
+        self.update_accounts(&turned);
         let after = self.heads();
-        let changed = before.into_iter().filter(|head| !after.contains(head));
-        self.facts.extend(changed.map(|head| Fact::Due(head.job)));
+        for head in before.into_iter().filter(|head| !after.contains(head)) {
+            self.facts.push(Fact::Due(head.job));
+            if !after.iter().any(|it| it.job == head.job && it.is_managed) {
+                self.facts.push(Fact::Deposed(head.job));
+            }
+        }
+    }
+
+    pub(crate) fn turn(&self, job: &Job<'_>) -> Place {
+        turn_of(&self.turns(), job)
+    }
+
+    /// The rank that a job has as a head, or would get.
+    pub(crate) fn rank(&self, job: &Job<'_>) -> Rank {
+        self.rank_at(self.turn(job), job)
+    }
+
+    fn rank_at(&self, turn: Place, job: &Job<'_>) -> Rank {
+        let (place, tag) = match job.quota {
+            Some(_) => self.place_and_tag(job, turn),
+            None => (turn, 0),
+        };
+        (job.order().0, place, tag, job.number)
     }
 
     fn turns(&self) -> Vec<Turn> {
@@ -170,7 +140,7 @@ impl Model {
                 Fact::Turn(queues, priority) => {
                     turns.retain(|it| !(queues.contains(&it.0) && it.1 == *priority));
                     let taken = queues.iter().cloned();
-                    turns.extend(taken.map(|queue| (queue, *priority, launched, place)));
+                    turns.extend(taken.map(|queue| (queue, *priority, (launched, place))));
                 }
                 Fact::TurnLost(queue, priority) => {
                     turns.retain(|it| (&it.0, it.1) != (queue, *priority));
@@ -192,7 +162,7 @@ impl Model {
             if !queues.contains(&queue) {
                 queues.push(queue);
                 heads.push(Head {
-                    rank: rank(&turns, job),
+                    rank: self.rank_at(turn_of(&turns, job), job),
                     job: job.number,
                     is_managed: !job.plan.options.costs.is_empty()
                         || job.quota.is_some()
@@ -202,84 +172,6 @@ impl Model {
         }
         heads.sort();
         heads
-    }
-
-    /// Whether the job's cost exceeds the capacity in effect at this gate (S62, S81).
-    pub(crate) fn is_oversized(&self, job: &Job<'_>, gate: &Gate) -> bool {
-        let Gate::Rate(scope) = gate else {
-            return false;
-        };
-        let demand = self.demand(job, scope);
-        matches!(demand, Some((needed, Some(capacity))) if (1..needed).contains(&capacity))
-    }
-
-    /// The heads that hold a gate, by rank.
-    pub(crate) fn holds(&self) -> Vec<(Head, Gate)> {
-        if !self.has_options() {
-            return Vec::new();
-        }
-        let managed = self.heads().into_iter().filter(|head| head.is_managed);
-        let waiting = managed.filter_map(|head| Some((head, self.waits_for(head.job)?)));
-        let holds = |(head, gate): &(Head, Gate)| !self.is_oversized(&self.job(head.job), gate);
-        waiting.filter(holds).collect()
-    }
-
-    /// The gates that earlier heads hold and the job needs, by the holder's rank.
-    pub(crate) fn held_against(&self, job: &Job<'_>) -> Vec<Gate> {
-        self.held_among(&self.holds(), job)
-    }
-
-    pub(crate) fn held_among(&self, holds: &[(Head, Gate)], job: &Job<'_>) -> Vec<Gate> {
-        let is_against = |(head, gate): &&(Head, Gate)| {
-            head.rank < rank(&self.turns(), job) && shares(&self.job(head.job), gate, job)
-        };
-        holds
-            .iter()
-            .filter(is_against)
-            .map(|(_, gate)| gate.clone())
-            .collect()
-    }
-
-    /// Records the gate that blocked a head. A managed head takes it over from a later one.
-    pub(crate) fn block(&mut self, number: Number, blocked: Blocked) {
-        let job = self.job(number);
-        let gate = blocked.gate;
-        let mut displaced = Vec::new();
-        if self.has_options()
-            && self
-                .heads()
-                .iter()
-                .any(|it| it.job == number && it.is_managed)
-        {
-            if !self.held_against(&job).is_empty() {
-                return;
-            }
-            if !self.is_oversized(&job, &gate) {
-                displaced = self.holds();
-                displaced.retain(|(head, held)| {
-                    let holder = self.job(head.job);
-                    hold_of(&holder, held) == hold_of(&job, &gate) && shares(&holder, held, &job)
-                });
-            }
-        }
-        for (head, _) in displaced {
-            self.push(Fact::Due(head.job));
-        }
-        self.push(Fact::Blocked { job: number, gate });
-    }
-
-    pub(crate) fn wake_holders(&mut self) {
-        for (head, gate) in self.holds() {
-            let job = self.job(head.job);
-            let is_closed = |own: &Gate| is_tenant_gate(&job, own) && !self.is_open(&job, own);
-            if self.is_open(&job, &gate) {
-                self.push(Fact::Due(head.job));
-                self.push(Fact::Contended(gate));
-            } else if !is_tenant_gate(&job, &gate) && gates_of(&job).iter().any(is_closed) {
-                // A tenant at its own limit holds nothing that others need (S84).
-                self.push(Fact::Due(head.job));
-            }
-        }
     }
 
     /// The contended gates that a start used and another job needs (S70).
@@ -304,15 +196,18 @@ impl Model {
     }
 
     /// Moves the tenant of a head that just started to the back.
-    pub(crate) fn take_turn(&mut self, number: Number) {
+    pub(crate) fn take_turn(&mut self, first: Head) {
         let jobs = self.jobs();
-        let started = &jobs[number];
+        let started = &jobs[first.job];
         let (own, priority) = (queue_of(started), started.plan.priority);
         let mut queues = Vec::new();
         for head in self.heads() {
             let other = &jobs[head.job];
             let queue = queue_of(other);
             if own.1.is_none() || queue.1 != own.1 || other.plan.priority != priority {
+                continue;
+            }
+            if self.is_fair() && head.rank < first.rank {
                 continue;
             }
             let contended = self.contended_by(started, other);

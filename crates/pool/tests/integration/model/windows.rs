@@ -43,7 +43,7 @@ pub(crate) struct Window {
 }
 
 /// When one more start is allowed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Opening {
     Open,
     At(Instant),
@@ -334,7 +334,7 @@ impl Window {
     }
 
     /// When a start of this cost is allowed (S29, S62).
-    fn opening(&self, cost: u64) -> Opening {
+    pub(crate) fn opening(&self, cost: u64) -> Opening {
         let needed = cost.min(self.max());
         match self.settings.style {
             Style::Fixed | Style::Sliding if self.count() + needed <= self.rate() => Opening::Open,

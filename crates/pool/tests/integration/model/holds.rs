@@ -1,0 +1,366 @@
+//! The model's holds: awaited gates, backfilling and kept gates (S64, S84, S91–S93).
+
+use super::coverage::Case;
+use super::gates::{blocked_at, gates_of, wakes};
+use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
+use super::job_spec;
+use super::named_quotas::{is_tenant_window, reserve};
+use super::turns::{Head, queue_of};
+use super::windows::Opening;
+use fermata_pool::limits::Mode;
+use fermata_pool::time::{Boundaries, Instant};
+
+/// A head and a gate that it waits for or keeps.
+pub(crate) type Hold = (Head, Gate);
+
+fn is_tenant_gate(gate: &Gate) -> bool {
+    match gate {
+        Gate::Rate(scope) => is_tenant_window(scope),
+        other => *other == Gate::TenantSlot,
+    }
+}
+
+/// Whether this is a pool's slot or window, which format 2 holds as one gate (S64).
+fn is_pool_gate(gate: &Gate) -> bool {
+    match gate {
+        Gate::Rate(scope) => !scope.starts_with("rate:"),
+        other => *other == Gate::Slot,
+    }
+}
+
+impl Model {
+    /// Whether section 19 applies.
+    pub(crate) fn is_fair(&self) -> bool {
+        self.has_format(3)
+    }
+
+    /// Whether another job needs the gate that the first one holds.
+    fn shares(&self, holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
+        let servers = |job: &Job<'_>| (job.plan.executor, job.plan.targets.clone(), job.weight());
+        let same_pool = || job_spec::pool_of(holder) == job_spec::pool_of(other);
+        match gate {
+            Gate::Server => servers(holder) == servers(other),
+            // Only a hold blocks a take here (S86).
+            Gate::Slot => same_pool() && holder.is_take() == other.is_take(),
+            Gate::TenantSlot => {
+                same_pool() && holder.tenant() == other.tenant() && !other.is_take()
+            }
+            Gate::Rate(_) => gates_of(other).contains(gate),
+        }
+    }
+
+    /// Whether the job's cost exceeds the capacity in effect at this gate (S62, S81).
+    pub(crate) fn is_oversized(&self, job: &Job<'_>, gate: &Gate) -> bool {
+        let Gate::Rate(scope) = gate else {
+            return false;
+        };
+        let demand = self.demand(job, scope);
+        matches!(demand, Some((needed, Some(capacity))) if (1..needed).contains(&capacity))
+    }
+
+    /// The managed heads that wait for a gate, by rank.
+    pub(crate) fn waits(&self) -> Vec<(Head, &Wait)> {
+        if !self.has_options() {
+            return Vec::new();
+        }
+        let jobs = self.jobs();
+        let managed = self.heads().into_iter().filter(|head| head.is_managed);
+        managed
+            .filter_map(|head| Some((head, self.wait_of(&jobs, head.job)?)))
+            .collect()
+    }
+
+    /// The held gates, by the holder's rank. A kept server gate is only a reservation (S94).
+    pub(crate) fn holds(&self) -> Vec<Hold> {
+        let mut holds = Vec::new();
+        for (head, wait) in self.waits() {
+            if !self.is_oversized(&self.job(head.job), &wait.gate) {
+                let gates = std::iter::once(&wait.gate).chain(&wait.kept);
+                holds.extend(gates.map(|gate| (head, gate.clone())));
+            }
+        }
+        holds
+    }
+
+    /// The holds of earlier heads on gates that the job needs.
+    fn holds_ahead<'a>(&self, holds: &'a [Hold], job: &Job<'_>) -> Vec<&'a Hold> {
+        if holds.is_empty() {
+            return Vec::new();
+        }
+        let (jobs, rank) = (self.jobs(), self.rank(job));
+        let is_ahead = |(head, gate): &&Hold| {
+            let holder = &jobs[head.job];
+            let displaces = || job.order() < holder.order() && queue_of(job) == queue_of(holder);
+            head.rank < rank && self.shares(holder, gate, job) && !displaces()
+        };
+        holds.iter().filter(is_ahead).collect()
+    }
+
+    /// The gates at which earlier heads hold the job back, by their rank and in gate order.
+    pub(crate) fn held_against(&self, job: &Job<'_>) -> Vec<Gate> {
+        self.held_among(&self.holds(), job)
+    }
+
+    pub(crate) fn held_among(&self, holds: &[Hold], job: &Job<'_>) -> Vec<Gate> {
+        let mut ahead = self.holds_ahead(holds, job);
+        ahead.retain(|(head, gate)| !self.passes(job, &self.job(head.job), gate));
+        ahead.sort_by_key(|(head, gate)| {
+            (head.rank, gates_of(job).iter().position(|it| it == gate))
+        });
+        ahead.into_iter().map(|(_, gate)| gate.clone()).collect()
+    }
+
+    /// Whether a held gate is open for a later job, which cannot delay the holder there (S92).
+    fn passes(&self, job: &Job<'_>, holder: &Job<'_>, gate: &Gate) -> bool {
+        if !self.is_fair() || !self.is_open(job, gate) {
+            return false;
+        }
+        match gate {
+            Gate::Rate(scope) => {
+                let charge = job_spec::charges(job).into_iter().find(|it| it.0 == *scope);
+                charge.is_none_or(|(.., cost)| self.leaves_enough(holder, scope, cost))
+            }
+            Gate::Slot => {
+                let running = self.running(&job_spec::pool_of(holder)) as u64 + 1;
+                let amount = self.effective_amount(holder).map(u64::from);
+                amount.is_none_or(|amount| running + reserve(holder, amount) < amount)
+            }
+            Gate::TenantSlot | Gate::Server => false,
+        }
+    }
+
+    /// Whether a copy of the window, charged now, opens for the holder by the time that its
+    /// awaited gate does (S92).
+    pub(crate) fn leaves_enough(&self, holder: &Job<'_>, scope: &str, cost: u64) -> bool {
+        let rate = job_spec::rates(holder)
+            .into_iter()
+            .find(|it| *it.0 == *scope);
+        let (Some((_, settings, _)), Some((needed, _))) = (rate, self.demand(holder, scope)) else {
+            return true;
+        };
+        let Some(Gate::Rate(awaited)) = self.waits_for(holder.number) else {
+            panic!("{} holds a rate, but waits for none", holder.id());
+        };
+        let unused = || self.unused_window(scope, settings);
+        let mut copy = self.window(scope).unwrap_or_else(unused);
+        copy.add(cost);
+        copy.opening(needed) <= self.opening_for(holder, &awaited)
+    }
+
+    /// The holds that a starting job passes.
+    pub(crate) fn backfills(&self, job: &Job<'_>) -> Vec<Case> {
+        if !self.is_fair() {
+            return Vec::new();
+        }
+        let (holds, charges) = (self.holds(), job_spec::charges(job));
+        let case = |(_, gate): &Hold| match gate {
+            Gate::Rate(scope) if charges.iter().any(|it| it.0 == *scope) => {
+                Some(Case::Backfill(self.window(scope)?.settings.style))
+            }
+            Gate::Slot => Some(Case::BackfillOfSlot),
+            _ => None,
+        };
+        let ahead = self.holds_ahead(&holds, job);
+        ahead.into_iter().filter_map(case).collect()
+    }
+
+    /// Records the gate that blocked a head. A managed head takes its gates over from later ones.
+    pub(crate) fn block(&mut self, number: Number, gate: Gate) {
+        let mut wait = Wait {
+            gate,
+            kept: Vec::new(),
+            reservation: None,
+        };
+        let is_managed = |it: &Head| it.job == number && it.is_managed;
+        if !(self.has_options() && self.heads().iter().any(is_managed)) {
+            return self.push(Fact::Blocked(number, wait));
+        }
+        let (job, holds) = (self.job(number), self.holds());
+        if !self.held_among(&holds, &job).is_empty() {
+            return;
+        }
+        let first = wait.gate.clone();
+        if self.is_fair() {
+            wait.gate = self.awaited(&job, &first);
+            wait.kept = self.kept(&job, &wait.gate, &holds);
+            wait.reservation = self.reservation_for(&job, &wait);
+            wait.kept.retain(|gate| *gate != Gate::Server);
+        }
+        let is_taken = |held: &Gate| {
+            *held == wait.gate
+                || wait.kept.contains(held)
+                || !self.is_fair() && is_pool_gate(held) && is_pool_gate(&wait.gate)
+        };
+        let loses = |(head, held): &&Hold| {
+            is_taken(held)
+                && self.shares(&self.job(head.job), held, &job)
+                && !self.is_oversized(&job, &wait.gate)
+        };
+        let mut displaced: Vec<Number> = holds.iter().filter(loses).map(|it| it.0.job).collect();
+        displaced.extend(
+            wait.reservation
+                .as_ref()
+                .and_then(|it| self.reserver(&it.server)),
+        );
+        self.reach_if(wait.gate != first, Case::LaterRateAwaited);
+        self.facts.extend(displaced.into_iter().map(Fact::Due));
+        self.push(Fact::Blocked(number, wait));
+    }
+
+    /// The gate that a head waits for, given the first that blocks it (S91).
+    fn awaited(&self, job: &Job<'_>, first: &Gate) -> Gate {
+        let Gate::Rate(scope) = first else {
+            return first.clone();
+        };
+        let mut last = (self.opening_for(job, scope), first.clone());
+        for gate in gates_of(job) {
+            if let Gate::Rate(scope) = &gate
+                && is_tenant_gate(&gate) == is_tenant_gate(first)
+                && blocked_at(job, gate.clone()).mode != Some(Mode::Skip)
+                && self.opening_for(job, scope) > last.0
+            {
+                last = (self.opening_for(job, scope), gate);
+            }
+        }
+        last.1
+    }
+
+    /// The gates that a head has cleared, the latest last (S93).
+    fn cleared(&self, number: Number) -> Vec<Gate> {
+        let mut cleared = Vec::new();
+        for fact in &self.facts {
+            match fact {
+                Fact::Cleared(job, gate) if *job == number => {
+                    cleared.retain(|other| other != gate);
+                    cleared.push(gate.clone());
+                }
+                Fact::Deposed(job) if *job == number => cleared.clear(),
+                _ => {}
+            }
+        }
+        cleared
+    }
+
+    /// The gates that a head keeps while it waits for another (S93).
+    fn kept(&self, job: &Job<'_>, awaited: &Gate, holds: &[Hold]) -> Vec<Gate> {
+        let mut kept = self.cleared(job.number);
+        let waits_again = kept.contains(awaited) && kept.last() != Some(awaited);
+        let ahead = self.holds_ahead(holds, job);
+        kept.retain(|gate| {
+            let is_allowed = match awaited {
+                Gate::Rate(scope) => {
+                    self.backoff(scope).is_none() && self.opening_for(job, scope) != Opening::Never
+                }
+                Gate::Slot => *gate == Gate::Server && self.effective_amount(job) != Some(0),
+                Gate::Server | Gate::TenantSlot => false,
+            };
+            waits_again
+                && is_allowed
+                && gate != awaited
+                && gates_of(job).contains(gate)
+                && ahead.iter().all(|(_, held)| held != gate)
+        });
+        kept
+    }
+
+    /// Records a fact that moves no job. A reset or override makes an awaited gate contended (S70).
+    pub(crate) fn push_waking(&mut self, fact: Fact) {
+        if matches!(fact, Fact::Reset(_)) || override_change(&fact).is_some() {
+            for (head, gate) in self.holds() {
+                if wakes(&fact, &gate, "") && self.waits_for(head.job).as_ref() == Some(&gate) {
+                    self.facts.push(Fact::Contended(gate));
+                }
+            }
+        }
+        self.facts.push(fact);
+    }
+
+    /// Whether a head must be evaluated again although its gate is still closed (S84, S93, S94).
+    fn must_reconsider(&self, job: &Job<'_>, wait: &Wait) -> bool {
+        let cleared = self.cleared(job.number);
+        let has_closed =
+            |own: &Gate| is_tenant_gate(own) && !cleared.contains(own) && !self.is_open(job, own);
+        let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.backoff(scope).is_some());
+        !is_tenant_gate(&wait.gate) && gates_of(job).iter().any(has_closed)
+            || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
+            || self.is_fair() && self.reservation_is_stale(job, wait)
+    }
+
+    /// Makes holders due, in launch order. The end of a reservation may open the server gate for the next one.
+    pub(crate) fn wake_holders(&mut self) {
+        loop {
+            let mut waits = self.waits();
+            waits.sort_by_key(|(head, _)| head.job);
+            let woken = waits.into_iter().find(|(head, wait)| {
+                let job = self.job(head.job);
+                !self.is_oversized(&job, &wait.gate)
+                    && (self.is_open(&job, &wait.gate) || self.must_reconsider(&job, wait))
+            });
+            let Some((head, wait)) = woken else {
+                return;
+            };
+            let (job, gate) = (self.job(head.job), wait.gate.clone());
+            let has_opened = self.is_open(&job, &gate);
+            let clears = self.is_fair()
+                && match gate {
+                    Gate::TenantSlot => false,
+                    Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
+                    Gate::Slot | Gate::Rate(_) => has_opened,
+                };
+            self.facts.push(Fact::Due(head.job));
+            self.facts
+                .extend(has_opened.then(|| Fact::Contended(gate.clone())));
+            self.facts
+                .extend(clears.then_some(Fact::Cleared(head.job, gate)));
+        }
+    }
+
+    /// The first instant before `limit` at which time alone lets a head past a holder (S92).
+    pub(crate) fn next_backfill(&self, limit: Option<Instant>) -> Option<Instant> {
+        let holds = self.holds();
+        if holds.is_empty() {
+            return None;
+        }
+        let (jobs, heads) = (self.jobs(), self.heads());
+        let mut instants = Vec::new();
+        for head in &heads {
+            for gate in self.held_among(&holds, &jobs[head.job]) {
+                let Gate::Rate(scope) = gate else { continue };
+                if let Opening::At(at) = self.opening_for(&jobs[head.job], &scope) {
+                    instants.push(at);
+                }
+                instants.extend(self.window(&scope).and_then(|it| it.expires_at()));
+            }
+        }
+        instants.retain(|at| limit.is_none_or(|limit| *at < limit));
+        instants.sort();
+        instants.dedup();
+        instants.into_iter().find(|at| {
+            let later = self.advanced_to(*at);
+            let is_candidate = |head: &Head| later.is_candidate(head, &jobs[head.job], &holds);
+            heads.iter().any(is_candidate)
+        })
+    }
+
+    /// A copy in which only time has passed, in a zone whose offset stays the same.
+    fn advanced_to(&self, at: Instant) -> Model {
+        let (index, _, known) = self.entry();
+        let next = |end: Instant, length_s: i64| {
+            let length_us = length_s * 1_000_000;
+            let passed = (at.us() - end.us()).div_euclid(length_us) + 1;
+            end.plus_us(passed.max(0) * length_us)
+        };
+        let mut later = self.clone();
+        later.facts.push(Fact::Entry {
+            index,
+            at,
+            boundaries: Boundaries {
+                second: next(known.second, 1),
+                minute: next(known.minute, 60),
+                hour: next(known.hour, 3_600),
+                day: next(known.day, 86_400),
+            },
+        });
+        later
+    }
+}

@@ -1,0 +1,114 @@
+//! The model's server capacity and reserved servers (S18, S94).
+
+use super::history::{Fact, Gate, Job, Model, Number, Wait};
+use super::turns::Head;
+use fermata_pool::command::ServerDefinition;
+
+/// A reserved server, as it was when the head chose it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reservation {
+    pub(crate) server: Box<str>,
+    load: u64,
+    max_jobs: u64,
+}
+
+impl Model {
+    /// The available servers that the job targets, by ID, with their load.
+    fn targeted(&self, job: &Job<'_>) -> Vec<(&ServerDefinition, u64)> {
+        let jobs = self.jobs();
+        let load = |id: &str| {
+            let held = jobs.iter().filter(|other| other.server() == Some(id));
+            held.map(Job::weight).sum()
+        };
+        let mut servers = self.servers();
+        servers.retain(|it| it.online && !it.draining && it.definition.enabled);
+        servers.retain(|it| job.targets(it.definition));
+        let definitions = servers.iter().map(|it| it.definition);
+        definitions.map(|it| (it, load(&it.id))).collect()
+    }
+
+    /// The heads that reserve a server, by rank.
+    fn reservations(&self) -> Vec<(Head, &str)> {
+        let reserves =
+            |fact: &Fact| matches!(fact, Fact::Blocked(_, it) if it.reservation.is_some());
+        if !self.facts.iter().any(reserves) {
+            return Vec::new();
+        }
+        let waits = self.waits().into_iter();
+        waits
+            .filter_map(|(head, wait)| Some((head, &*wait.reservation.as_ref()?.server)))
+            .collect()
+    }
+
+    pub(crate) fn reserver(&self, server: &str) -> Option<Number> {
+        let mut reservations = self.reservations().into_iter();
+        reservations.find(|it| it.1 == server).map(|it| it.0.job)
+    }
+
+    /// The servers that could take a job now, by ID.
+    pub(crate) fn eligible(&self, job: &Job<'_>) -> Vec<Box<str>> {
+        let fits = |(server, load): &(&ServerDefinition, u64), reserved: u64| {
+            let needed = load + reserved + job.weight();
+            server.max_jobs.is_none_or(|max| needed <= u64::from(max))
+        };
+        let mut servers = self.targeted(job);
+        servers.retain(|server| fits(server, 0));
+        if servers.is_empty() {
+            return Vec::new();
+        }
+        let mut others = self.reservations();
+        others.retain(|(head, _)| head.job != job.number);
+        let reserved = |id: &str| {
+            let other = others.iter().find(|it| it.1 == id);
+            other.map_or(0, |(head, _)| self.job(head.job).weight())
+        };
+        let free = servers.iter().filter(|it| fits(it, reserved(&it.0.id)));
+        let free: Vec<Box<str>> = free.map(|it| Box::from(&*it.0.id)).collect();
+        if !free.is_empty() {
+            return free;
+        }
+        let last = others.iter().rfind(|(head, id)| {
+            self.rank(job) < head.rank && servers.iter().any(|it| *it.0.id == **id)
+        });
+        Vec::from_iter(last.map(|it| it.1.into()))
+    }
+
+    /// The servers that are large enough for a job and have a limit, by ID.
+    fn reservable(&self, job: &Job<'_>) -> Vec<Reservation> {
+        let as_reservation = |(server, load): (&ServerDefinition, u64)| {
+            Some(Reservation {
+                server: Box::from(&*server.id),
+                load,
+                max_jobs: Some(server.max_jobs?.into()).filter(|max| *max >= job.weight())?,
+            })
+        };
+        let servers = self.targeted(job).into_iter();
+        servers.filter_map(as_reservation).collect()
+    }
+
+    /// The server that a head reserves for this wait.
+    pub(crate) fn reservation_for(&self, job: &Job<'_>, wait: &Wait) -> Option<Reservation> {
+        if !(wait.kept.contains(&Gate::Server) || wait.gate == Gate::Server && job.weight() > 1) {
+            return None;
+        }
+        let (rank, others) = (self.rank(job), self.reservations());
+        let mut servers = self.reservable(job);
+        servers.retain(|it| {
+            !others
+                .iter()
+                .any(|(head, id)| **id == *it.server && head.rank < rank)
+        });
+        // The first of those with the most free capacity.
+        servers
+            .into_iter()
+            .min_by_key(|it| std::cmp::Reverse(it.max_jobs.saturating_sub(it.load)))
+    }
+
+    /// Whether a head's server has changed, or it waits for one and can reserve one at last.
+    pub(crate) fn reservation_is_stale(&self, job: &Job<'_>, wait: &Wait) -> bool {
+        match &wait.reservation {
+            Some(reservation) => !self.reservable(job).contains(reservation),
+            None => wait.gate == Gate::Server && self.reservation_for(job, wait).is_some(),
+        }
+    }
+}
