@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fermata_api::jobs::{JobState, JobsQuery};
 use fermata_api::named_quotas::Quota;
 use fermata_api::query::PageQuery;
 use fermata_api::why::{GateDetail, GateStatus};
@@ -60,7 +61,23 @@ async fn heads(client: &Client, pool: &str) -> Result<BTreeSet<String>, ClientEr
     let head = unless_refused(client.get_pool(pool).await)?.and_then(|pool| pool.head);
     let tenants = unless_refused(client.tenants(pool, &query).await)?;
     let tenants = tenants.into_iter().flat_map(|page| page.items);
-    Ok(tenants.map(|tenant| tenant.head).chain(head).collect())
+    // The queue without a tenant is not listed, and has the pool's head only when its turn is next.
+    let queued = JobsQuery {
+        pool: Some(pool.to_owned()),
+        state: Some(JobState::Queued),
+        limit: Some(TENANTS_MAX),
+        ..JobsQuery::default()
+    };
+    let oldest = unless_refused(client.list_jobs().query(queued).send().await)?;
+    let oldest = oldest.into_iter().flat_map(|page| page.items);
+    let firsts = oldest
+        .filter(|job| job.position == Some(0))
+        .map(|job| job.id);
+    Ok(tenants
+        .map(|it| it.head)
+        .chain(head)
+        .chain(firsts)
+        .collect())
 }
 
 fn excess(gate: &GateStatus) -> Option<String> {
