@@ -246,6 +246,7 @@ pub(crate) fn quota_use(
 pub(crate) fn use_of_job(job: Job) -> QuotaUse {
     let mut request = quota_use(&job.quota.unwrap_or_default(), job.cost, job.tenant);
     request.priority = job.priority.get();
+    request.id = Some(job.id.into());
     request.timeout_s = job.queue_timeout_s.unwrap_or(0);
     request
 }
