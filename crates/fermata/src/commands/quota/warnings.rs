@@ -1,5 +1,6 @@
 //! Warns when an edited quota does not act as its numbers suggest.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use fermata_api::jobs::{JobState, JobsQuery};
@@ -70,14 +71,10 @@ async fn heads(client: &Client, pool: &str) -> Result<BTreeSet<String>, ClientEr
     };
     let oldest = unless_refused(client.list_jobs().query(queued).send().await)?;
     let oldest = oldest.into_iter().flat_map(|page| page.items);
-    let firsts = oldest
-        .filter(|job| job.position == Some(0))
-        .map(|job| job.id);
-    Ok(tenants
-        .map(|it| it.head)
-        .chain(head)
-        .chain(firsts)
-        .collect())
+    let untenanted = oldest.filter(|job| job.tenant.is_none() && !job.take);
+    let first = untenanted.min_by_key(|job| Reverse(job.priority.get()));
+    let heads = tenants.map(|tenant| tenant.head).chain(head);
+    Ok(heads.chain(first.map(|job| job.id)).collect())
 }
 
 fn excess(gate: &GateStatus) -> Option<String> {
