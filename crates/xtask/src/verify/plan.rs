@@ -233,7 +233,7 @@ fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> io::Result<Vec<Job
             command,
             kind: Kind::Check,
             load: Load::Busy,
-            timeout: BACKGROUND_TEST_TIMEOUT,
+            timeout: GROUP_TIMEOUT,
         }
     });
     Ok(jobs.collect())
