@@ -214,7 +214,7 @@ impl Pool {
 
     /// Plain heads pass a rate only if their order is below the result (S64).
     pub(crate) fn hold_bound(&self, scope: ScopeNumber) -> Option<u64> {
-        let holder = self.holder_against(scope, 1, self.now())?;
+        let holder = self.blocking_holder(scope, 1, self.now())?;
         Some(holder.rank.order_bound())
     }
 

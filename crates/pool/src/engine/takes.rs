@@ -62,7 +62,7 @@ impl Pool {
 
     fn admits_take(&self, scope: ScopeNumber, cost: u64) -> bool {
         self.first_rate_waiter(scope).is_none()
-            && self.holder_against(scope, cost, self.now()).is_none()
+            && self.blocking_holder(scope, cost, self.now()).is_none()
             && self.is_rate_open(scope, cost, self.now())
     }
 }

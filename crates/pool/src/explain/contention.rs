@@ -18,7 +18,7 @@ use crate::model::server::Server;
 use crate::model::time::Instant;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
-use crate::state::index::demand::job_targets;
+use crate::state::index::demand::is_targeted;
 use crate::state::index::interner::InternedSpec;
 use crate::state::index::managed::ManagedHead;
 use alloc::boxed::Box;
@@ -210,8 +210,7 @@ impl Pool {
         one.terms.executor == Executor::Server
             && other.terms.executor == Executor::Server
             && self.any_server_for(&other.terms.targets, |server| {
-                let mut names = server.target_names();
-                names.any(|name| job_targets(&one.terms.targets).any(|it| it == name))
+                is_targeted(server, &one.terms.targets)
             })
     }
 

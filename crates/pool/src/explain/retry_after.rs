@@ -39,7 +39,7 @@ impl Pool {
         let Some(number) = self.index.scope_names.get(&*bucket_name(&take.limit.key)) else {
             return Some(at);
         };
-        let holder = self.holder_against(*number, take.cost, at);
+        let holder = self.blocking_holder(*number, take.cost, at);
         let held = holder.and_then(|holder| self.cost_at(&holder.job, *number));
         let opens = |cost, from| self.rate_opens(*number, cost, at, calendar).next(from);
         opens(take.cost, held.map_or(Some(at), |held| opens(held, at))?)

@@ -140,7 +140,7 @@ impl Pool {
     fn rates_of(&self, it: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let reserved_by = |name: &str, cost| {
             let holder =
-                self.holder_against(*self.index.scope_names.get(name)?, cost, at.max(self.now()));
+                self.blocking_holder(*self.index.scope_names.get(name)?, cost, at.max(self.now()));
             let holder = holder.filter(|holder| holder.rank < self.rank_of(it))?;
             Some(Arc::clone(&self.jobs.get(&holder.rank.job)?.id))
         };

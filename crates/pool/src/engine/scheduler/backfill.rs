@@ -54,7 +54,7 @@ impl Pool {
     }
 
     /// The head that holds a rate, unless a later job of this cost passes it.
-    pub(crate) fn holder_against(
+    pub(crate) fn blocking_holder(
         &self,
         scope: ScopeNumber,
         cost: u64,

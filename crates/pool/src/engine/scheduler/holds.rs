@@ -38,7 +38,7 @@ impl Pool {
             return self.set_status(job, status, Vec::new());
         };
         self.take_over_hold(awaited);
-        let mut needs_server = gate == Gate::Server && self.drains_server(it);
+        let mut needs_server = gate == Gate::Server && self.reserves_while_waiting(it);
         let mut kept = Vec::new();
         for resource in self.resources_to_keep(it, rank, gate) {
             if !matches!(resource, Resource::Servers(..)) {
@@ -124,8 +124,8 @@ impl Pool {
         else {
             return Vec::new();
         };
-        let is_circling = cleared.contains(&awaited) && cleared.last() != Some(&awaited);
-        if !is_circling || self.is_stopped(it, gate) {
+        let is_blocked_again = cleared.contains(&awaited) && cleared.last() != Some(&awaited);
+        if !is_blocked_again || self.is_stopped(it, gate) {
             return Vec::new();
         }
         let may_keep = |id: GateId| {
@@ -252,7 +252,7 @@ impl Pool {
             if self.has_opened_for(head) {
                 self.clear_gate(job, gate);
                 self.wake_managed(job, gate);
-            } else if self.must_let_go(head) {
+            } else if self.must_release(head) {
                 // Otherwise a closed rate would end each reservation before the server has drained.
                 if gate == Gate::Server && self.must_reserve_again(head) {
                     self.clear_gate(job, gate);
@@ -292,7 +292,7 @@ impl Pool {
     }
 
     /// Whether a holder is due although its gate is still closed (S84, S93, S94).
-    fn must_let_go(&self, head: &ManagedHead) -> bool {
+    fn must_release(&self, head: &ManagedHead) -> bool {
         let Status::Holds(gate, _) = head.status else {
             return false;
         };

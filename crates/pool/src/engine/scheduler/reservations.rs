@@ -10,7 +10,7 @@ use crate::model::scope::Gate;
 use crate::model::server::Server;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
-use crate::state::index::demand::job_targets;
+use crate::state::index::demand::is_targeted;
 use crate::state::index::managed::ManagedHead;
 
 /// Maximum number of servers or reservations that one decision examines. Part of the format.
@@ -19,7 +19,7 @@ const SCANNED_MAX: usize = 256;
 impl Pool {
     /// Whether the job reserves a server while it waits for one, since lighter jobs could otherwise
     /// take each unit that comes free.
-    pub(super) fn drains_server(&self, it: &Applicant) -> bool {
+    pub(super) fn reserves_while_waiting(&self, it: &Applicant) -> bool {
         it.interned.rules.weight > 1 && self.features().schedules_fairly()
     }
 
@@ -84,11 +84,11 @@ impl Pool {
                 let load = (server.used, server.definition.max_jobs);
                 load == (reserved.used, reserved.max_jobs)
                     && server.is_available()
-                    && targets(it, server)
+                    && is_targeted(server, &it.interned.terms.targets)
             }),
             None => {
                 head.status.gate() == Gate::Server
-                    && self.drains_server(it)
+                    && self.reserves_while_waiting(it)
                     && self.server_to_reserve(it, head.rank).is_some()
             }
         }
@@ -103,7 +103,8 @@ impl Pool {
         later.take(SCANNED_MAX).map(|(_, it)| it).find(|number| {
             let server = self.servers.get(number);
             server.is_some_and(|server| {
-                server.room() >= it.interned.rules.weight && targets(it, server)
+                server.room() >= it.interned.rules.weight
+                    && is_targeted(server, &it.interned.terms.targets)
             })
         })
     }
@@ -112,9 +113,4 @@ impl Pool {
     pub(crate) fn has_server(&self, it: &Applicant) -> bool {
         self.server_for(&it.interned).is_some() || self.reserved_server_for(it).is_some()
     }
-}
-
-fn targets(it: &Applicant, server: &Server) -> bool {
-    let mut targets = job_targets(&it.interned.terms.targets);
-    targets.any(|target| server.target_names().any(|name| name == target))
 }

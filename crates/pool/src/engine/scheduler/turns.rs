@@ -6,7 +6,7 @@ use crate::model::queue_order::priority_of;
 use crate::model::server::Server;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
-use crate::state::index::demand::job_targets;
+use crate::state::index::demand::is_targeted;
 use crate::state::index::resource::Resource;
 use alloc::vec::Vec;
 
@@ -78,7 +78,7 @@ impl Pool {
 fn overlaps(need: &Resource, used: &Resource, server: Option<&Server>) -> bool {
     match (need, used, server) {
         (Resource::Servers(targets, _), Resource::Servers(..), Some(server)) => {
-            job_targets(targets).any(|target| server.target_names().any(|name| name == target))
+            is_targeted(server, targets)
         }
         _ => need == used,
     }

@@ -5,7 +5,7 @@
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::command::Executor;
 use crate::model::job::ScopeNumber;
-use crate::model::server::ANY_SERVER;
+use crate::model::server::{ANY_SERVER, Server};
 use crate::state::index::interner::InternedSpec;
 use alloc::boxed::Box;
 
@@ -107,4 +107,9 @@ pub(crate) fn job_targets(targets: &[Box<str>]) -> impl Iterator<Item = &str> {
     every
         .into_iter()
         .chain(targets.iter().map(|target| &**target))
+}
+
+/// Whether a job with these targets can run on the server.
+pub(crate) fn is_targeted(server: &Server, targets: &[Box<str>]) -> bool {
+    job_targets(targets).any(|target| server.target_names().any(|name| name == target))
 }
