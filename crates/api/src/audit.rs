@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 /// A change made by an operator. Records are listed newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRecord {
-    /// Sequence number, starting at 1, without gaps.
+    /// Sequence number, starting at 1. Dropped records leave gaps.
     pub number: u64,
     /// When the change was made.
     pub at: Timestamp,

@@ -223,6 +223,10 @@ pub enum AuthStatus {
 pub struct LoginRequest {
     /// The secret of an API key, or the bootstrap key.
     pub key: Secret,
+    /// How long the session lasts, from 60 seconds to 12 hours, which is the default. A viewer key
+    /// may ask for up to 365 days. A session never outlasts its key.
+    #[serde(default)]
+    pub duration_s: Option<u64>,
 }
 
 /// The sender's identity and rights: the response to `GET` and `POST /v1/session`.

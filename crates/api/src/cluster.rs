@@ -46,6 +46,9 @@ pub struct ClusterStatus {
     /// The responding node's certificate and CA, and the certificates that its peers present.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateView>,
+    /// The nodes that run with `--auth optional` although the cluster requires keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub security_warnings: Vec<SecurityWarning>,
 }
 
 impl ClusterStatus {
@@ -56,6 +59,7 @@ impl ClusterStatus {
             cluster,
             network,
             certificates: Vec::new(),
+            security_warnings: Vec::new(),
         }
     }
 }
@@ -106,6 +110,16 @@ pub struct PeerRoundTrip {
     /// A human-readable message, if the round trip does not fit the timers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+}
+
+/// A node whose settings weaken the cluster's access control.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SecurityWarning {
+    /// The affected node.
+    pub node: u64,
+    /// A human-readable message.
+    pub detail: String,
 }
 
 /// A warning about a node.

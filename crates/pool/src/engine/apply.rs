@@ -14,7 +14,6 @@ use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
 use crate::model::stats::Stats;
-use crate::model::submission::Submission;
 use crate::state::Pool;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -121,7 +120,7 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         match command {
-            Command::Launch(launch) => self.launch(&Submission::new(launch, attributes), context),
+            Command::Launch(launch) => self.launch_scoped(launch, attributes, context),
             Command::Started { job, attempt, from } => {
                 self.started(job, *attempt, from.as_ref(), context)
             }
@@ -139,7 +138,7 @@ impl Pool {
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from, context)
             }
-            Command::UseQuota(request) => self.use_quota(request, attributes, context),
+            Command::UseQuota(request) => self.use_quota_scoped(request, attributes, context),
             Command::CallerSeen { job } => self.caller_seen(job),
             Command::LeaseExpired { job } => self.lease_expired(job, context),
             Command::StartActionFailed {
@@ -214,6 +213,7 @@ impl Pool {
             Command::SetMemoryBudget { bytes } => self.set_memory_budget(*bytes),
             Command::CreateKey(key) => self.create_key(key),
             Command::RevokeKey { key } => Ok(self.revoke_key(key)),
+            Command::EndSession { key, ends_at } => Ok(self.end_session(key, *ends_at)),
             Command::RequireKeys(required) => Ok(self.require_keys(*required)),
             Command::ClaimServer { server, key } => self.claim_server(server, key),
             Command::ServerTold {

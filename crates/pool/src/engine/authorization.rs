@@ -141,6 +141,7 @@ impl Pool {
         if self.is_own_job(key, "id", &launch.id)? {
             return Ok(());
         }
+        self.authorize_id(key, &launch.id)?;
         if let Some(parent) = &launch.parent {
             self.is_own_job(key, "workflow.job", &parent.job)?;
         }

@@ -82,6 +82,7 @@ impl Pool {
     pub(super) fn revoke_key(&mut self, id: &str) -> Outcome {
         if let Some(stored) = self.keys.remove(&Box::from(id)) {
             self.index.key_hashes.remove(&stored.key.hash);
+            self.ended_sessions.remove(&Box::from(id));
             let number = self.revocations() + 1;
             self.revoked_keys.insert(number, stored.key.hash);
             self.revoked_keys

@@ -4,7 +4,7 @@
 //! attributes in [`Command::With`], and the job or definition that it creates keeps them.
 
 use crate::model::command::Command;
-use crate::model::format::{ATTRIBUTES, NAMED_QUOTAS, WORKER_CHURN};
+use crate::model::format::{ATTRIBUTES, NAMED_QUOTAS, SEPARATE_SENDERS, WORKER_CHURN};
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::time::Instant;
@@ -44,6 +44,8 @@ pub enum Attribute {
     QueueTimeout(u64),
     /// When a job's queue timeout ends. Only stored jobs have it.
     QueueDeadline(Instant),
+    /// The id of a launch or take comes from an idempotency key (S111).
+    DerivedId,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -81,6 +83,7 @@ impl Attribute {
             Self::SelfRegistered => ("registration", WORKER_CHURN, &[Server]),
             Self::Confirm => ("confirm", NAMED_QUOTAS, &[Launch]),
             Self::QueueTimeout(_) => ("queue_timeout_s", NAMED_QUOTAS, &[Launch, Event]),
+            Self::DerivedId => ("idempotency key", SEPARATE_SENDERS, &[Launch, QuotaUse]),
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
         }
     }
@@ -93,7 +96,11 @@ impl Attribute {
     pub(crate) fn is_listed_on_job(&self) -> bool {
         !matches!(
             self,
-            Self::Key(_) | Self::Costs(_) | Self::Tenant(_) | Self::NoInheritedRates
+            Self::Key(_)
+                | Self::DerivedId
+                | Self::Costs(_)
+                | Self::Tenant(_)
+                | Self::NoInheritedRates
         )
     }
 

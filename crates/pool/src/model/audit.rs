@@ -9,7 +9,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of records kept. The oldest are dropped first.
+/// Maximum number of admins' records, and of other keys' records. The oldest are dropped first.
 pub const AUDIT_RECORDS_MAX: usize = 10_000;
 
 /// Actor names are truncated to this many bytes.

@@ -13,7 +13,7 @@ use crate::model::definitions::{Category, Event, Override, ServerDefinition, Set
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
-use crate::model::time::Stamp;
+use crate::model::time::{Instant, Stamp};
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -324,6 +324,13 @@ pub enum Command {
     SetCalendar(ZoneCalendar),
     /// Takes from a quota or charges it (S86). Since format 3.
     UseQuota(Box<QuotaUse>),
+    /// Logs a browser session out (S112). Since format 3.
+    EndSession {
+        /// The id of the session's API key.
+        key: Box<str>,
+        /// When the session would expire.
+        ends_at: Instant,
+    },
 }
 
 /// A change of membership or leadership.

@@ -22,6 +22,7 @@ pub mod quota;
 pub(crate) mod rate;
 pub mod scope;
 pub mod server;
+pub mod session;
 pub(crate) mod share;
 pub(crate) mod stats;
 pub(crate) mod submission;

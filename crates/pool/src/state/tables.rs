@@ -10,7 +10,7 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, Features, MEMORY_BUDGET,
-    NAMED_QUOTAS, QUOTAS, SHARED_PARAMS, WORKER_CHURN,
+    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_PARAMS, WORKER_CHURN,
 };
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
@@ -20,6 +20,7 @@ use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
 use crate::model::server::Server;
+use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
 use crate::model::time::Instant;
 use crate::model::window::history::History;
@@ -264,6 +265,18 @@ tables! {
     in share_accounts: Table<(ScopeNumber, i8, Option<Arc<str>>), u64>,
         write |key, balance| (key.clone(), *balance),
         read (key, balance);
+
+    /// The number of an audit record whose sender was not an admin (S110).
+    NonAdminAudit(number: u64) since SEPARATE_SENDERS
+    in non_admin_audit: Table<u64, ()>,
+        write |number, ()| (*number),
+        read (number, ());
+
+    /// The ended sessions of an API key or the bootstrap key (S112).
+    EndedSessions(key: Box<str>, ended: Cow<'a, EndedSessions>) since SEPARATE_SENDERS
+    in ended_sessions: Table<Box<str>, EndedSessions>,
+        write |key, it| (key.clone(), Cow::Borrowed(it)),
+        read (key, ended.into_owned());
 }
 
 impl Pool {

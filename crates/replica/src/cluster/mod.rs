@@ -7,6 +7,7 @@ pub(crate) mod formation;
 pub(crate) mod health;
 pub(crate) mod join;
 pub(crate) mod membership;
+pub(crate) mod optional_auth;
 pub(crate) mod peer_status;
 mod probe;
 pub(crate) mod progress;

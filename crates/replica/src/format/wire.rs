@@ -181,6 +181,8 @@ pub enum Request {
     Lag,
     /// Asks the leader whether a write could commit. Since format 3.
     Quorum,
+    /// Asks whether the peer serves clients without an API key. Since format 3.
+    Auth,
 }
 
 /// The formats that a node supports, and whether it allows an automatic upgrade.
@@ -353,6 +355,11 @@ pub enum Answer {
     Restored {
         /// A random id of the responding process.
         process: u128,
+    },
+    /// The response to [`Request::Auth`].
+    Auth {
+        /// Whether the node is configured to accept requests without a key.
+        is_optional: bool,
     },
 }
 

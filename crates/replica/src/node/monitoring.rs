@@ -1,10 +1,12 @@
 //! Health checks and storage measurements, for probes and metrics.
 
 use super::replica::Replica;
-use crate::cluster::health;
+use crate::cluster::{health, optional_auth};
+use crate::format::raft::NodeId;
 use crate::model::status::Health;
 use crate::store::DiskMonitor;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 impl Replica {
@@ -24,6 +26,19 @@ impl Replica {
             health
         });
         checking.await.unwrap_or(Health::NoQuorum)
+    }
+
+    /// Sets whether this node reports that it accepts requests without an API key.
+    pub fn report_optional_auth(&self, is_optional: bool) {
+        let core = &self.inner.core;
+        core.is_auth_optional.store(is_optional, Ordering::Relaxed);
+    }
+
+    /// The members that report so, among those that responded to a recent [`Replica::survey`].
+    pub async fn nodes_with_optional_auth(&self) -> Vec<NodeId> {
+        let core = Arc::clone(&self.inner.core);
+        let asking = async move { optional_auth::nodes(&core).await };
+        self.inner.runtime.spawn(asking).await.unwrap_or_default()
     }
 
     /// Measures the data directory. `None` on a simulated disk.

@@ -26,6 +26,18 @@ impl Network {
         }
     }
 
+    /// Whether a peer is configured to accept requests without an API key.
+    pub(crate) async fn is_auth_optional(
+        &self,
+        to: NodeId,
+        node: &Node,
+    ) -> Result<bool, PeerError> {
+        match self.query(to, node, Request::Auth).await?.answer {
+            Answer::Auth { is_optional } => Ok(is_optional),
+            other => Err(PeerError::unexpected(&other)),
+        }
+    }
+
     /// Each member's lag, according to the leader `to`.
     pub(crate) async fn lag(
         &self,

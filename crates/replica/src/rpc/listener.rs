@@ -4,7 +4,9 @@
 
 use super::snapshot::receive_snapshots;
 use super::{forward, rollback};
-use crate::cluster::{divergence, failover, health, join, peer_status, progress, upgrade};
+use crate::cluster::{
+    divergence, failover, health, join, optional_auth, peer_status, progress, upgrade,
+};
 use crate::core::Core;
 use crate::format::raft::{NodeId, TypeConfig};
 use crate::format::wire::{self, Answer, Candidacy, Greeting, Hello, Purpose, Request};
@@ -192,6 +194,7 @@ async fn dispatch(
         Request::Standing => Ok(Answer::Stands(peer_status::local_status(core))),
         Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
         Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max).await),
+        Request::Auth => Ok(optional_auth::handle_request(core)),
         Request::Lag => Ok(progress::handle_lag(core)),
         Request::Quorum => Ok(health::handle_quorum(core).await),
         Request::Announce {

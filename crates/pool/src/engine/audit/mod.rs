@@ -8,12 +8,11 @@
 mod change;
 mod diff;
 mod legacy;
+mod retention;
 
 use crate::engine::context::PendingOutcome;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::audit::{
-    ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX,
-};
+use crate::model::audit::{ACTOR_BYTES_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX};
 use crate::model::command::{Command, MemberChange};
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::Quota;
@@ -152,6 +151,7 @@ impl Pool {
             | Command::Take(_)
             | Command::UseQuota(_)
             | Command::SetCalendar(_)
+            | Command::EndSession { .. }
             | Command::ClaimServer { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
@@ -217,11 +217,7 @@ impl Pool {
         if let Some(values) = draft.values {
             self.audit_values.insert(number, values);
         }
-        // Numbers have no gaps.
-        if let Some(beyond) = number.checked_sub(AUDIT_RECORDS_MAX as u64) {
-            self.audit.remove(&beyond);
-            self.audit_values.remove(&beyond);
-        }
+        self.retain_audit_record(number, actor);
     }
 
     /// The records numbered below `before`, or all of them, newest first.

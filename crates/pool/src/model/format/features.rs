@@ -2,7 +2,8 @@
 
 use super::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START,
-    NAMED_QUOTAS, QUOTAS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, WORKER_CHURN,
+    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
+    WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -98,6 +99,17 @@ impl Features {
     /// Audit records hold before and after values instead of text (S53).
     pub(crate) fn audits_values(self) -> bool {
         self.format >= AUDIT_VALUES
+    }
+
+    /// Records of other keys do not displace admins' audit records (S110).
+    pub(crate) fn protects_admin_records(self) -> bool {
+        self.format >= SEPARATE_SENDERS
+    }
+
+    /// Each owner has its own idempotency keys (S111).
+    #[must_use]
+    pub fn scopes_idempotency_keys(self) -> bool {
+        self.format >= SEPARATE_SENDERS
     }
 
     /// A job that was told to stop keeps its exit code (S54).

@@ -61,6 +61,10 @@ pub const NAMED_QUOTAS: u32 = 3;
 /// From this format on, small jobs backfill, no managed head starves, and turns follow cost (S91–S97).
 pub const FAIR_SCHEDULING: u32 = 3;
 
+/// From this format on, only admins displace admins' audit records, each owner has its own
+/// idempotency keys, and sessions can be ended (S110–S112).
+pub const SEPARATE_SENDERS: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -112,6 +116,7 @@ impl Command {
             | Command::RaiseFormat { .. }
             | Command::ServerTold { .. } => FORMAT_FIRST,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
+            Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }
             | Command::CreateKey(_)
             | Command::RevokeKey { .. }

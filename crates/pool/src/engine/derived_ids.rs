@@ -1,0 +1,135 @@
+//! Keeps the idempotency keys of different owners apart (S111).
+//!
+//! A key yields the same id for everybody, `key-HASH`. If another owner has that job, the request
+//! uses the *owner's form* of the id, `key-HASH-OWNER`. A retry looks for both, so it also finds a
+//! job that was launched on an older format or without an API key.
+
+use crate::collections::digest::hash_of;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::access::{ApiKey, BOOTSTRAP};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::Launch;
+use crate::model::job::JobNumber;
+use crate::model::limits::InvalidField;
+use crate::model::named_quota::QuotaUse;
+use crate::model::outcome::Refusal;
+use crate::model::submission::Submission;
+use crate::state::Pool;
+use alloc::boxed::Box;
+use alloc::format;
+
+const PREFIX: &str = "key-";
+const HASH_DIGITS: usize = 32;
+const OWNER_DIGITS: usize = 16;
+
+impl Pool {
+    /// The id that a request of this API key must use in place of a derived one, if it differs.
+    #[must_use]
+    pub fn scoped_id(&self, key: &str, id: &str) -> Option<Box<str>> {
+        if !self.features().scopes_idempotency_keys() {
+            return None;
+        }
+        let (shared, _) = split(id)?;
+        let key = match key {
+            BOOTSTRAP => None,
+            id => Some(&*self.key(id)?.key),
+        };
+        let owner = key.map_or(BOOTSTRAP, |key| &key.owner);
+        let is_own = |job: JobNumber| match self.owner_of_launch(job) {
+            Some(other) => other == owner,
+            None => key.is_none_or(|key| self.owns_job(key, job)),
+        };
+        let own_form = format!("{shared}-{:016x}", hash_of(owner));
+        let chosen = match self.number_of_job(&own_form) {
+            Some(_) => &own_form,
+            None if is_own(self.number_of_job(shared)?) => shared,
+            None => &own_form,
+        };
+        (chosen != id).then(|| chosen.into())
+    }
+
+    /// Whether a job exists and was launched without an API key.
+    #[must_use]
+    pub fn is_anonymous_job(&self, id: &str) -> bool {
+        let job = self.number_of_job(id);
+        job.is_some_and(|job| self.owner_of_launch(job).is_none())
+    }
+
+    fn owner_of_launch(&self, job: JobNumber) -> Option<&str> {
+        self.job_origins.get(&job)?.owner.as_deref()
+    }
+
+    /// Rejects the form of an id that is reserved for another owner.
+    pub(super) fn authorize_id(&self, key: &ApiKey, id: &str) -> Result<(), InvalidField> {
+        match split(id) {
+            Some((_, Some(owner)))
+                if owner != hash_of(&*key.owner) && self.features().scopes_idempotency_keys() =>
+            {
+                let allowed = "an id that is not reserved for another owner's idempotency keys";
+                Err(InvalidField::new("id", format!("\"{id}\""), allowed))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The HTTP server has chosen the id already, but commands in flight may have taken it.
+    fn rescoped_id(&self, id: &str, attributes: &[Attribute]) -> Option<Box<str>> {
+        if !attributes.contains(&Attribute::DerivedId) {
+            return None;
+        }
+        self.scoped_id(find_attribute!(attributes, Key)?, id)
+    }
+
+    pub(super) fn launch_scoped(
+        &mut self,
+        launch: &Launch,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let Some(id) = self.rescoped_id(&launch.id, attributes) else {
+            return self.launch(&Submission::new(launch, attributes), context);
+        };
+        let launch = Launch {
+            id,
+            ..launch.clone()
+        };
+        self.launch(&Submission::new(&launch, attributes), context)
+    }
+
+    pub(super) fn use_quota_scoped(
+        &mut self,
+        request: &QuotaUse,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let given = request.id.as_deref();
+        let Some(id) = given.and_then(|id| self.rescoped_id(id, attributes)) else {
+            return self.use_quota(request, attributes, context);
+        };
+        let request = QuotaUse {
+            id: Some(id),
+            ..request.clone()
+        };
+        self.use_quota(&request, attributes, context)
+    }
+}
+
+/// Splits a derived id into its shared form and the hash of its owner, if it has one.
+fn split(id: &str) -> Option<(&str, Option<u64>)> {
+    let is_hex = |text: &str| {
+        text.bytes()
+            .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+    };
+    let (hash, rest) = id.strip_prefix(PREFIX)?.split_at_checked(HASH_DIGITS)?;
+    if !is_hex(hash) {
+        return None;
+    }
+    let shared = &id[..PREFIX.len() + HASH_DIGITS];
+    if rest.is_empty() {
+        return Some((shared, None));
+    }
+    let owner = rest
+        .strip_prefix('-')
+        .filter(|it| it.len() == OWNER_DIGITS && is_hex(it))?;
+    Some((shared, Some(u64::from_str_radix(owner, 16).ok()?)))
+}

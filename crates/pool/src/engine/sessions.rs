@@ -1,0 +1,49 @@
+//! Ends browser sessions (S112).
+
+use crate::model::access::BOOTSTRAP;
+use crate::model::outcome::Outcome;
+use crate::model::session::{ENDED_SESSIONS_MAX, Session};
+use crate::model::time::Instant;
+use crate::state::Pool;
+use alloc::boxed::Box;
+
+impl Pool {
+    /// The generation that a new session of this key gets.
+    #[must_use]
+    pub fn session_generation(&self, key: &str) -> u64 {
+        let ended = self.ended_sessions.get(&Box::from(key));
+        ended.map_or(0, |it| it.generation)
+    }
+
+    /// Whether a session was logged out. One that has expired may be forgotten.
+    #[must_use]
+    pub fn has_session_ended(&self, key: &str, session: Session) -> bool {
+        self.ended_sessions.get(&Box::from(key)).is_some_and(|it| {
+            session.generation < it.generation || it.ends.contains(&session.ends_at)
+        })
+    }
+
+    /// A value that changes whenever a session is ended.
+    #[must_use]
+    pub fn ended_sessions_digest(&self) -> u64 {
+        self.ended_sessions.digest()
+    }
+
+    pub(super) fn end_session(&mut self, key: &str, ends_at: Instant) -> Outcome {
+        let now = self.now();
+        if ends_at <= now || (key != BOOTSTRAP && self.key(key).is_none()) {
+            return Outcome::Done;
+        }
+        let key = Box::from(key);
+        let mut ended = self.ended_sessions.get(&key).cloned().unwrap_or_default();
+        ended.ends.retain(|it| *it > now && *it != ends_at);
+        ended.ends.push(ends_at);
+        // Forgetting a session would revive it.
+        if ended.ends.len() > ENDED_SESSIONS_MAX {
+            ended.generation += 1;
+            ended.ends.clear();
+        }
+        self.ended_sessions.insert(key, ended);
+        Outcome::Done
+    }
+}
