@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds;
+use crate::jobs::Priority;
 use crate::time::Timestamp;
 
-/// Maximum number of events, and of capacity keys, that an API key is bound to.
+/// Maximum number of events, of capacity keys, of groups and of tenants that an API key lists.
 pub const BINDINGS_MAX: usize = 64;
 
 const SECRET_PREFIX: &str = "fermata_";
@@ -46,6 +47,26 @@ impl Role {
 impl fmt::Display for Role {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.as_str())
+    }
+}
+
+/// What an API key can read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ReadScope {
+    /// Everything that its role allows.
+    #[default]
+    All,
+    /// Its owner's jobs, and the events, quotas and pools that it is bound to.
+    Own,
+}
+
+impl ReadScope {
+    /// Whether reads are unrestricted.
+    #[must_use]
+    pub fn is_all(&self) -> bool {
+        *self == Self::All
     }
 }
 
@@ -116,6 +137,47 @@ pub struct KeyRequest {
     /// Makes the request safe to retry. If absent, the server generates the secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
+    /// What the key can read.
+    #[serde(default, skip_serializing_if = "ReadScope::is_all")]
+    pub read: ReadScope,
+    /// The servers and groups on which a submitter's jobs may run. Empty allows only permits.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "names"
+    )]
+    pub targets: Option<Vec<String>>,
+    /// The groups that a worker may join.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "names"
+    )]
+    pub groups: Option<Vec<String>>,
+    /// The tenants that a submitter may use. The first is its default.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "names"
+    )]
+    pub tenants: Option<Vec<String>>,
+    /// The highest priority that a submitter may use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority_max: Option<Priority>,
+    /// A submitter adds no job while its owner has this many unfinished ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_max: Option<u64>,
+    /// The longest backoff that the key can cause, in seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_max_s: Option<u64>,
+}
+
+fn names<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Vec<String>>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(transparent)]
+    struct Names(#[serde(deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")] Vec<String>);
+
+    Ok(Option::<Names>::deserialize(input)?.map(|names| names.0))
 }
 
 impl KeyRequest {
@@ -130,6 +192,13 @@ impl KeyRequest {
             events: Vec::new(),
             capacity_keys: Vec::new(),
             server: None,
+            read: ReadScope::All,
+            targets: None,
+            groups: None,
+            tenants: None,
+            priority_max: None,
+            unfinished_max: None,
+            backoff_max_s: None,
             expires_at: None,
             secret: None,
         }
@@ -162,6 +231,27 @@ pub struct KeyView {
     pub expires_at: Option<Timestamp>,
     /// Whether that time has passed. An expired key is listed until it is revoked.
     pub expired: bool,
+    /// See [`KeyRequest::read`].
+    #[serde(default, skip_serializing_if = "ReadScope::is_all")]
+    pub read: ReadScope,
+    /// See [`KeyRequest::targets`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub targets: Option<Vec<String>>,
+    /// See [`KeyRequest::groups`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<Vec<String>>,
+    /// See [`KeyRequest::tenants`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<Vec<String>>,
+    /// See [`KeyRequest::priority_max`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority_max: Option<Priority>,
+    /// See [`KeyRequest::unfinished_max`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_max: Option<u64>,
+    /// See [`KeyRequest::backoff_max_s`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_max_s: Option<u64>,
 }
 
 impl KeyView {
@@ -176,6 +266,13 @@ impl KeyView {
             events: Vec::new(),
             capacity_keys: Vec::new(),
             server: None,
+            read: ReadScope::All,
+            targets: None,
+            groups: None,
+            tenants: None,
+            priority_max: None,
+            unfinished_max: None,
+            backoff_max_s: None,
             created_at,
             expires_at: None,
             expired: false,
@@ -252,6 +349,30 @@ pub struct SessionView {
     /// When the key or the session expires, whichever is first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
+    /// See [`KeyRequest::owner`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// See [`KeyRequest::read`].
+    #[serde(default, skip_serializing_if = "ReadScope::is_all")]
+    pub read: ReadScope,
+    /// See [`KeyRequest::targets`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub targets: Option<Vec<String>>,
+    /// See [`KeyRequest::groups`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<Vec<String>>,
+    /// See [`KeyRequest::tenants`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<Vec<String>>,
+    /// See [`KeyRequest::priority_max`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority_max: Option<Priority>,
+    /// See [`KeyRequest::unfinished_max`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_max: Option<u64>,
+    /// See [`KeyRequest::backoff_max_s`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_max_s: Option<u64>,
 }
 
 /// The body of `GET` and `PUT /v1/settings/auth`.

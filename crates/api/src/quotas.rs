@@ -78,6 +78,9 @@ pub struct BackoffView {
     pub until: Timestamp,
     /// Milliseconds until it ends.
     pub remaining_ms: u64,
+    /// The API key that set its end, if there was one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 impl BackoffView {
@@ -88,6 +91,7 @@ impl BackoffView {
             id,
             until,
             remaining_ms,
+            key: None,
         }
     }
 }

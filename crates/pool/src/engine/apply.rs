@@ -198,7 +198,9 @@ impl Pool {
             Command::PutOverride { scope, sizes } => {
                 self.put_override(scope, sizes, find_attribute!(attributes, Count).copied())
             }
-            Command::BackOff { scope, for_s } => self.back_off(scope, *for_s),
+            Command::BackOff { scope, for_s } => {
+                self.back_off(scope, *for_s, find_attribute!(attributes, Key))
+            }
             Command::ClearBackoff { scope } => self.clear_backoff(scope),
             Command::Take(take) => self.take(take, context),
             Command::DeleteOverride { scope } => Ok(self.delete_override(scope)),
@@ -211,7 +213,7 @@ impl Pool {
             }
             Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
             Command::SetMemoryBudget { bytes } => self.set_memory_budget(*bytes),
-            Command::CreateKey(key) => self.create_key(key),
+            Command::CreateKey(key) => self.create_key(key, attributes),
             Command::RevokeKey { key } => Ok(self.revoke_key(key)),
             Command::EndSession { key, ends_at } => Ok(self.end_session(key, *ends_at)),
             Command::RequireKeys(required) => Ok(self.require_keys(*required)),

@@ -65,6 +65,17 @@ impl Pool {
         if self.server_owner(server) == Some(&key.owner) {
             return Ok(());
         }
+        if key.server.is_none() && self.allowed_groups(key).is_some() {
+            if self.server_owner(server).is_some() {
+                let given = format!("server \"{server}\" of another owner");
+                return Err(InvalidField::new(
+                    "id",
+                    given,
+                    "a new server or the owner's",
+                ));
+            }
+            self.check_groups_listed(key, server)?;
+        }
         if key.server.is_none() && self.is_reserved_from(key, server) {
             let allowed = "a server to which no key of another owner is bound";
             return Err(InvalidField::new(
@@ -105,14 +116,22 @@ impl Pool {
         let mut pending = PendingSpecs::new();
         for (position, submission) in submissions {
             self.authorize_launch(key, submission, Some(&pending))
+                .and_then(|()| self.authorize_isolation(key, submission, Some(&pending)))
                 .map_err(|field| (*position, field))?;
-            if has_children && let Ok(resolved) = self.resolve_launch(submission, Some(&pending)) {
-                pending
-                    .entry(submission.launch.id.clone())
-                    .or_insert(Arc::clone(&resolved.interned.terms));
+            if has_children {
+                self.add_pending(submission, &mut pending);
             }
         }
         Ok(())
+    }
+
+    /// Lets later launches of a batch name this one as their parent.
+    pub(super) fn add_pending(&self, submission: &Submission<'_>, pending: &mut PendingSpecs) {
+        if let Ok(resolved) = self.resolve_launch(submission, Some(pending)) {
+            pending
+                .entry(submission.launch.id.clone())
+                .or_insert(Arc::clone(&resolved.interned.terms));
+        }
     }
 
     fn authorize_launch(
@@ -132,7 +151,10 @@ impl Pool {
             let allowed = "true, because the key lacks the `limits` right";
             return Err(InvalidField::new("inherit_rates", false, allowed));
         }
-        if key.is_bound() && !key.limits && launch.targets.as_ref().is_some_and(|it| !it.is_empty())
+        if key.is_bound()
+            && !key.limits
+            && launch.targets.as_ref().is_some_and(|it| !it.is_empty())
+            && self.restrictions(key).is_none_or(|it| it.targets.is_none())
         {
             let allowed = "none, because the key is bound and lacks the `limits` right";
             return Err(InvalidField::new("targets", "targets", allowed));
@@ -199,19 +221,27 @@ impl Pool {
         }
     }
 
+    /// The key that a command names, or `None` for the bootstrap key.
+    pub(super) fn sender(&self, id: &str) -> Result<Option<&ApiKey>, Refusal> {
+        if id == BOOTSTRAP {
+            return Ok(None);
+        }
+        let revoked = || InvalidField::new("authorization", "a revoked key", "a valid key");
+        let stored = self.key(id).ok_or_else(revoked).map_err(Refusal::Invalid)?;
+        Ok(Some(&stored.key))
+    }
+
     /// Runs a check for the key that a command names, and returns the key's owner.
     fn authorized_owner(
         &self,
         id: &Arc<str>,
         check: impl FnOnce(&ApiKey) -> Result<(), InvalidField>,
     ) -> Result<Arc<str>, Refusal> {
-        if &**id == BOOTSTRAP {
+        let Some(key) = self.sender(id)? else {
             return Ok(Arc::clone(id));
-        }
-        let revoked = || InvalidField::new("authorization", "a revoked key", "a valid key");
-        let stored = self.key(id).ok_or_else(revoked).map_err(Refusal::Invalid)?;
-        check(&stored.key).map_err(Refusal::Invalid)?;
-        Ok(Arc::clone(&stored.key.owner))
+        };
+        check(key).map_err(Refusal::Invalid)?;
+        Ok(Arc::clone(&key.owner))
     }
 
     /// Checks the key that sent a launch, if any, and returns its owner.
@@ -219,7 +249,13 @@ impl Pool {
         &self,
         submission: &Submission<'_>,
     ) -> Result<Option<Arc<str>>, Refusal> {
-        let check = |key: &ApiKey| self.authorize_launch(key, submission, None);
+        let check = |key: &ApiKey| {
+            self.authorize_launch(key, submission, None)?;
+            match self.features().isolates_keys() {
+                true => self.authorize_isolation(key, submission, None),
+                false => Ok(()),
+            }
+        };
         let key = find_attribute!(submission.attributes, Key);
         key.map(|id| self.authorized_owner(id, check)).transpose()
     }
@@ -232,6 +268,9 @@ impl Pool {
     ) -> Result<Option<Arc<str>>, Refusal> {
         let check = |key: &ApiKey| {
             key.authorize_quota(&request.quota)?;
+            if let Some(restrictions) = self.restrictions(key) {
+                restrictions.authorize_work(request.tenant.as_deref(), request.priority)?;
+            }
             request
                 .id
                 .iter()
@@ -287,11 +326,11 @@ impl ApiKey {
         Err(InvalidField::new("quota", format!("{quota:?}"), allowed))
     }
 
-    fn lists_key(&self, key: &str) -> bool {
+    pub(super) fn lists_key(&self, key: &str) -> bool {
         self.capacity_keys.iter().any(|it| **it == *key)
     }
 
-    fn is_bound(&self) -> bool {
+    pub(super) fn is_bound(&self) -> bool {
         !self.events.is_empty() || !self.capacity_keys.is_empty()
     }
 

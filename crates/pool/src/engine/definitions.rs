@@ -166,6 +166,8 @@ impl Pool {
         let known = self.index.fleet.number(&definition.id);
         let before = known.and_then(|number| self.servers.get(&number));
         let revision = self.next_revision(before.map(|server| server.revision), if_revision)?;
+        let source = self.authorize_groups(definition, attributes)?;
+        let takes_name = self.takes_name(definition);
         if known.is_none() && self.servers.len() >= SERVERS_MAX {
             self.expire_next_server();
         }
@@ -188,6 +190,13 @@ impl Pool {
             // Enabling cancels a drain. A worker that is shutting down will report it again.
             server.draining &= !definition.enabled;
         });
+        self.group_sources.remove(&number);
+        if let Some(source) = source {
+            self.group_sources.insert(number, source);
+        }
+        if takes_name {
+            self.reserve_server_name(&definition.id);
+        }
         if !attributes.contains(&Attribute::SelfRegistered) {
             self.pin_server(number);
         } else if known.is_none() {

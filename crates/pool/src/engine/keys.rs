@@ -1,6 +1,7 @@
 //! Creates, revokes and looks up API keys (S58).
 
-use crate::model::access::{ApiKey, KEYS_MAX, KeyHash, REVOKED_MAX, StoredKey};
+use crate::model::access::{ApiKey, KEYS_MAX, KeyHash, REVOKED_MAX, Restrictions, StoredKey};
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::state::Pool;
@@ -45,10 +46,18 @@ impl Pool {
         Outcome::Done
     }
 
-    pub(super) fn create_key(&mut self, key: &Arc<ApiKey>) -> Result<Outcome, Refusal> {
-        key.check().map_err(Refusal::Invalid)?;
+    pub(super) fn create_key(
+        &mut self,
+        key: &Arc<ApiKey>,
+        attributes: &[Attribute],
+    ) -> Result<Outcome, Refusal> {
+        let restrictions = find_attribute!(attributes, Restrictions);
+        key.check_with(restrictions.map_or(&Restrictions::NONE, |it| it))
+            .map_err(Refusal::Invalid)?;
         match self.key(&key.id) {
-            Some(stored) if stored.key == *key => return Ok(Outcome::Done),
+            Some(stored) if stored.key == *key && self.restrictions(key) == restrictions => {
+                return Ok(Outcome::Done);
+            }
             Some(_) => return Err(Refusal::IdConflict),
             None => {}
         }
@@ -72,6 +81,13 @@ impl Pool {
             created_at: self.now(),
         };
         self.keys.insert(Box::from(&*key.id), stored);
+        if let Some(restrictions) = restrictions {
+            self.key_restrictions
+                .insert(Arc::clone(&key.id), Arc::clone(restrictions));
+        }
+        if let Some(server) = &key.server {
+            self.reserve_server_name(server);
+        }
         Ok(Outcome::Done)
     }
 
@@ -83,6 +99,7 @@ impl Pool {
         if let Some(stored) = self.keys.remove(&Box::from(id)) {
             self.index.key_hashes.remove(&stored.key.hash);
             self.ended_sessions.remove(&Box::from(id));
+            self.key_restrictions.remove(&stored.key.id);
             let number = self.revocations() + 1;
             self.revoked_keys.insert(number, stored.key.hash);
             self.revoked_keys

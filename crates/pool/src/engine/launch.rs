@@ -40,16 +40,14 @@ impl Pool {
                 .ok_or(Refusal::IdConflict);
         }
         let definition = self.check_launch(submission, None)?;
+        self.check_sender_room(submission.attributes)?;
         if !options.costs.is_empty() {
             // Checks the costs against the limits before anything is stored.
             self.resolve_launch(submission, None)?;
         }
         let event = definition.event;
         let late = definition.is_late(launch);
-        let priority = launch
-            .priority
-            .or(event.map(|event| event.priority))
-            .unwrap_or(0);
+        let priority = definition.priority(launch);
         let timeout_s = self.queue_timeout_of(submission, event);
         let unresolved = late.then(|| {
             let node = definition

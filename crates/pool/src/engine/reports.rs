@@ -1,6 +1,7 @@
 //! Applies what a completion reports: actual costs and throttles (S65, S67).
 
 use crate::engine::context::ApplyContext;
+use crate::model::attribute::find_attribute;
 use crate::model::id::is_unit;
 use crate::model::job::{JobNumber, Note, PutBackCause, State};
 use crate::model::limits::InvalidField;
@@ -12,6 +13,7 @@ use crate::state::quotas::JobWindow;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The pool and windows of a job.
@@ -125,6 +127,7 @@ impl Pool {
         &mut self,
         number: JobNumber,
         report: &Report,
+        key: Option<&Arc<str>>,
         code: &mut i32,
         context: &mut ApplyContext,
     ) -> bool {
@@ -137,7 +140,7 @@ impl Pool {
             }
             self.account_for_settlement(&windows.job, &report.costs);
             if let Some(throttle) = &report.throttle {
-                let backs_off = self.back_off_throttled(number, &windows, throttle);
+                let backs_off = self.back_off_throttled(number, &windows, throttle, key);
                 let throttles = self.throttles(number);
                 if backs_off && !is_stopping && throttles < THROTTLES_MAX {
                     self.throttles.insert(number, throttles + 1);
@@ -208,6 +211,7 @@ impl Pool {
         number: JobNumber,
         windows: &JobWindows,
         throttle: &Throttle,
+        key: Option<&Arc<str>>,
     ) -> bool {
         let names: Vec<&str> = match throttle.window.as_deref() {
             Some(named) if windows.can_back_off(named) => Vec::from([named]),
@@ -222,11 +226,14 @@ impl Pool {
                 rates.map(|it| &*it.name).chain(own).collect()
             }
         };
-        let retry_after_s = throttle.retry_after_s;
+        let max_s = find_attribute!(self.job_attributes(number), BackoffMax).copied();
+        let limits = [max_s, self.backoff_max_s_of(key)].into_iter().flatten();
+        let retry_after_s = limits.fold(throttle.retry_after_s, u64::min);
         self.log(number, Note::Throttled { retry_after_s });
+        // A key that may cause no backoff has 0, which is rejected.
         let mut is_stored = true;
         for name in names {
-            is_stored &= self.back_off(name, retry_after_s).is_ok();
+            is_stored &= self.back_off(name, retry_after_s, key).is_ok();
         }
         is_stored
     }

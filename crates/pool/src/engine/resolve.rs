@@ -28,6 +28,8 @@ pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<Terms>>;
 pub(super) struct Definition<'a> {
     pub(super) event: Option<&'a Event>,
     pub(super) node: Option<&'a Node>,
+    /// The targets of the node's workflow job, if steps inherit them (S109).
+    workflow_targets: &'a [Box<str>],
 }
 
 impl Definition<'_> {
@@ -39,6 +41,22 @@ impl Definition<'_> {
     /// Whether limits are resolved when the job is due instead of at launch (S8).
     pub(super) fn is_late(&self, launch: &Launch) -> bool {
         self.is_first_start() && launch.delay_s.unwrap_or(0) > 0
+    }
+
+    pub(super) fn is_callers(&self, launch: &Launch) -> bool {
+        self.is_workflow() || launch.executor == Some(Executor::Caller)
+    }
+
+    pub(super) fn priority(&self, launch: &Launch) -> i8 {
+        let inherited = self.event.map(|event| event.priority);
+        launch.priority.or(inherited).unwrap_or(0)
+    }
+
+    /// The targets of the launch, or else of its event, or else of its workflow.
+    pub(super) fn targets<'a>(&'a self, launch: &'a Launch) -> &'a [Box<str>] {
+        let lists = [launch.targets.as_ref(), self.event.map(|it| &it.targets)];
+        let first = lists.into_iter().flatten().find(|it| !it.is_empty());
+        first.map_or(self.workflow_targets, Vec::as_slice)
     }
 
     fn is_workflow(&self) -> bool {
@@ -59,7 +77,11 @@ pub(crate) struct ResolvedLaunch {
 }
 
 /// The name of the pool of a job with this parent and id (S9).
-fn pool_name<'a>(interned: &'a InternedSpec, parent: Option<&Parent>, id: &str) -> Cow<'a, str> {
+pub(super) fn pool_name<'a>(
+    interned: &'a InternedSpec,
+    parent: Option<&Parent>,
+    id: &str,
+) -> Cow<'a, str> {
     match (parent, &interned.pool_name) {
         (Some(parent), _) if interned.rules.cap_key.is_none() => {
             Cow::Owned(format!("node:{}@{}", parent.node, parent.job))
@@ -170,7 +192,7 @@ impl Pool {
             let wrong = InvalidField::new("executor", "`server`", allowed);
             return Err(Refusal::Invalid(wrong));
         }
-        let is_callers = definition.is_workflow() || launch.executor == Some(Executor::Caller);
+        let is_callers = definition.is_callers(launch);
         if let (Some(lease_s), false) = (launch.lease_s, is_callers) {
             let allowed =
                 "no value unless `executor` is `caller`; jobs on a server use the worker's lease";
@@ -202,15 +224,12 @@ impl Pool {
             launch, options, ..
         } = submission;
         let definition = self.check_launch(submission, pending)?;
-        let priority = launch
-            .priority
-            .or(definition.event.map(|event| event.priority));
         let terms = Arc::new(self.resolve_spec(submission, &definition)?);
         let interned = InternedSpec::of(terms);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
         let resolved = ResolvedLaunch {
             interned: Arc::new(interned),
-            priority: priority.unwrap_or(0),
+            priority: definition.priority(launch),
             pool_name,
             is_late: definition.is_late(launch),
             timeout_s: self.queue_timeout_of(submission, definition.event),
@@ -257,12 +276,15 @@ impl Pool {
         launch: &Launch,
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
-        let mut node = None;
+        let (mut node, mut workflow_targets) = (None, &[][..]);
         if let Some(parent) = &launch.parent {
             let terms = self.parent_spec(&parent.job, pending);
             let terms = terms.ok_or_else(|| Refusal::UnknownParent {
                 job: parent.job.clone(),
             })?;
+            if self.features().steps_inherit_targets() {
+                workflow_targets = &terms.targets;
+            }
             let found = terms.nodes.iter().find(|node| node.id == parent.node);
             node = Some(found.ok_or_else(|| Refusal::UnknownNode {
                 node: parent.node.clone(),
@@ -280,7 +302,11 @@ impl Pool {
             let event = event.id.clone();
             return Err(Refusal::EventDisabled { event });
         }
-        Ok(Definition { event, node })
+        Ok(Definition {
+            event,
+            node,
+            workflow_targets,
+        })
     }
 
     /// The spec of an unfinished or pending job.
@@ -306,7 +332,7 @@ impl Pool {
             launch, options, ..
         } = submission;
         let first_start = definition.is_first_start();
-        let Definition { event, node } = definition;
+        let Definition { event, node, .. } = definition;
         let node_limits = node.map_or(&[][..], |node| &node.limits);
         let limits = self.resolve_for(options, &launch.limits, *event, node_limits);
         if !first_start {
@@ -316,15 +342,10 @@ impl Pool {
             self.quota_named(quota)?;
         }
         let workflow = definition.is_workflow();
-        let targets = launch
-            .targets
-            .clone()
-            .filter(|targets| !targets.is_empty())
-            .or_else(|| Some(event.as_ref()?.targets.clone()));
         Ok(Terms {
             event: event.map(|event| event.id.clone()),
             limits,
-            targets: targets.unwrap_or_default(),
+            targets: definition.targets(launch).to_vec(),
             algo: event.map(|event| event.algo).unwrap_or_default(),
             executor: if workflow {
                 Executor::Caller

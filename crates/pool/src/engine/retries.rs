@@ -4,7 +4,7 @@
 //! classes therefore ignore it.
 
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Holder;
 use crate::model::job::{
     Attempt, CODE_INTERRUPTED, FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, PastAttempts,
@@ -30,7 +30,8 @@ impl Pool {
         if !report.is_empty() || is_interrupted {
             report.check().map_err(Refusal::Invalid)?;
             let number = self.attempt_of(job, attempt, from)?;
-            if self.apply_report(number, &report, &mut code, context)
+            let key = find_attribute!(attributes, Key);
+            if self.apply_report(number, &report, key, &mut code, context)
                 || (is_interrupted && self.requeue_interrupted(number, context))
             {
                 return Ok(PendingOutcome::first(number));

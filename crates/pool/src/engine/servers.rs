@@ -195,6 +195,7 @@ impl Pool {
     pub(super) fn remove_server(&mut self, number: ServerNumber) {
         self.pin_server(number);
         self.server_owners.remove(&number);
+        self.group_sources.remove(&number);
         if let Some(gone) = self.servers.remove(&number) {
             self.retire_revision(gone.revision);
             let fleet = &mut self.index.fleet;

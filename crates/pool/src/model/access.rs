@@ -2,6 +2,7 @@
 
 use crate::model::id::{check_id, check_key};
 use crate::model::limits::InvalidField;
+use crate::model::restrictions::check_names;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
@@ -10,9 +11,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+pub use crate::model::restrictions::{GroupSource, Restrictions};
+
 /// Maximum number of keys, including expired ones.
 pub const KEYS_MAX: usize = 10_000;
-/// Maximum number of events, and of capacity keys, that a key is bound to.
+/// Maximum number of events, of capacity keys, of groups and of tenants that a key lists.
 pub const BINDINGS_MAX: usize = 64;
 /// Number of revoked secrets that are remembered, so that a late retry cannot revive one.
 pub const REVOKED_MAX: u64 = 10_000;
@@ -97,47 +100,65 @@ impl ApiKey {
     /// # Errors
     /// The first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
+        self.check_with(&Restrictions::NONE)
+    }
+
+    /// Validates the key together with its restrictions.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn check_with(&self, restrictions: &Restrictions) -> Result<(), InvalidField> {
         check_id("id", &self.id)?;
         if matches!(&*self.id, BOOTSTRAP | ANONYMOUS) {
             let allowed = format!("any id except {BOOTSTRAP} and {ANONYMOUS}");
             return Err(InvalidField::new("id", &self.id, allowed));
         }
         check_id("owner", &self.owner)?;
-        check_bindings("events", &self.events, check_id)?;
-        check_bindings("capacity_keys", &self.capacity_keys, check_key)?;
+        check_names("events", &self.events, check_id)?;
+        check_names("capacity_keys", &self.capacity_keys, check_key)?;
         if let Some(server) = &self.server {
             check_id("server", server)?;
         }
+        restrictions.check()?;
         // An option that the role ignores would look like a restriction without being one.
-        let submitter = (Role::Submitter, "submitter");
-        for (field, is_set, (role, name)) in [
+        let submitter = (self.role == Role::Submitter, "submitter");
+        let worker = (self.role == Role::Worker, "worker");
+        let executor = (submitter.0 || worker.0, "submitter or worker");
+        let reader = (self.role != Role::Admin, "viewer, submitter or worker");
+        let bound = (
+            submitter.0 || restrictions.reads_own,
+            "submitter, or `read` is `own`",
+        );
+        for (field, is_set, (applies, role)) in [
+            ("read", restrictions.reads_own, reader),
             ("limits", self.limits, submitter),
-            ("events", !self.events.is_empty(), submitter),
-            ("capacity_keys", !self.capacity_keys.is_empty(), submitter),
-            ("server", self.server.is_some(), (Role::Worker, "worker")),
+            ("events", !self.events.is_empty(), bound),
+            ("capacity_keys", !self.capacity_keys.is_empty(), bound),
+            ("server", self.server.is_some(), worker),
+            ("targets", restrictions.targets.is_some(), submitter),
+            ("groups", restrictions.groups.is_some(), worker),
+            ("tenants", restrictions.tenants.is_some(), submitter),
+            (
+                "priority_max",
+                restrictions.priority_max.is_some(),
+                submitter,
+            ),
+            (
+                "unfinished_max",
+                restrictions.unfinished_max.is_some(),
+                submitter,
+            ),
+            (
+                "backoff_max_s",
+                restrictions.backoff_max_s.is_some(),
+                executor,
+            ),
         ] {
-            if is_set && self.role != role {
-                let allowed = format!("none unless the role is {name}");
+            if is_set && !applies {
+                let allowed = format!("none unless the role is {role}");
                 return Err(InvalidField::new(field, "a value", allowed));
             }
         }
         Ok(())
     }
-}
-
-fn check_bindings(
-    field: &str,
-    names: &[Box<str>],
-    check: fn(&str, &str) -> Result<(), InvalidField>,
-) -> Result<(), InvalidField> {
-    if names.len() > BINDINGS_MAX {
-        let given = format!("{} items", names.len());
-        return Err(InvalidField::new(
-            field,
-            given,
-            format!("at most {BINDINGS_MAX}"),
-        ));
-    }
-    let mut names = names.iter().enumerate();
-    names.try_for_each(|(position, name)| check(&format!("{field}[{position}]"), name))
 }

@@ -4,9 +4,12 @@
 //! attributes in [`Command::With`], and the job or definition that it creates keeps them.
 
 use crate::model::command::Command;
-use crate::model::format::{ATTRIBUTES, NAMED_QUOTAS, SEPARATE_SENDERS, WORKER_CHURN};
+use crate::model::format::{
+    ATTRIBUTES, NAMED_QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
+};
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::{Cost, Report, Throttle};
+use crate::model::restrictions::Restrictions;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
@@ -20,7 +23,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Attribute {
-    /// The id of the API key that sent a launch (S59).
+    /// The id of the API key that sent a command (S59).
     Key(Arc<str>),
     /// The trace context of a launch (S61).
     Trace(TraceContext),
@@ -46,6 +49,10 @@ pub enum Attribute {
     QueueDeadline(Instant),
     /// The id of a launch or take comes from an idempotency key (S111).
     DerivedId,
+    /// The restrictions of a new API key (S106).
+    Restrictions(Arc<Restrictions>),
+    /// The longest backoff that a throttle of the launched job can cause, in seconds (S106).
+    BackoffMax(u64),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -65,14 +72,20 @@ enum Target {
     Override,
     Server,
     QuotaUse,
+    Backoff,
+    NewKey,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
-        use Target::{Completion, Event, Launch, Override, QuotaUse, Server};
+        use Target::{Backoff, Completion, Event, Launch, NewKey, Override, QuotaUse, Server};
         match self {
-            Self::Key(_) => ("key", ATTRIBUTES, &[Launch, QuotaUse]),
+            Self::Key(_) => (
+                "key",
+                ATTRIBUTES,
+                &[Launch, QuotaUse, Completion, Server, Backoff],
+            ),
             Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
             Self::Costs(_) => ("cost", ATTRIBUTES, &[Launch, Completion]),
             Self::Tenant(_) => ("tenant", ATTRIBUTES, &[Launch]),
@@ -84,6 +97,8 @@ impl Attribute {
             Self::Confirm => ("confirm", NAMED_QUOTAS, &[Launch]),
             Self::QueueTimeout(_) => ("queue_timeout_s", NAMED_QUOTAS, &[Launch, Event]),
             Self::DerivedId => ("idempotency key", SEPARATE_SENDERS, &[Launch, QuotaUse]),
+            Self::Restrictions(_) => ("restrictions", SHARED_CLUSTERS, &[NewKey]),
+            Self::BackoffMax(_) => ("backoff_max_s", SHARED_CLUSTERS, &[Launch]),
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
         }
     }
@@ -142,6 +157,8 @@ pub(crate) fn check_attributes(
         Command::PutOverride { .. } => Some(Target::Override),
         Command::PutServer { .. } => Some(Target::Server),
         Command::UseQuota(_) => Some(Target::QuotaUse),
+        Command::BackOff { .. } => Some(Target::Backoff),
+        Command::CreateKey(_) => Some(Target::NewKey),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {

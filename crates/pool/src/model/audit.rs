@@ -145,6 +145,10 @@ pub enum Field {
     TenantQueue,
     TenantRates,
     ReservePercent,
+    Read,
+    Tenants,
+    PriorityMax,
+    BackoffMax,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

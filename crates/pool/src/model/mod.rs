@@ -20,6 +20,7 @@ pub mod queue;
 pub(crate) mod queue_order;
 pub mod quota;
 pub(crate) mod rate;
+pub(crate) mod restrictions;
 pub mod scope;
 pub mod server;
 pub mod session;

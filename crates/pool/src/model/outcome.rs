@@ -285,6 +285,13 @@ pub enum Refusal {
         /// The quota's name.
         quota: Box<str>,
     },
+    /// The owner's unfinished jobs have reached the limit of the key (S106). Since format 3.
+    OwnerFull {
+        /// The key's owner.
+        owner: Box<str>,
+        /// The limit.
+        most: u64,
+    },
 }
 
 impl Refusal {
@@ -316,6 +323,7 @@ impl Refusal {
             Refusal::RevisionConflict { .. } => "revision_conflict",
             Refusal::InUse { .. } => "in_use",
             Refusal::RateLimited => "rate_limited",
+            Refusal::OwnerFull { .. } => "queue_full",
             Refusal::UnknownQuota { .. } => "unknown_quota",
         }
     }

@@ -4,13 +4,13 @@
 
 use crate::collections::digest::hash_of;
 use crate::collections::table::{PagedTable, Table};
-use crate::model::access::{JobOrigin, KeyHash, StoredKey};
+use crate::model::access::{GroupSource, JobOrigin, KeyHash, Restrictions, StoredKey};
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, Features, MEMORY_BUDGET,
-    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_PARAMS, WORKER_CHURN,
+    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, WORKER_CHURN,
 };
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
@@ -277,6 +277,24 @@ tables! {
     in ended_sessions: Table<Box<str>, EndedSessions>,
         write |key, it| (key.clone(), Cow::Borrowed(it)),
         read (key, ended.into_owned());
+
+    /// The restrictions of an API key (S106).
+    KeyRestrictions(key: Arc<str>, restrictions: Arc<Restrictions>) since SHARED_CLUSTERS
+    in key_restrictions: Table<Arc<str>, Arc<Restrictions>>,
+        write |key, it| (Arc::clone(key), Arc::clone(it)),
+        read (key, restrictions);
+
+    /// The API key that set the end of a backoff (S106).
+    BackoffKey(scope: ScopeNumber, key: Arc<str>) since SHARED_CLUSTERS
+    in backoff_keys: Table<ScopeNumber, Arc<str>>,
+        write |scope, key| (*scope, Arc::clone(key)),
+        read (scope, key);
+
+    /// Who chose the groups of a server (S108).
+    GroupSource(server: ServerNumber, source: GroupSource) since SHARED_CLUSTERS
+    in group_sources: Table<ServerNumber, GroupSource>,
+        write |server, source| (*server, *source),
+        read (server, source);
 }
 
 impl Pool {

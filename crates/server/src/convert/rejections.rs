@@ -11,6 +11,9 @@ use fermata_pool::terms::Rules;
 
 use super::from_api::invalid;
 
+/// Nothing predicts when a job ends.
+const OWNER_FULL_RETRY_MS: u64 = 1_000;
+
 pub(crate) fn reason(why: Reason) -> AbortReason {
     match why {
         Reason::RateLimited => AbortReason::RateLimited,
@@ -40,6 +43,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::UnknownParent { .. } => ErrorCode::UnknownParent,
         Refusal::UnknownNode { .. } => ErrorCode::UnknownNode,
         Refusal::ClusterFull => ErrorCode::ClusterFull,
+        Refusal::OwnerFull { .. } => ErrorCode::QueueFull,
         Refusal::TooMany { .. } => ErrorCode::TooMany,
         Refusal::UnknownServer { .. } => ErrorCode::UnknownServer,
         Refusal::Superseded => ErrorCode::Superseded,
@@ -96,6 +100,15 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             let detail = "unfinished jobs have reached unfinished_max (/v1/settings) or \
                           budget_bytes (/v1/settings/memory); retry later or raise the limit";
             (None, detail.to_owned())
+        }
+        Refusal::OwnerFull { owner, most } => {
+            let detail = format!(
+                "the unfinished jobs of owner \"{owner}\" have reached {most}, the API key's \
+                 unfinished_max; retry when some have ended, or cancel some"
+            );
+            let mut problem = ProblemDetails::new(code, detail);
+            problem.retry_after_ms = Some(OWNER_FULL_RETRY_MS);
+            return problem;
         }
         Refusal::InUse { by } => (None, format!("still in use by {by}")),
         Refusal::TooMany { most } => (None, format!("at most {most} are allowed")),

@@ -1,13 +1,15 @@
 //! What an administrative command is about to change.
 
-use crate::model::access::ApiKey;
+use crate::model::access::{ApiKey, Restrictions};
 use crate::model::attribute::Attribute;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::named_quota::Quota;
 use crate::model::time::Instant;
+use alloc::sync::Arc;
 
 pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
+pub(super) type KeyVersion<'a> = (&'a ApiKey, Option<&'a Arc<Restrictions>>);
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
 /// The affected object before and after the command. `None` means that it does not exist.
@@ -18,7 +20,7 @@ pub(super) enum Change<'a> {
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
     MemoryBudget(u64, u64),
-    Key(Option<&'a ApiKey>, Option<&'a ApiKey>),
+    Key(Option<KeyVersion<'a>>, Option<KeyVersion<'a>>),
     KeysRequired(bool, bool),
     /// With the full count of each version.
     Override(Option<CountedOverride<'a>>, Option<CountedOverride<'a>>),

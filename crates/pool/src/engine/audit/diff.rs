@@ -1,7 +1,7 @@
 //! Computes the before and after values of a change (S53).
 
-use super::change::{Change, CountedOverride, EventVersion};
-use crate::model::access::ApiKey;
+use super::change::{Change, CountedOverride, EventVersion, KeyVersion};
+use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
@@ -179,7 +179,12 @@ fn settings(settings: &Settings) -> Fields {
     ]
 }
 
-fn api_key(key: &ApiKey) -> Fields {
+fn api_key((key, restrictions): KeyVersion<'_>) -> Fields {
+    let it = restrictions.map_or(&Restrictions::NONE, |it| it);
+    let tenants = it
+        .tenants
+        .as_ref()
+        .map(|all| all.iter().map(|it| (**it).into()).collect());
     vec![
         (Field::Role, Value::Role(key.role)),
         (Field::Owner, text(&key.owner)),
@@ -188,6 +193,16 @@ fn api_key(key: &ApiKey) -> Fields {
         (Field::ExpiresAt, optional(key.expires_at, Value::Instant)),
         (Field::Events, Value::Texts(key.events.clone())),
         (Field::CapacityKeys, Value::Texts(key.capacity_keys.clone())),
+        (Field::Read, optional(it.reads_own.then_some("own"), text)),
+        (Field::Targets, optional(it.targets.clone(), Value::Texts)),
+        (Field::Groups, optional(it.groups.clone(), Value::Texts)),
+        (Field::Tenants, optional(tenants, Value::Texts)),
+        (
+            Field::PriorityMax,
+            optional(it.priority_max.map(i64::from), Value::Signed),
+        ),
+        (Field::UnfinishedMax, optional(it.unfinished_max, number)),
+        (Field::BackoffMax, optional(it.backoff_max_s, number)),
     ]
 }
 

@@ -142,7 +142,7 @@ impl Pool {
             Command::ResetAll => (Action::ResetAll, "".into(), Change::Reset),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
             Command::CreateKey(_) | Command::RevokeKey { .. } | Command::RequireKeys(_) => {
-                self.access_change(command)?
+                self.access_change(command, attributes)?
             }
             Command::MembersChanged(change) => membership_change(change),
             Command::Takeover
@@ -173,15 +173,20 @@ impl Pool {
     }
 
     /// What a command about API keys changes, if anything.
-    fn access_change<'a>(&'a self, command: &'a Command) -> Option<Audited<'a>> {
+    fn access_change<'a>(
+        &'a self,
+        command: &'a Command,
+        attributes: &'a [Attribute],
+    ) -> Option<Audited<'a>> {
         Some(match command {
             Command::CreateKey(key) if self.key(&key.id).is_none() => (
                 Action::CreateKey,
                 Box::from(&*key.id),
-                Change::Key(None, Some(key)),
+                Change::Key(None, Some((key, find_attribute!(attributes, Restrictions)))),
             ),
             Command::RevokeKey { key } => {
-                let change = Change::Key(Some(&self.key(key)?.key), None);
+                let old = &*self.key(key)?.key;
+                let change = Change::Key(Some((old, self.restrictions(old))), None);
                 (Action::RevokeKey, key.clone(), change)
             }
             Command::RequireKeys(required) if *required != self.requires_keys() => {

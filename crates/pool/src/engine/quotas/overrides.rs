@@ -70,8 +70,9 @@ impl Pool {
         if let Some(scope) = scope
             && let Some(until) = self.backoff_of(scope, self.now())
         {
+            let key = self.backoff_keys.get(&scope).cloned();
             self.remove_backoff(scope);
-            self.extend_backoff(&pool_of(&quota.name), until);
+            self.extend_backoff(&pool_of(&quota.name), until, key);
         }
     }
 }

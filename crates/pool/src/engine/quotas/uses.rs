@@ -72,10 +72,12 @@ impl Pool {
         }
         let it = self.applicant_of_use(request)?;
         self.check_window_room(&it)?;
-        if !request.is_charge
-            && let Decision::Abort(_) | Decision::TimeOut(_) = self.decide_now(&it, context)
-        {
-            return Err(Refusal::RateLimited);
+        if !request.is_charge {
+            match self.decide_now(&it, context) {
+                Decision::Abort(_) | Decision::TimeOut(_) => return Err(Refusal::RateLimited),
+                Decision::Queue(_) => self.check_sender_room(attributes)?,
+                Decision::Start(_) => {}
+            }
         }
         let Some(id) = &request.id else {
             match request.is_charge {

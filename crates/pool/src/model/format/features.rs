@@ -2,8 +2,8 @@
 
 use super::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START,
-    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
-    WORKER_CHURN,
+    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE,
+    TRACE_CONTEXT, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -71,6 +71,17 @@ impl Features {
     #[must_use]
     pub fn has_api_keys(self) -> bool {
         self.format >= API_KEYS
+    }
+
+    /// Keys have restrictions, and cannot leave their pools or choose any group (S106–S108).
+    #[must_use]
+    pub fn isolates_keys(self) -> bool {
+        self.format >= SHARED_CLUSTERS
+    }
+
+    /// A workflow step without targets has those of its workflow (S109).
+    pub(crate) fn steps_inherit_targets(self) -> bool {
+        self.format >= SHARED_CLUSTERS
     }
 
     /// A job keeps the trace context of its launch (S61).

@@ -65,6 +65,10 @@ pub const FAIR_SCHEDULING: u32 = 3;
 /// idempotency keys, and sessions can be ended (S110–S112).
 pub const SEPARATE_SENDERS: u32 = 3;
 
+/// From this format on, keys have restrictions, and the other rules for shared clusters apply
+/// (S106–S113).
+pub const SHARED_CLUSTERS: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -121,13 +121,15 @@ fn fits_format_2(command: &Command, attributes: &[Attribute]) -> bool {
     let is_known = |attribute: &Attribute| {
         matches!(
             attribute,
-            Attribute::Key(_)
-                | Attribute::Trace(_)
+            Attribute::Trace(_)
                 | Attribute::Costs(_)
                 | Attribute::Tenant(_)
                 | Attribute::NoInheritedRates
                 | Attribute::Throttle(_)
                 | Attribute::Count(_)
+        ) || matches!(
+            (attribute, command),
+            (Attribute::Key(_), Command::Launch(_))
         )
     };
     attributes.iter().all(is_known) && check_attributes(command, attributes).is_ok()
