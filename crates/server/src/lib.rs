@@ -48,7 +48,7 @@ use axum::response::IntoResponse;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::member::Replica;
 use crate::middleware::leader_forwarding;
@@ -56,6 +56,7 @@ use crate::middleware::leader_forwarding::wire;
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
+use crate::telemetry::audit_log::AuditLog;
 
 pub use config::{
     AllowedHosts, Auth, AuthConfigError, AuthMode, Config, InvalidHost, Options, PublicUrl, TlsMode,
@@ -138,6 +139,10 @@ async fn run(
 ) -> Result<(), ServeError> {
     let (close, closing) = watch::channel(false);
     let app = AppState::new(replica.clone(), &config, options.clone(), closing);
+    let mode = options.auth.as_ref().map(|auth| auth.mode);
+    replica.report_optional_auth(mode == Some(AuthMode::Optional));
+    let (stop_audit, audit_stopped) = oneshot::channel();
+    let audit = tokio::spawn(AuditLog::new(replica.clone()).follow(audit_stopped));
     let router = routes::router(&app);
     let notifications = tokio::spawn(app.notifications.clone().follow(replica.clone()));
     let keys = tokio::spawn(middleware::auth::maintain(app.clone()));
@@ -163,6 +168,8 @@ async fn run(
     keys.abort();
     metrics.abort();
     actions.abort();
+    drop(stop_audit);
+    let _ = audit.await;
     served
 }
 

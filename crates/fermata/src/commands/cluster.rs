@@ -1,9 +1,7 @@
 //! `fermata cluster`: cluster status and membership changes.
 
 use clap::Subcommand;
-use fermata_api::cluster::{
-    CertificateView, ClusterStatus, ClusterView, MemberBody, NodeView, PeerRoundTrip, Role,
-};
+use fermata_api::cluster::{ClusterStatus, MemberBody, NodeView, PeerRoundTrip, Role};
 
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -30,11 +28,11 @@ Reports the view of the first node that responds; pass a single --url to check a
 
 Exit codes:
   0  the cluster has a quorum
-  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, or a
-     certificate has expired or is rejected
+  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, a certificate
+     has expired or is rejected, or a node runs with --auth optional while the cluster requires keys
   5  there is no quorum, or no node responds")]
     Health {
-        /// Also fail if a member is unreachable or not yet a voter, or a certificate has expired
+        /// Also fail if the cluster is degraded
         #[arg(long)]
         strict: bool,
     },
@@ -78,10 +76,7 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
         let view = match &args.action {
             ClusterAction::Status => {
                 let status = client.cluster_status().await?;
-                let peers = status.network.as_ref().map_or(&[][..], |it| &it.peers);
-                return printer.show(&status, |printer| {
-                    details(&status.cluster, peers, &status.certificates, printer)
-                });
+                return printer.show(&status, |printer| details(&status, printer));
             }
             ClusterAction::Health { strict } => {
                 return health(&client.cluster_status().await?, *strict, printer);
@@ -110,7 +105,8 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
                 });
             }
         };
-        printer.show(&view, |printer| details(&view, &[], &[], printer))
+        let status = ClusterStatus::new(view, None);
+        printer.show(&status.cluster, |printer| details(&status, printer))
     })
 }
 
@@ -126,6 +122,7 @@ fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), 
     };
     let mut problems: Vec<String> = view.nodes.iter().filter_map(problem).collect();
     problems.extend(certificates.iter().filter_map(|it| it.problem.clone()));
+    problems.extend(report.security_warnings.iter().map(|it| it.detail.clone()));
     let warnings: Vec<&String> = certificates
         .iter()
         .filter_map(|it| it.warning.as_ref())
@@ -173,12 +170,9 @@ fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), 
     }
 }
 
-fn details(
-    view: &ClusterView,
-    peers: &[PeerRoundTrip],
-    certificates: &[CertificateView],
-    printer: Printer,
-) -> String {
+fn details(status: &ClusterStatus, printer: Printer) -> String {
+    let (view, certificates) = (&status.cluster, &status.certificates);
+    let peers = status.network.as_ref().map_or(&[][..], |it| &it.peers);
     let leader = match view.leader {
         Some(leader) => printer.paint(Tone::Good, &format!("node {leader} is the leader")),
         None => printer.paint(Tone::Bad, "no leader"),
@@ -214,6 +208,7 @@ fn details(
         .warnings
         .iter()
         .map(|warning| &warning.detail)
+        .chain(status.security_warnings.iter().map(|it| &it.detail))
         .chain(peers.iter().filter_map(|peer| peer.warning.as_ref()))
         .chain(
             certificates

@@ -41,9 +41,9 @@ impl Pool {
         };
         let own_form = format!("{shared}-{:016x}", hash_of(owner));
         let chosen = match self.number_of_job(&own_form) {
-            Some(_) => &own_form,
+            Some(_) => own_form.as_str(),
             None if is_own(self.number_of_job(shared)?) => shared,
-            None => &own_form,
+            None => own_form.as_str(),
         };
         (chosen != id).then(|| chosen.into())
     }

@@ -31,6 +31,12 @@ impl NewJob {
         Ok(job)
     }
 
+    /// Lets the pool replace the id if a command in flight takes it (S111).
+    pub(crate) fn set_derived_id(&mut self, id: Box<str>) {
+        self.launch.id = id;
+        self.attributes.push(Attribute::DerivedId);
+    }
+
     pub(crate) fn submission(&self) -> Submission<'_> {
         Submission::new(&self.launch, &self.attributes)
     }

@@ -4,8 +4,8 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use fermata_api::auth::AuthStatus;
 use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
 use fermata_replica::ReplicaError;
 use fermata_replica::backup::{Backup, BackupError};
 use futures_util::stream::try_unfold;
@@ -38,7 +38,7 @@ pub(crate) async fn get(
             _ => ApiError::no_leader(&error.to_string()),
         })?;
     // A new node may have learned only while catching up that the cluster requires keys.
-    if principal.key.is_none() && app.auth_status() == AuthStatus::Required {
+    if principal.key.is_none() && app.replica.read(Pool::requires_keys) {
         return Err(ApiError::missing_key());
     }
     let (index, bytes) = (backup.header().last.index, backup.header().file_bytes());

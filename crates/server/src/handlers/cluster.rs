@@ -7,10 +7,11 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::cluster::{
     ClusterStatus, ClusterView, MemberBody, NetworkView, NodeView, PeerRoundTrip, Role,
-    TransferRequest, Warning, WarningCode,
+    SecurityWarning, TransferRequest, Warning, WarningCode,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
 use fermata_pool::command::{Command, MemberChange};
 use fermata_replica::{
     self as replica, Member, MemberStatus, MembershipError, NodeId, Status, WarningKind,
@@ -177,8 +178,22 @@ impl AppState {
         };
         let mut response = ClusterStatus::new(cluster, Some(network(&self.replica)));
         response.certificates = certificates;
+        if self.replica.read(Pool::requires_keys) {
+            let nodes = self.replica.nodes_with_optional_auth().await;
+            response.security_warnings = nodes.into_iter().map(optional_auth).collect();
+        }
         response
     }
+}
+
+fn optional_auth(node: NodeId) -> SecurityWarning {
+    let mut warning = SecurityWarning::default();
+    warning.node = node;
+    warning.detail = format!(
+        "node {node} runs with --auth optional, but the cluster requires keys: it serves clients \
+        without a key until it is restarted without that flag"
+    );
+    warning
 }
 
 fn network(replica: &replica::Replica) -> NetworkView {

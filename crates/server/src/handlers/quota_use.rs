@@ -43,10 +43,12 @@ pub(crate) async fn take(
     request.priority = body.priority.unwrap_or_default().get();
     request.timeout_s = query.timeout_s.unwrap_or(0);
     request.id = app.id_of_key(&headers)?;
-    if request.id.is_none() && request.timeout_s > 0 {
+    let is_derived = request.id.is_some();
+    if !is_derived && request.timeout_s > 0 {
         request.id = Some(IdSeed::read(&headers).id(0).into());
     }
-    app.use_quota(&principal, deadline, request).await
+    app.use_quota(&principal, deadline, request, is_derived)
+        .await
 }
 
 pub(crate) async fn charge(
@@ -61,7 +63,9 @@ pub(crate) async fn charge(
     let mut request = named_quotas::quota_use(&name, body.cost, body.tenant);
     request.is_charge = true;
     request.id = app.id_of_key(&headers)?;
-    app.use_quota(&principal, deadline, request).await
+    let is_derived = request.id.is_some();
+    app.use_quota(&principal, deadline, request, is_derived)
+        .await
 }
 
 impl AppState {
@@ -75,16 +79,24 @@ impl AppState {
         &self,
         principal: &Principal,
         deadline: Deadline,
-        request: QuotaUse,
+        mut request: QuotaUse,
+        is_derived: bool,
     ) -> Result<Response, ApiError> {
         request.check().map_err(invalid)?;
+        let given = request.id.as_deref().filter(|_| is_derived);
+        let scoped = given.and_then(|id| self.scoped_id(principal, id));
+        let derived = scoped.is_some().then_some(Attribute::DerivedId);
+        if scoped.is_some() {
+            request.id = scoped;
+        }
         self.authorize_use(principal, deadline, &request).await?;
         let is_plain = request.id.is_none() && !request.is_charge;
         if is_plain && self.quota_wait_ms(&request).is_some_and(|ms| ms > 0) {
             return Ok(self.deny_use(&request));
         }
         let owner = self.owning_key(principal).map(Attribute::Key);
-        let command = Command::UseQuota(Box::new(request.clone())).with(Vec::from_iter(owner));
+        let sender = Vec::from_iter(owner.into_iter().chain(derived));
+        let command = Command::UseQuota(Box::new(request.clone())).with(sender);
         match self.propose(deadline, command).await {
             Ok(Outcome::Job(it)) if !it.standing.is_final() => {
                 // It was queued, so it is missing only if its retention is over already.

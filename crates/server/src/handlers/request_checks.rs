@@ -8,8 +8,10 @@ use fermata_pool::outcome::Refusal;
 use http::HeaderMap;
 
 use crate::convert::rejections;
+use crate::convert::submission::NewJob;
 use crate::idempotency::job_id;
 use crate::protocol::extract::{self, ExpectedRevision};
+use crate::protocol::principal::Principal;
 use crate::state::AppState;
 
 /// A resource with a revision.
@@ -68,8 +70,25 @@ impl AppState {
             .collect();
         let keeps_quotes = self.replica.read(|pool| {
             pool.features().may_include_first_release()
-                || ids.iter().any(|id| pool.job(id).is_some())
+                || ids.iter().any(|id| pool.is_anonymous_job(id))
         });
         if keeps_quotes { key } else { bare }
+    }
+
+    /// The id that the sender's owner uses for a derived one (S111). `None` if the sender has no
+    /// key, or the format does not tell owners apart.
+    pub(crate) fn scoped_id(&self, principal: &Principal, id: &str) -> Option<Box<str>> {
+        let key = principal.key.as_ref()?;
+        self.replica.read(|pool| {
+            let is_scoped = pool.features().scopes_idempotency_keys();
+            is_scoped.then(|| pool.scoped_id(&key.id, id).unwrap_or_else(|| id.into()))
+        })
+    }
+
+    /// Scopes a job whose id comes from an idempotency key.
+    pub(crate) fn scope_job(&self, principal: &Principal, job: &mut NewJob) {
+        if let Some(id) = self.scoped_id(principal, &job.launch.id) {
+            job.set_derived_id(id);
+        }
     }
 }

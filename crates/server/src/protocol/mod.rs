@@ -7,3 +7,4 @@ pub(crate) mod extract;
 pub(crate) mod principal;
 pub(crate) mod response;
 pub(crate) mod round_trip;
+pub(crate) mod session;

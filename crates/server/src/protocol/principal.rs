@@ -8,12 +8,14 @@ use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
 use fermata_pool::limits::InvalidField;
+use fermata_pool::session::Session;
 use fermata_pool::time::Instant;
 use http::request::Parts;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 
 use crate::convert::audit::REDACTED;
 use crate::protocol::response::ApiError;
+use crate::protocol::session;
 
 /// Names the key of a forwarded request. It is read only from peers, and never copied from clients.
 pub(crate) const FORWARDED_KEY: HeaderName = HeaderName::from_static("fermata-key");
@@ -33,19 +35,23 @@ pub(crate) struct Principal {
     /// `None` for an anonymous sender, on a node that does not require keys.
     pub(crate) key: Option<Arc<ApiKey>>,
     /// Set if the sender used a session cookie.
-    pub(crate) session_ends_at: Option<Instant>,
+    pub(crate) session: Option<Session>,
+    /// Set for an anonymous sender in a cluster that requires keys, who must see no secrets.
+    pub(crate) is_guest: bool,
 }
 
 impl Principal {
     pub(crate) const ANONYMOUS: Self = Self {
         key: None,
-        session_ends_at: None,
+        session: None,
+        is_guest: false,
     };
 
     pub(crate) fn of(key: Arc<ApiKey>) -> Self {
         Self {
             key: Some(key),
-            session_ends_at: None,
+            session: None,
+            is_guest: false,
         }
     }
 
@@ -76,9 +82,15 @@ impl Principal {
         self.key.as_deref().filter(|key| &*key.id != BOOTSTRAP)
     }
 
+    /// Whether a revocation or a logout can end the sender's access.
+    pub(crate) fn is_revocable(&self) -> bool {
+        self.replicated_key().is_some() || self.session.is_some()
+    }
+
     pub(crate) fn expires_at(&self) -> Option<Instant> {
         let of_key = self.key.as_ref().and_then(|key| key.expires_at);
-        of_key.into_iter().chain(self.session_ends_at).min()
+        let of_session = self.session.map(|it| it.ends_at);
+        of_key.into_iter().chain(of_session).min()
     }
 
     /// Checks that the sender may take from a bucket, or make a pool or bucket back off.
@@ -91,7 +103,8 @@ impl Principal {
 
     /// Hides a start action's query and header values from everyone but admins.
     pub(crate) fn redact(&self, mut event: EventDefinition) -> EventDefinition {
-        if let Some(action) = event.on_start.as_mut().filter(|_| !self.is_admin()) {
+        let is_hidden = !self.is_admin() || self.is_guest;
+        if let Some(action) = event.on_start.as_mut().filter(|_| is_hidden) {
             if let Some((base, _)) = action.url.split_once('?') {
                 action.url = format!("{base}?{REDACTED}");
             }
@@ -108,6 +121,9 @@ impl Principal {
             let value = HeaderValue::try_from(format!("{} {}", key.id, tag(key)));
             // Ids are valid in headers. An empty value would be rejected.
             headers.insert(FORWARDED_KEY, value.unwrap_or(HeaderValue::from_static("")));
+        }
+        if let Some(it) = self.session {
+            session::write(it, headers);
         }
     }
 }

@@ -8,7 +8,7 @@ use fermata_pool::format::API_KEYS;
 use super::route::{Route, delete, get, post, put};
 use crate::handlers::keys;
 use crate::middleware::auth::policy::Access::{Admin, AdminKey, Identified, Public, Viewer};
-use crate::middleware::auth::session;
+use crate::middleware::auth::{logout, session};
 use crate::openapi::schemas::{inline, of, page};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -53,10 +53,10 @@ pub(super) fn routes() -> Vec<Route> {
                     .body(&[of::<LoginRequest>], r#"{"key": "API_KEY"}"#)
                     .ok(&[of::<SessionView>])
             }),
-        delete(routes::SESSION, Public, session::logout)
+        delete(routes::SESSION, Public, logout::logout)
             .never_shed()
-            .describe("logout", "Remove the session cookie", |it| {
-                it.no_query().no_content()
+            .describe("logout", "End the session on all nodes", |it| {
+                it.no_query().no_content().errors(&[409, 503])
             }),
     ]
 }

@@ -31,6 +31,7 @@ pub(crate) struct Access {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Conditions {
     revocations: u64,
+    ended_sessions: u64,
     requires_keys: bool,
     are_keys_fresh: bool,
 }
@@ -67,6 +68,7 @@ impl AppState {
         let are_keys_fresh = self.are_keys_fresh();
         let now = self.replica.read(|pool| Conditions {
             revocations: pool.revocations(),
+            ended_sessions: pool.ended_sessions_digest(),
             requires_keys: pool.requires_keys(),
             are_keys_fresh,
         });
@@ -75,7 +77,7 @@ impl AppState {
             .send_if_modified(|known| std::mem::replace(known, now) != now);
     }
 
-    /// Resolves when the sender's key is revoked, expires or can no longer be verified.
+    /// Resolves when the sender's key or session ends, or can no longer be verified.
     pub(crate) async fn access_ended(&self, principal: &Principal) -> ApiError {
         // Most requests finish sooner, and so never take a lock here.
         sleep(RECHECK_INTERVAL).await;
@@ -98,7 +100,7 @@ impl AppState {
     pub(crate) fn check_expiry(&self, principal: &Principal) -> Result<(), ApiError> {
         match principal.expires_at() {
             Some(at) if at <= self.replica.now() => {
-                let what = if principal.session_ends_at == Some(at) {
+                let what = if principal.session.is_some_and(|it| it.ends_at == at) {
                     "session"
                 } else {
                     "API key"
@@ -112,11 +114,26 @@ impl AppState {
         }
     }
 
+    pub(crate) fn check_session(&self, principal: &Principal) -> Result<(), ApiError> {
+        if let (Some(key), Some(session)) = (&principal.key, principal.session)
+            && self
+                .replica
+                .read(|pool| pool.has_session_ended(&key.id, session))
+        {
+            return Err(ApiError::denied(
+                Denial::Unauthenticated,
+                "the session was logged out",
+            ));
+        }
+        Ok(())
+    }
+
     pub(crate) fn check_access(&self, principal: &Principal) -> Result<(), ApiError> {
         if principal.key.is_none() && self.auth_status() == AuthStatus::Required {
             return Err(ApiError::missing_key());
         }
         self.check_expiry(principal)?;
+        self.check_session(principal)?;
         let Some(key) = principal.replicated_key() else {
             return Ok(());
         };

@@ -57,10 +57,14 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
             app.check_params(request.params.as_ref())?;
             let key = key.map(|key| app.canonical_key(key, 1));
             let own = request.id.clone().or_else(|| Some(seed?.id(0)));
+            let is_derived = own.is_none();
             let id = job_id::choose(own, key.as_deref(), 0);
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(&body).unwrap_or_default();
-            let launch = NewJob::new(*request, &id, fingerprint::of_launch(json))?;
+            let mut launch = NewJob::new(*request, &id, fingerprint::of_launch(json))?;
+            if is_derived {
+                app.scope_job(&principal, &mut launch);
+            }
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
                 return Box::pin(app.dry_run_one(&launch)).await;
@@ -77,7 +81,7 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
         }
         LaunchBody::Batch(items) => {
             let key = key.map(|key| app.canonical_key(key, items.len()));
-            let checked = app.check_batch(items, key.as_deref(), seed)?;
+            let checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
                 Box::pin(app.dry_run_all(checked)).await
@@ -93,6 +97,7 @@ impl AppState {
     /// different request (S40).
     fn check_batch(
         &self,
+        principal: &Principal,
         items: Vec<ParsedLaunch<'_>>,
         key: Option<&str>,
         seed: Option<IdSeed>,
@@ -110,7 +115,7 @@ impl AppState {
             let of_key = batch.filter(|_| own.is_none());
             let id = job_id::choose(own, key, keyed);
             keyed += usize::from(of_key.is_some());
-            let launch = item.request.and_then(|request| {
+            let mut launch = item.request.and_then(|request| {
                 let hash = match of_key {
                     Some(batch) => fingerprint::of_item(item.json, batch),
                     None => fingerprint::of_launch(item.json),
@@ -119,14 +124,16 @@ impl AppState {
                     .and_then(|()| NewJob::new(request, &id, hash))
                     .map_err(|problem| in_batch(problem, place))
             });
-            if let (Ok(job), true) = (&launch, of_key.is_some())
-                && self
+            if let (Ok(job), true) = (&mut launch, of_key.is_some()) {
+                self.scope_job(principal, job);
+                if self
                     .replica
                     .read(|pool| pool.conflicts_with_job(&job.submission()))
-            {
-                let mut problem = rejections::refusal(Refusal::IdConflict);
-                problem.field = Some(headers::IDEMPOTENCY_KEY.to_owned());
-                return Err(problem);
+                {
+                    let mut problem = rejections::refusal(Refusal::IdConflict);
+                    problem.field = Some(headers::IDEMPOTENCY_KEY.to_owned());
+                    return Err(problem);
+                }
             }
             launches.push(launch);
         }

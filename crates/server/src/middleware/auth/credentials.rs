@@ -6,6 +6,7 @@ use fermata_api::auth::{AuthStatus, Denial, Secret};
 use fermata_api::headers::CSRF;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, BOOTSTRAP};
+use fermata_replica::Leadership;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -19,6 +20,7 @@ use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::{FORWARDED_KEY, Principal, tag};
 use crate::protocol::response::ApiError;
+use crate::protocol::session;
 use crate::state::AppState;
 
 /// Returns `None` if the node requires a key and the request has none.
@@ -46,7 +48,11 @@ pub(super) async fn authenticate(
             let detail = format!("a write with a session cookie needs the {CSRF} header");
             Err(ApiError::denied(Denial::Csrf, detail))
         }
-        None if status == AuthStatus::Optional => Ok(Some(Principal::ANONYMOUS)),
+        None if status == AuthStatus::Optional => {
+            let mut principal = Principal::ANONYMOUS;
+            principal.is_guest = app.replica.read(Pool::requires_keys);
+            Ok(Some(principal))
+        }
         principal => Ok(principal),
     }
 }
@@ -77,13 +83,14 @@ pub(super) async fn by_secret(
     valid(app, found)
 }
 
-/// The peer has checked the secret, but may not have seen a revocation yet.
+/// The peer has checked the secret, but may not have seen a revocation or logout yet.
 async fn by_peer(app: &AppState, headers: &HeaderMap, value: &str) -> Result<Principal, ApiError> {
     let (id, given) = value.split_once(' ').unwrap_or_default();
-    valid(
-        app,
-        by_id(app, headers, id, |key| given.parse() == Ok(tag(key))).await?,
-    )
+    let found = by_id(app, headers, id, |key| given.parse() == Ok(tag(key))).await?;
+    let mut principal = valid(app, found)?;
+    principal.session = session::read(headers);
+    app.check_session(&principal)?;
+    Ok(principal)
 }
 
 /// An outdated cookie counts as none, so that the browser can log in again.
@@ -91,15 +98,33 @@ async fn by_cookie(app: &AppState, headers: &HeaderMap) -> Result<Option<Princip
     let (Some(auth), Some(token)) = (&app.options.auth, Token::read(app, headers)) else {
         return Ok(None);
     };
-    let found = by_id(app, headers, token.key, |key| {
-        token.is_signed_for(auth, key)
-    })
-    .await?;
-    let found = found.map(|found| Principal {
-        session_ends_at: Some(token.ends_at),
-        ..found
-    });
-    Ok(found.filter(|found| app.check_expiry(found).is_ok()))
+    let is_signed = |key: &ApiKey| token.is_signed_for(auth, key);
+    let Some(mut found) = by_id(app, headers, token.key, is_signed).await? else {
+        return Ok(None);
+    };
+    found.session = Some(token.session);
+    // This node may have missed a logout. The bootstrap key must work without a leader, though.
+    let has_leader = || !matches!(*app.replica.leadership().borrow(), Leadership::Unknown);
+    if !app.are_keys_fresh() && has_leader() {
+        let deadline = Deadline::of(headers, Instant::now())?;
+        let _ = Box::pin(sync(app, deadline.at)).await;
+    }
+    let is_valid = app.check_expiry(&found).is_ok() && app.check_session(&found).is_ok();
+    Ok(is_valid.then_some(found))
+}
+
+/// The sender of a logout, unless its session is invalid already.
+pub(super) async fn by_session(
+    app: &AppState,
+    parts: &Parts,
+) -> Result<Option<Principal>, ApiError> {
+    if parts.extensions.get::<Forwarded>().is_none() {
+        return by_cookie(app, &parts.headers).await;
+    }
+    match authenticate(app, parts).await {
+        Err(error) if error.denial == Some(Denial::Unauthenticated) => Ok(None),
+        found => found,
+    }
 }
 
 async fn by_id(

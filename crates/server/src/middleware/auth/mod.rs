@@ -4,6 +4,7 @@
 //! handlers check those.
 
 mod credentials;
+pub(crate) mod logout;
 pub(crate) mod policy;
 pub(crate) mod session;
 mod sync;
@@ -55,8 +56,7 @@ pub(crate) async fn guard(
     }
     let is_safe = parts.method.is_safe();
     // A `DELETE` never waits long, and a key may revoke itself.
-    let revocable =
-        principal.filter(|it| it.replicated_key().is_some() && parts.method != Method::DELETE);
+    let revocable = principal.filter(|it| it.is_revocable() && parts.method != Method::DELETE);
     // Pinned, so that this large future is not copied into the next one.
     let handled = pin!(next.run(Request::from_parts(parts, body)));
     let Some(principal) = revocable else {
@@ -129,6 +129,11 @@ async fn authorize(
             Err(ApiError::denied(Denial::Forbidden, detail))
         }
         None if access == Access::AdminKey => Err(ApiError::missing_key()),
+        None if access == Access::Admin && principal.is_guest => {
+            let detail = "the cluster requires keys, so this request needs an admin key even on a \
+                node with --auth optional";
+            Err(ApiError::denied(Denial::Unauthenticated, detail))
+        }
         _ => Ok(Some(principal)),
     }
 }

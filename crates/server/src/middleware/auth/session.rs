@@ -1,4 +1,4 @@
-//! `/v1/session`: the sender's identity, login and logout.
+//! `/v1/session`: the sender's identity, and login.
 //!
 //! These handlers run outside load shedding, so that senders without a key cannot take its slots.
 
@@ -11,6 +11,8 @@ use axum::response::Response;
 use cookie::{Cookie, SameSite};
 use fermata_api::auth::{Denial, LoginRequest, SessionView};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::access::Role;
+use fermata_pool::session::Session;
 use http::header::{ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
@@ -21,10 +23,14 @@ use crate::config::OverTls;
 use crate::convert::{keys, to_api};
 use crate::handlers::keys::no_store;
 use crate::protocol::principal::Principal;
-use crate::protocol::response::{ApiError, json, no_content};
+use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
-const SESSION_S: u32 = 12 * 3_600;
+const SESSION_S_MIN: u64 = 60;
+/// The default, and the maximum for keys that can change anything.
+const SESSION_S: u64 = 12 * 3_600;
+/// Browsers keep a cookie for at most 400 days.
+const VIEWER_SESSION_S_MAX: u64 = 365 * 86_400;
 const LOGIN_BYTES_MAX: usize = 2_048;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -43,7 +49,10 @@ pub(crate) async fn login(
     let login = read_login(body).await.ok_or_else(|| {
         // A parser's message could quote the key.
         let detail =
-            format!("expected {{\"key\": \"API_KEY\"}} in at most {LOGIN_BYTES_MAX} bytes");
+            format!(
+"expected {{\"key\": \"API_KEY\"}}, optionally with \"duration_s\": SECONDS, in at most \
+            {LOGIN_BYTES_MAX} bytes"
+);
         ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("key")
     })?;
     let Some(auth) = &app.options.auth else {
@@ -52,21 +61,35 @@ pub(crate) async fn login(
     };
     let mut principal =
         credentials::by_secret(&app, &parts.headers, login.key.expose().trim()).await?;
-    let ends_at = app.replica.now().plus_s(SESSION_S.into());
-    principal.session_ends_at = Some(ends_at);
-    let key = principal.key.as_deref().ok_or_else(ApiError::missing_key)?;
-    let token = token::issue(auth, key, ends_at);
-    Ok(with_cookie(
-        &app,
-        &parts,
-        &token,
-        SESSION_S,
-        respond(&app, Some(&principal)),
-    ))
+    let key = principal.key.clone().ok_or_else(ApiError::missing_key)?;
+    let duration_s = duration_s(login.duration_s, key.role)?;
+    let now = app.replica.now();
+    // The end identifies the session, and the clock can stand still.
+    let jitter_us = i64::from(rand::random::<u16>());
+    let generation = app.replica.read(|pool| pool.session_generation(&key.id));
+    let session = Session::new(now.plus_s(duration_s).plus_us(-jitter_us), generation);
+    principal.session = Some(session);
+    let key_s = key.expires_at.map(|at| at.since_us(now) / 1_000_000);
+    let age_s = duration_s.cast_signed().min(key_s.unwrap_or(i64::MAX));
+    let token = token::issue(auth, &key, session);
+    let response = respond(&app, Some(&principal));
+    Ok(with_cookie(&app, &parts, &token, age_s, response))
 }
 
-pub(crate) async fn logout(State(app): State<AppState>, parts: Parts) -> Response {
-    with_cookie(&app, &parts, "", 0, no_content())
+fn duration_s(given: Option<u64>, role: Role) -> Result<u64, ProblemDetails> {
+    let most = match role {
+        Role::Viewer => VIEWER_SESSION_S_MAX,
+        _ => SESSION_S,
+    };
+    let duration_s = given.unwrap_or(SESSION_S);
+    if (SESSION_S_MIN..=most).contains(&duration_s) {
+        return Ok(duration_s);
+    }
+    let detail = format!(
+        "invalid duration_s: got {duration_s}, expected {SESSION_S_MIN} to {SESSION_S}, or up to \
+        {VIEWER_SESSION_S_MAX} for a viewer key"
+    );
+    Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("duration_s"))
 }
 
 async fn read_login(body: Body) -> Option<LoginRequest> {
@@ -75,11 +98,11 @@ async fn read_login(body: Body) -> Option<LoginRequest> {
 }
 
 /// The cookie has no `Path`, so the browser uses `PREFIX/v1`, whatever prefix a proxy adds.
-fn with_cookie(
+pub(super) fn with_cookie(
     app: &AppState,
     request: &Parts,
     value: &str,
-    age_s: u32,
+    age_s: i64,
     mut response: Response,
 ) -> Response {
     // Behind a proxy, only `Origin` tells which scheme the browser uses.
@@ -91,7 +114,7 @@ fn with_cookie(
         .http_only(true)
         .same_site(SameSite::Strict)
         .secure(is_secure)
-        .max_age(cookie::time::Duration::seconds(age_s.into()));
+        .max_age(cookie::time::Duration::seconds(age_s));
     // Names and tokens are ASCII.
     if let Ok(cookie) = HeaderValue::try_from(cookie.to_string()) {
         response.headers_mut().insert(SET_COOKIE, cookie);

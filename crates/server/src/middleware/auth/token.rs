@@ -1,23 +1,25 @@
-//! The value of the session cookie: `SIGNATURE.END_US.KEY_ID`.
+//! The value of the session cookie: `SIGNATURE.END_US[_GENERATION].KEY_ID`.
 //!
-//! Nodes store no sessions, so a cookie works on every node with the same bootstrap key. It does
-//! not contain the API key. The signature needs the bootstrap key, so a backup cannot forge it.
+//! Nodes store only ended sessions, so a cookie works on every node with the same bootstrap key. It
+//! does not contain the API key. The signature needs the bootstrap key, so a backup cannot forge it.
+//! Generation 0 is left out, because nodes below format 3 know no other.
 
 use cookie::Cookie;
 use fermata_pool::access::ApiKey;
-use fermata_pool::time::Instant;
+use fermata_pool::session::Session;
 use http::HeaderMap;
 use http::header::COOKIE;
 use sha2::{Digest, Sha512_256};
 use subtle::ConstantTimeEq;
 
 use crate::config::Auth;
+use crate::protocol::session;
 use crate::state::AppState;
 
 /// A token that has not been verified.
 pub(super) struct Token<'a> {
     pub(super) key: &'a str,
-    pub(super) ends_at: Instant,
+    pub(super) session: Session,
     signature: &'a str,
 }
 
@@ -32,27 +34,23 @@ impl<'a> Token<'a> {
             .flatten()
             .find(|it| it.name() == name)?;
         let (signature, rest) = cookie.value_raw()?.split_once('.')?;
-        let (end_us, key) = rest.split_once('.')?;
+        let (text, key) = rest.split_once('.')?;
         Some(Self {
             key,
-            ends_at: Instant::from_us(end_us.parse().ok()?),
+            session: session::decode(text)?,
             signature,
         })
     }
 
     pub(super) fn is_signed_for(&self, auth: &Auth, key: &ApiKey) -> bool {
-        let expected = signature(auth, key, self.ends_at);
+        let expected = signature(auth, key, self.session);
         expected.as_bytes().ct_eq(self.signature.as_bytes()).into()
     }
 }
 
-pub(super) fn issue(auth: &Auth, key: &ApiKey, ends_at: Instant) -> String {
-    format!(
-        "{}.{}.{}",
-        signature(auth, key, ends_at),
-        ends_at.us(),
-        key.id
-    )
+pub(super) fn issue(auth: &Auth, key: &ApiKey, session: Session) -> String {
+    let signature = signature(auth, key, session);
+    format!("{signature}.{}.{}", session::encode(session), key.id)
 }
 
 /// Browsers share cookies between ports, so each cluster has its own name.
@@ -63,12 +61,15 @@ pub(super) fn cookie_name(app: &AppState) -> String {
     )
 }
 
-/// A prefix MAC: the input has a fixed length, and SHA-512/256 resists length extension.
-fn signature(auth: &Auth, key: &ApiKey, ends_at: Instant) -> String {
-    let hash = Sha512_256::new()
+/// A prefix MAC: the fields have fixed lengths, and SHA-512/256 resists length extension.
+fn signature(auth: &Auth, key: &ApiKey, session: Session) -> String {
+    let mut hash = Sha512_256::new()
         .chain_update(auth.bootstrap_hash)
         .chain_update(key.hash)
-        .chain_update(ends_at.us().to_le_bytes());
+        .chain_update(session.ends_at.us().to_le_bytes());
+    if session.generation > 0 {
+        hash.update(session.generation.to_le_bytes());
+    }
     hash.finalize()
         .iter()
         .map(|byte| format!("{byte:02x}"))

@@ -1,0 +1,82 @@
+//! `DELETE /v1/session`: ends a session on all nodes (S112).
+//!
+//! The receiving node verifies the cookie, so only a valid session reaches the leader.
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use fermata_api::auth::Denial;
+use fermata_api::problem::ErrorCode;
+use fermata_pool::Pool;
+use fermata_pool::command::Command;
+use fermata_pool::format::SEPARATE_SENDERS;
+use http::StatusCode;
+use http::request::Parts;
+use tokio::time::Instant;
+
+use super::credentials;
+use super::session::with_cookie;
+use super::sync::sync;
+use super::token::Token;
+use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
+use crate::protocol::deadline::Deadline;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{ApiError, no_content};
+use crate::state::AppState;
+
+/// Keeps the cookie after an error that a retry can fix.
+pub(crate) async fn logout(State(app): State<AppState>, parts: Parts) -> Response {
+    let response = end_session(&app, parts.clone()).await.into_response();
+    match response.status() {
+        StatusCode::NO_CONTENT | StatusCode::CONFLICT => with_cookie(&app, &parts, "", 0, response),
+        _ => response,
+    }
+}
+
+async fn end_session(app: &AppState, mut parts: Parts) -> Result<Response, ApiError> {
+    if app.options.auth.is_none()
+        && Token::read(app, &parts.headers).is_some()
+        && app.replica.read(Pool::requires_keys)
+    {
+        let detail = "this node has no bootstrap key, so it cannot end sessions; use another node";
+        return Err(ApiError::denied(Denial::Forbidden, detail));
+    }
+    let principal = credentials::by_session(app, &parts).await?;
+    let Some(command) = principal.as_ref().and_then(command_for) else {
+        return Ok(no_content());
+    };
+    // An older leader would respond 204 and end nothing.
+    if let Err(mut error) = app.require_format(SEPARATE_SENDERS).await {
+        if error.problem.code == ErrorCode::MembershipConflict {
+            let effect = "the cookie is removed, but copies of it work until it expires";
+            error.problem.detail = format!("{effect}; {}", error.problem.detail);
+        }
+        return Err(error);
+    }
+    let deadline = Deadline::of(&parts.headers, Instant::now())?;
+    parts.extensions.insert(deadline);
+    parts
+        .extensions
+        .insert(principal.unwrap_or(Principal::ANONYMOUS));
+    let leader = app.clone();
+    let propose = move |_: Request| async move {
+        let ended = leader.propose(deadline, command).await;
+        ended.map(|_| no_content()).into_response()
+    };
+    let request = Request::from_parts(parts, Body::empty());
+    let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
+    let response = Box::pin(route_to_leader(app, mode, conditions, request, propose)).await;
+    if response.status() == StatusCode::NO_CONTENT {
+        // The session has ended even if this node fails to catch up.
+        let _ = sync(app, deadline.at).await;
+        app.recheck_access();
+    }
+    Ok(response)
+}
+
+fn command_for(principal: &Principal) -> Option<Command> {
+    Some(Command::EndSession {
+        key: Box::from(&*principal.key.as_ref()?.id),
+        ends_at: principal.session?.ends_at,
+    })
+}
