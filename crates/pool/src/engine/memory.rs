@@ -60,7 +60,9 @@ impl Pool {
 
     /// Whether the budget requires evicting the oldest finished job.
     pub(crate) fn must_free_memory(&self) -> bool {
-        let Usage { all, unfinished } = &self.index.usage;
+        let Usage {
+            all, unfinished, ..
+        } = &self.index.usage;
         // A partial copy does not know which job is the oldest.
         if self.is_partial || self.budget_bytes().is_none_or(|budget| all.bytes <= budget) {
             return false;
@@ -119,6 +121,10 @@ impl Pool {
                 shared_params,
             ],
             is_finished: matches!(job.state, State::Ended(_)),
+            owner: self
+                .job_origins
+                .get(&number)
+                .and_then(|it| it.owner.clone()),
         })
     }
 }

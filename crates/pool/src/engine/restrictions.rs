@@ -180,8 +180,16 @@ impl Pool {
     /// # Errors
     /// Its owner has reached the key's `unfinished_max`.
     pub fn check_owner_room(&self, key: &ApiKey, earlier: u64) -> Result<(), Refusal> {
+        let unfinished = || {
+            self.index
+                .usage
+                .owners
+                .get(&key.owner)
+                .copied()
+                .unwrap_or(0)
+        };
         match self.restrictions(key).and_then(|it| it.unfinished_max) {
-            Some(most) if self.unfinished_of(&key.owner) + earlier >= most => {
+            Some(most) if unfinished() + earlier >= most => {
                 let owner = Box::from(&*key.owner);
                 Err(Refusal::OwnerFull { owner, most })
             }

@@ -227,6 +227,7 @@ impl Pool {
         copy.index.usage = Usage {
             all: self.index.usage.all.partial(&rows),
             unfinished: self.index.usage.unfinished.partial(&rows),
+            ..Usage::default()
         };
         if let Some(bytes) = self.budget_bytes() {
             copy.memory_budget.insert((), bytes);

@@ -2,6 +2,7 @@
 
 use crate::model::job::TermsNumber;
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 
 /// A row that counts once, however many jobs refer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,11 +12,12 @@ pub(crate) enum SharedRow {
 }
 
 /// The bytes that one job owns, and the rows that it shares with their sizes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Footprint {
     pub(crate) own_bytes: u64,
     pub(crate) shared: [Option<(SharedRow, u64)>; 2],
     pub(crate) is_finished: bool,
+    pub(crate) owner: Option<Arc<str>>,
 }
 
 /// The size of a set of jobs.
@@ -68,6 +70,8 @@ impl Total {
 pub(crate) struct Usage {
     pub(crate) all: Total,
     pub(crate) unfinished: Total,
+    /// The number of unfinished jobs of each owner that has any (S106).
+    pub(crate) owners: BTreeMap<Arc<str>, u64>,
 }
 
 impl Usage {
@@ -75,6 +79,9 @@ impl Usage {
         self.all.add(job);
         if !job.is_finished {
             self.unfinished.add(job);
+            if let Some(owner) = &job.owner {
+                *self.owners.entry(Arc::clone(owner)).or_default() += 1;
+            }
         }
     }
 
@@ -82,6 +89,14 @@ impl Usage {
         self.all.remove(job);
         if !job.is_finished {
             self.unfinished.remove(job);
+            if let Some(owner) = &job.owner {
+                match self.owners.get_mut(owner) {
+                    Some(count) if *count > 1 => *count -= 1,
+                    _ => {
+                        self.owners.remove(owner);
+                    }
+                }
+            }
         }
     }
 }
