@@ -1,14 +1,49 @@
 //! Converts API keys.
 
-use fermata_api::auth::{self, KeyRequest, KeyView};
+use fermata_api::auth::{self, KeyRequest, KeyView, ReadScope};
+use fermata_api::jobs::Priority;
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::access::{ApiKey, KeyHash, Role, StoredKey};
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, KeyHash, Restrictions, Role, StoredKey};
 use fermata_pool::time::Instant;
 
 use super::from_api::invalid;
 use super::to_api::time;
 
-pub(crate) fn from_request(body: KeyRequest, hash: KeyHash) -> Result<ApiKey, ProblemDetails> {
+/// Sets the restrictions of a `KeyView` or `SessionView`, which have the same fields.
+macro_rules! show_restrictions {
+    ($view:ident, $restrictions:expr) => {{
+        use fermata_api::{auth::ReadScope, jobs::Priority};
+        use $crate::convert::keys::names;
+        let it = $restrictions;
+        $view.read = if it.reads_own {
+            ReadScope::Own
+        } else {
+            ReadScope::All
+        };
+        $view.targets = it.targets.as_deref().map(names);
+        $view.groups = it.groups.as_deref().map(names);
+        $view.tenants = it.tenants.as_deref().map(names);
+        $view.priority_max = it.priority_max.and_then(|max| Priority::new(max.into()));
+        $view.unfinished_max = it.unfinished_max;
+        $view.backoff_max_s = it.backoff_max_s;
+    }};
+}
+
+pub(crate) use show_restrictions;
+
+pub(crate) fn from_request(
+    body: KeyRequest,
+    hash: KeyHash,
+) -> Result<(ApiKey, Restrictions), ProblemDetails> {
+    let mut restrictions = Restrictions::default();
+    restrictions.reads_own = body.read != ReadScope::All;
+    restrictions.targets = body.targets.map(stored);
+    restrictions.groups = body.groups.map(stored);
+    restrictions.tenants = body.tenants.map(stored);
+    restrictions.priority_max = body.priority_max.map(Priority::get);
+    restrictions.unfinished_max = body.unfinished_max;
+    restrictions.backoff_max_s = body.backoff_max_s;
     let key = ApiKey {
         owner: body.owner.as_deref().unwrap_or(&body.id).into(),
         id: body.id.into(),
@@ -20,16 +55,20 @@ pub(crate) fn from_request(body: KeyRequest, hash: KeyHash) -> Result<ApiKey, Pr
             _ => Role::Viewer,
         },
         limits: body.limits,
-        events: body.events.into_iter().map(Box::from).collect(),
-        capacity_keys: body.capacity_keys.into_iter().map(Box::from).collect(),
+        events: stored(body.events),
+        capacity_keys: stored(body.capacity_keys),
         server: body.server.map(Box::from),
         expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
     };
-    key.check().map_err(invalid)?;
-    Ok(key)
+    key.check_with(&restrictions).map_err(invalid)?;
+    Ok((key, restrictions))
 }
 
-pub(crate) fn view(stored: &StoredKey, now: Instant) -> KeyView {
+fn stored<T: From<String>>(names: Vec<String>) -> Vec<T> {
+    names.into_iter().map(T::from).collect()
+}
+
+pub(crate) fn view(pool: &Pool, stored: &StoredKey, now: Instant) -> KeyView {
     let key = &stored.key;
     let mut view = KeyView::new(&key.id, role(key.role), time(stored.created_at));
     view.owner = key.owner.to_string();
@@ -39,6 +78,9 @@ pub(crate) fn view(stored: &StoredKey, now: Instant) -> KeyView {
     view.server = key.server.as_deref().map(str::to_owned);
     view.expires_at = key.expires_at.map(time);
     view.expired = key.is_expired(now);
+    if let Some(restrictions) = pool.restrictions(key) {
+        show_restrictions!(view, restrictions);
+    }
     view
 }
 
@@ -51,6 +93,6 @@ pub(crate) fn role(role: Role) -> auth::Role {
     }
 }
 
-pub(crate) fn names(names: &[Box<str>]) -> Vec<String> {
+pub(crate) fn names<T: ToString>(names: &[T]) -> Vec<String> {
     names.iter().map(ToString::to_string).collect()
 }

@@ -64,8 +64,10 @@ pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, ProblemDeta
     Ok(take)
 }
 
-pub(crate) fn backoff(id: &str, until: Instant, at: Instant) -> BackoffView {
-    BackoffView::new(id.to_owned(), time(until), millis_until(until, at))
+pub(crate) fn backoff(pool: &Pool, id: &str, until: Instant, at: Instant) -> BackoffView {
+    let mut view = BackoffView::new(id.to_owned(), time(until), millis_until(until, at));
+    view.key = pool.backoff_key(id).map(str::to_owned);
+    view
 }
 
 pub(crate) fn tenant(state: &Pool, pool: &str, view: &query::TenantView<'_>) -> TenantView {

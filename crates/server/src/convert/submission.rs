@@ -41,6 +41,10 @@ impl NewJob {
         Submission::new(&self.launch, &self.attributes)
     }
 
+    pub(crate) fn parts_mut(&mut self) -> (&mut Launch, &mut Vec<Attribute>) {
+        (&mut self.launch, &mut self.attributes)
+    }
+
     /// The command, with the attributes that describe the sender.
     pub(crate) fn into_command(mut self, sender: &[Attribute]) -> Command {
         self.attributes.extend_from_slice(sender);

@@ -102,7 +102,11 @@ pub(crate) async fn completed(
         description,
         from: None,
     };
-    let command = command.with(report.into_attributes());
+    let sender = report
+        .throttle
+        .as_ref()
+        .and_then(|_| app.sender_attribute(&principal));
+    let command = command.with(report.into_attributes().into_iter().chain(sender).collect());
     let proposed = app.propose_for_job(deadline, &job, command).await;
     proposed.map_err(|error| with_attempt_detail(error, attempt))?;
     Ok(json(StatusCode::OK, &app.job(&job)?))

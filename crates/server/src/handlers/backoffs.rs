@@ -8,6 +8,7 @@ use fermata_api::quotas::{BackoffRequest, BackoffView};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::quota::check_backoff;
 use http::StatusCode;
 
@@ -31,13 +32,19 @@ pub(crate) async fn extend(
 ) -> Result<Response, ApiError> {
     check_backoff(&id, for_s).map_err(invalid)?;
     principal.authorize_scope(&id)?;
-    let scope = id.clone();
-    app.propose(deadline, Command::BackOff { scope, for_s })
-        .await?;
+    if let (Some(key), Some(0)) = (&principal.key, principal.restrictions().backoff_max_s) {
+        let fault = InvalidField::new("for_s", for_s, "no backoff, because `backoff_max_s` is 0");
+        return Err(ApiError::forbidden_field(key, fault));
+    }
+    let (scope, sender) = (id.clone(), app.sender_attribute(&principal));
+    let command = Command::BackOff { scope, for_s }.with(Vec::from_iter(sender));
+    app.propose(deadline, command).await?;
     let at = app.replica.now();
-    // It may have been cleared since.
-    let until = app.replica.read(|pool| pool.backoff_until(&id, at));
-    let view = quotas::backoff(&id, until.unwrap_or(at), at);
+    let view = app.replica.read(|pool| {
+        // It may have been cleared since.
+        let until = pool.backoff_until(&id, at).unwrap_or(at);
+        quotas::backoff(pool, &id, until, at)
+    });
     Ok(json(StatusCode::OK, &view))
 }
 
@@ -62,7 +69,7 @@ pub(crate) async fn list(
     let backoffs = |pool: &Pool, after: &str, most| {
         let backoffs = pool.backoffs(after, at).take(most);
         backoffs
-            .map(|(id, until)| quotas::backoff(id, until, at))
+            .map(|(id, until)| quotas::backoff(pool, id, until, at))
             .collect()
     };
     let page = app.page(&query, backoffs, |view: &BackoffView| view.id.clone());

@@ -5,21 +5,29 @@
 use axum::response::Response;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::why::DryRunResponse;
+use fermata_pool::Pool;
+use fermata_pool::outcome::Refusal;
 use http::StatusCode;
 
 use super::launch::in_batch;
 use crate::convert::submission::NewJob;
 use crate::convert::why;
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
 impl AppState {
-    pub(crate) async fn dry_run_one(&self, job: &NewJob) -> Result<Response, ApiError> {
+    pub(crate) async fn dry_run_one(
+        &self,
+        principal: &Principal,
+        job: &NewJob,
+    ) -> Result<Response, ApiError> {
         self.require_format(format_of(job)).await?;
         let at = self.replica.now();
         let job = &job.submission();
         let found = self.replica.read(|pool| {
             let calendar = self.calendar();
+            check_owner_room(pool, principal, &job.launch.id, 0)?;
             pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, (at, &calendar)))
         });
@@ -32,6 +40,7 @@ impl AppState {
     /// Predicts a batch. Each item sees the capacity that earlier items would use.
     pub(crate) async fn dry_run_all(
         &self,
+        principal: &Principal,
         jobs: Vec<Result<NewJob, ProblemDetails>>,
     ) -> Result<Response, ApiError> {
         if let Some(format) = jobs.iter().flatten().map(format_of).max() {
@@ -48,16 +57,38 @@ impl AppState {
             ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("dry_run")
         })?;
         let mut reject = self.batch_rejections();
+        let mut added = 0;
         let results = jobs.into_iter().enumerate().map(|(place, job)| {
             let job = job?;
             let job = job.submission();
-            let found = rehearsal.predict(&job);
+            let is_new = rehearsal.pool().job(&job.launch.id).is_none();
+            let room = |pool: &Pool| check_owner_room(pool, principal, &job.launch.id, added);
+            let room = if is_new {
+                self.replica.read(room)
+            } else {
+                Ok(())
+            };
+            let found = room.and_then(|()| rehearsal.predict(&job));
             let found = found.map_err(|refusal| in_batch(reject(refusal), place))?;
             let view = why::of_dry_run(rehearsal.pool(), &job, &found, (at, &calendar));
+            added += u64::from(is_new && !found.standing.is_final());
             rehearsal.submit(&job);
             Ok(view)
         });
         Ok(json(StatusCode::OK, &DryRunResponse::from_iter(results)))
+    }
+}
+
+/// Checks the key's `unfinished_max`, after `added` earlier jobs of the same batch.
+fn check_owner_room(
+    pool: &Pool,
+    principal: &Principal,
+    job: &str,
+    added: u64,
+) -> Result<(), Refusal> {
+    match principal.restricted_key() {
+        Some(key) if pool.job(job).is_none() => pool.check_owner_room(key, added),
+        _ => Ok(()),
     }
 }
 

@@ -9,7 +9,8 @@ use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, Secret};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
-use fermata_pool::access::BOOTSTRAP;
+use fermata_pool::access::{BOOTSTRAP, Restrictions};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, StatusCode};
@@ -45,8 +46,11 @@ pub(crate) async fn create(
             .with_field("secret")
             .into());
     }
-    let key = Arc::new(keys::from_request(body, hash)?);
-    let command = Command::CreateKey(Arc::clone(&key));
+    let (key, restrictions) = keys::from_request(body, hash)?;
+    let key = Arc::new(key);
+    let restrictions = (restrictions != Restrictions::NONE)
+        .then(|| Attribute::Restrictions(Arc::new(restrictions)));
+    let command = Command::CreateKey(Arc::clone(&key)).with(Vec::from_iter(restrictions));
     if let Err(mut error) = app.propose_by(actor, deadline, command).await {
         if error.problem.code == ErrorCode::IdConflict {
             error.problem.detail = format!(
@@ -56,8 +60,11 @@ pub(crate) async fn create(
         }
         return Err(error);
     }
-    let stored = app.replica.read(|pool| pool.key(&key.id).cloned());
-    let view = keys::view(&stored.ok_or_else(|| unknown(&key.id))?, app.replica.now());
+    let now = app.replica.now();
+    let view = app
+        .replica
+        .read(|pool| Some(keys::view(pool, pool.key(&key.id)?, now)));
+    let view = view.ok_or_else(|| unknown(&key.id))?;
     Ok(no_store(json(
         StatusCode::CREATED,
         &CreatedKey::new(view, secret),
@@ -69,7 +76,7 @@ pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQu
     let views = |pool: &Pool, after: &str, most| {
         pool.keys(after)
             .take(most)
-            .map(|it| keys::view(it, now))
+            .map(|it| keys::view(pool, it, now))
             .collect()
     };
     json(

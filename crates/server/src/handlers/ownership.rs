@@ -6,7 +6,8 @@ use fermata_api::auth::Denial;
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Role};
-use fermata_pool::command::{Command, Executor, Holder};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Executor, Holder, ServerDefinition};
 use fermata_pool::job::State;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::Refusal;
@@ -20,9 +21,10 @@ use crate::state::AppState;
 
 /// What a request does to a server.
 #[derive(Clone, Copy)]
-pub(crate) enum ServerAction {
+pub(crate) enum ServerAction<'a> {
     Use,
-    Enable,
+    Poll,
+    Define(&'a ServerDefinition),
     Delete,
 }
 
@@ -33,6 +35,26 @@ impl AppState {
         let is_stored = principal.replicated_key().is_some()
             || self.replica.read(Pool::features).has_api_keys();
         is_stored.then(|| Arc::clone(&key.id))
+    }
+
+    /// Names the sender of a backoff, throttle or server, if the format stores it.
+    pub(crate) fn sender_attribute(&self, principal: &Principal) -> Option<Attribute> {
+        let key = principal.key.as_ref()?;
+        let is_stored = self.replica.read(Pool::features).isolates_keys();
+        is_stored.then(|| Attribute::Key(Arc::clone(&key.id)))
+    }
+
+    /// Gives launches the tenant, priority and targets that the sender's key implies (S106).
+    pub(crate) fn restrict<'a>(
+        &self,
+        principal: &Principal,
+        jobs: impl IntoIterator<Item = &'a mut NewJob>,
+    ) {
+        if let (Some(key), Some(_)) = (&principal.key, &principal.restrictions) {
+            let mut batch = Vec::from_iter(jobs.into_iter().map(NewJob::parts_mut));
+            self.replica
+                .read(|pool| pool.restrict_launches(key, &mut batch));
+        }
     }
 
     /// Clients do not retry a denial, so a quorum confirms the state before one is returned.
@@ -94,7 +116,9 @@ impl AppState {
         request: &QuotaUse,
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
+            let (tenant, priority) = (request.tenant.as_deref(), request.priority);
             key.authorize_quota(&request.quota)
+                .and_then(|()| principal.restrictions().authorize_work(tenant, priority))
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
             let earlier = request.id.as_deref().and_then(|id| pool.job(id));
             earlier.map_or(Ok(()), |it| {
@@ -158,10 +182,15 @@ impl AppState {
         principal: &Principal,
         deadline: Deadline,
         server: &str,
-        action: ServerAction,
+        action: ServerAction<'_>,
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
             pool.authorize_server(key, server)
+                .and_then(|()| match action {
+                    ServerAction::Poll => pool.authorize_membership(key, server),
+                    ServerAction::Define(definition) => pool.authorize_definition(key, definition),
+                    ServerAction::Use | ServerAction::Delete => Ok(()),
+                })
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
             let Some(stored) = pool.server(server) else {
                 return Ok(());
@@ -169,12 +198,19 @@ impl AppState {
             // A worker must not undo an operator's decision, also not by registering anew.
             let is_enabled = stored.definition.enabled;
             match action {
-                ServerAction::Use => Ok(()),
-                ServerAction::Enable => require(is_enabled, key, "cannot enable server", server),
+                ServerAction::Use | ServerAction::Poll => Ok(()),
+                ServerAction::Define(new) => require(
+                    is_enabled || !new.enabled,
+                    key,
+                    "cannot enable server",
+                    server,
+                ),
                 ServerAction::Delete => {
                     let is_own =
                         key.server.is_some() || pool.server_owner(server) == Some(&key.owner);
                     require(is_own, key, "does not own server", server)?;
+                    let cause = "cannot delete the groups that an admin gave server";
+                    require(pool.admin_groups(server).is_none(), key, cause, server)?;
                     require(is_enabled, key, "cannot delete disabled server", server)
                 }
             }
@@ -193,7 +229,7 @@ impl AppState {
             return Ok(());
         };
         let server = &worker.server;
-        self.authorize_server(principal, deadline, server, ServerAction::Use)
+        self.authorize_server(principal, deadline, server, ServerAction::Poll)
             .await?;
         let must_claim = self.replica.read(|pool| {
             // A late poll of a replaced worker must not take the server back.

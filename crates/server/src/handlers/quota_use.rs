@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::headers::IDEMPOTENCY_KEY;
-use fermata_api::jobs::{AbortReason, Job, JobState};
+use fermata_api::jobs::{AbortReason, Job, JobState, Priority};
 use fermata_api::named_quotas::{QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
@@ -40,7 +40,8 @@ pub(crate) async fn take(
     OptionalJson(body): OptionalJson<QuotaTake>,
 ) -> Result<Response, ApiError> {
     let mut request = named_quotas::quota_use(&name, body.cost, body.tenant);
-    request.priority = body.priority.unwrap_or_default().get();
+    let default = principal.restrictions().cap_priority(0);
+    request.priority = body.priority.map_or(default, Priority::get);
     request.timeout_s = query.timeout_s.unwrap_or(0);
     request.id = app.id_of_key(&headers)?;
     let is_derived = request.id.is_some();
@@ -62,6 +63,7 @@ pub(crate) async fn charge(
 ) -> Result<Response, ApiError> {
     let mut request = named_quotas::quota_use(&name, body.cost, body.tenant);
     request.is_charge = true;
+    request.priority = principal.restrictions().cap_priority(0);
     request.id = app.id_of_key(&headers)?;
     let is_derived = request.id.is_some();
     app.use_quota(&principal, deadline, request, is_derived)

@@ -38,12 +38,16 @@ pub(crate) async fn put(
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Server(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
-    let server = from_api::server(body, &id)?;
-    let action = match server.enabled {
-        true => ServerAction::Enable,
-        false => ServerAction::Use,
-    };
-    app.authorize_server(&principal, deadline, &id, action)
+    let mut server = from_api::server(body, &id)?;
+    // Workers send their groups at every start, and would exit after a rejection (S108).
+    if !principal.is_admin()
+        && let Some(kept) = app
+            .replica
+            .read(|pool| pool.admin_groups(&id).map(<[_]>::to_vec))
+    {
+        server.groups = kept;
+    }
+    app.authorize_server(&principal, deadline, &id, ServerAction::Define(&server))
         .await?;
     let command = Command::PutServer {
         server,
@@ -51,9 +55,11 @@ pub(crate) async fn put(
     };
     let is_worker = !principal.is_admin() || prefers_ephemeral(&headers);
     let may_expire = is_worker && app.replica.read(Pool::features).expires_servers();
-    let command = command.with(Vec::from_iter(
+    let attributes = [
         may_expire.then_some(Attribute::SelfRegistered),
-    ));
+        app.sender_attribute(&principal),
+    ];
+    let command = command.with(attributes.into_iter().flatten().collect());
     app.edit(actor, deadline, expected, command).await?;
     respond(&app, &id)
 }

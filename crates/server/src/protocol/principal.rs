@@ -6,7 +6,7 @@ use axum::extract::FromRequestParts;
 use fermata_api::auth::Denial;
 use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
+use fermata_pool::access::{ApiKey, BOOTSTRAP, Restrictions, Role};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::session::Session;
 use fermata_pool::time::Instant;
@@ -34,6 +34,8 @@ static BOOTSTRAP_KEY: LazyLock<Arc<ApiKey>> = LazyLock::new(|| {
 pub(crate) struct Principal {
     /// `None` for an anonymous sender, on a node that does not require keys.
     pub(crate) key: Option<Arc<ApiKey>>,
+    /// Those of the key, if it has any.
+    pub(crate) restrictions: Option<Arc<Restrictions>>,
     /// Set if the sender used a session cookie.
     pub(crate) session: Option<Session>,
     /// Set for an anonymous sender in a cluster that requires keys, who must see no secrets.
@@ -43,6 +45,7 @@ pub(crate) struct Principal {
 impl Principal {
     pub(crate) const ANONYMOUS: Self = Self {
         key: None,
+        restrictions: None,
         session: None,
         is_guest: false,
     };
@@ -50,6 +53,7 @@ impl Principal {
     pub(crate) fn of(key: Arc<ApiKey>) -> Self {
         Self {
             key: Some(key),
+            restrictions: None,
             session: None,
             is_guest: false,
         }
@@ -75,6 +79,18 @@ impl Principal {
     /// The key, if bindings and ownership apply to it.
     pub(crate) fn restricted_key(&self) -> Option<&ApiKey> {
         self.key.as_deref().filter(|_| !self.is_admin())
+    }
+
+    pub(crate) fn restrictions(&self) -> &Restrictions {
+        static NONE: Restrictions = Restrictions::NONE;
+        self.restrictions.as_deref().unwrap_or(&NONE)
+    }
+
+    /// The key, if it has `read: "own"`.
+    pub(crate) fn own_reader(&self) -> Option<&ApiKey> {
+        self.key
+            .as_deref()
+            .filter(|_| self.restrictions().reads_own)
     }
 
     /// The key, if it can be revoked.

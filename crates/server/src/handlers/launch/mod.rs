@@ -67,7 +67,7 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
             }
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
-                return Box::pin(app.dry_run_one(&launch)).await;
+                return Box::pin(app.dry_run_one(&principal, &launch)).await;
             }
             match app.propose(deadline, launch.into_command(&sender)).await? {
                 Outcome::Job(mut outcome) => {
@@ -81,10 +81,11 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
         }
         LaunchBody::Batch(items) => {
             let key = key.map(|key| app.canonical_key(key, items.len()));
-            let checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
+            let mut checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
+            app.restrict(&principal, checked.iter_mut().flatten());
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
-                Box::pin(app.dry_run_all(checked)).await
+                Box::pin(app.dry_run_all(&principal, checked)).await
             } else {
                 Box::pin(app.launch_all(deadline, &sender, checked, form)).await
             }

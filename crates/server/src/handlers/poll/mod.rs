@@ -84,7 +84,8 @@ pub(crate) async fn poll(
         server,
     };
     let features = app.replica.read(Pool::features);
-    let reports = Reports::read(&poll, body.started, body.completed, features)?;
+    let sender = || app.sender_attribute(&principal);
+    let reports = Reports::read(&poll, body.started, body.completed, features, sender)?;
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {

@@ -58,6 +58,7 @@ impl Reports {
         started: Vec<AttemptRef>,
         completed: Vec<CompletedAttempt>,
         features: Features,
+        sender: impl Fn() -> Option<Attribute>,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
@@ -76,7 +77,9 @@ impl Reports {
             let attempt = attempt_of(&ended);
             let report = quotas::report(ended.cost, ended.throttled, features);
             let (report, mut code) = storable(report, ended.code, features);
+            let key = report.throttle.as_ref().and_then(|_| sender());
             let mut attributes = report.into_attributes();
+            attributes.extend(key);
             if ended.requeue && features.requeues_interrupted_jobs() {
                 attributes.push(Attribute::Interrupted);
             } else if ended.requeue && code == 0 {

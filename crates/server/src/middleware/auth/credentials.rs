@@ -155,14 +155,21 @@ async fn find(
     headers: &HeaderMap,
     lookup: impl Fn(&Pool) -> Option<Arc<ApiKey>>,
 ) -> Result<Option<Principal>, ApiError> {
+    let lookup = |pool: &Pool| {
+        let key = lookup(pool)?;
+        Some(Principal {
+            restrictions: pool.restrictions(&key).cloned(),
+            ..Principal::of(key)
+        })
+    };
     if app.are_keys_fresh()
-        && let Some(key) = app.replica.read(&lookup)
+        && let Some(principal) = app.replica.read(lookup)
     {
-        return Ok(Some(Principal::of(key)));
+        return Ok(Some(principal));
     }
     let deadline = Deadline::of(headers, Instant::now())?;
     Box::pin(sync(app, deadline.at)).await?;
-    Ok(app.replica.read(lookup).map(Principal::of))
+    Ok(app.replica.read(lookup))
 }
 
 fn valid(app: &AppState, found: Option<Principal>) -> Result<Principal, ApiError> {
