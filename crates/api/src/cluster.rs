@@ -120,6 +120,8 @@ pub struct SecurityWarning {
     pub node: u64,
     /// A human-readable message.
     pub detail: String,
+    /// Whether it has lasted longer than a rolling restart should, which degrades the cluster.
+    pub overdue: bool,
 }
 
 /// A warning about a node.

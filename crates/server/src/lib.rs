@@ -139,8 +139,6 @@ async fn run(
 ) -> Result<(), ServeError> {
     let (close, closing) = watch::channel(false);
     let app = AppState::new(replica.clone(), &config, options.clone(), closing);
-    let mode = options.auth.as_ref().map(|auth| auth.mode);
-    replica.report_optional_auth(mode == Some(AuthMode::Optional));
     let (stop_audit, audit_stopped) = oneshot::channel();
     let audit = tokio::spawn(AuditLog::new(replica.clone()).follow(audit_stopped));
     let router = routes::router(&app);

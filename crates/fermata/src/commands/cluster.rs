@@ -29,7 +29,8 @@ Reports the view of the first node that responds; pass a single --url to check a
 Exit codes:
   0  the cluster has a quorum
   1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, a certificate
-     has expired or is rejected, or a node runs with --auth optional while the cluster requires keys
+     has expired or is rejected, or a node has run with --auth optional for 15 minutes while
+     the cluster requires keys
   5  there is no quorum, or no node responds")]
     Health {
         /// Also fail if the cluster is degraded
@@ -122,10 +123,17 @@ fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), 
     };
     let mut problems: Vec<String> = view.nodes.iter().filter_map(problem).collect();
     problems.extend(certificates.iter().filter_map(|it| it.problem.clone()));
-    problems.extend(report.security_warnings.iter().map(|it| it.detail.clone()));
+    let open_nodes = |overdue| {
+        report
+            .security_warnings
+            .iter()
+            .filter(move |it| it.overdue == overdue)
+    };
+    problems.extend(open_nodes(true).map(|it| it.detail.clone()));
     let warnings: Vec<&String> = certificates
         .iter()
         .filter_map(|it| it.warning.as_ref())
+        .chain(open_nodes(false).map(|it| &it.detail))
         .collect();
     let voters = || view.nodes.iter().filter(|node| node.voter);
     let reachable = voters()

@@ -85,8 +85,8 @@ pub(crate) struct Core {
     /// Notified when the next lease deadline may have changed.
     pub(crate) leases_changed: Notify,
     pub(crate) stopping: AtomicBool,
-    /// Whether this node accepts requests without an API key. It is only reported to peers.
-    pub(crate) is_auth_optional: AtomicBool,
+    /// What this node reports in [`Answer::Auth`](crate::format::wire::Answer::Auth).
+    pub(crate) optional_auth_s: watch::Sender<Option<u64>>,
     /// Notified when a peer's digest differs from the local one.
     pub(crate) digest_mismatch: Notify,
     /// Monotonic time of the last message from a leader.
@@ -162,7 +162,7 @@ impl Core {
             leases: Mutex::new(None),
             leases_changed: Notify::new(),
             stopping: AtomicBool::new(false),
-            is_auth_optional: AtomicBool::new(false),
+            optional_auth_s: watch::Sender::new(None),
             digest_mismatch: Notify::new(),
             leader_contact_us: AtomicI64::new(i64::MIN),
             leader_is_back: Notify::new(),

@@ -358,8 +358,9 @@ pub enum Answer {
     },
     /// The response to [`Request::Auth`].
     Auth {
-        /// Whether the node is configured to accept requests without a key.
-        is_optional: bool,
+        /// `None` unless the node is configured to accept requests without a key. Otherwise, for
+        /// how many seconds it has done so while the cluster requires keys.
+        optional_s: Option<u64>,
     },
 }
 

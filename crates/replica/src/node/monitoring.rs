@@ -6,7 +6,6 @@ use crate::format::raft::NodeId;
 use crate::model::status::Health;
 use crate::store::DiskMonitor;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 impl Replica {
@@ -28,14 +27,14 @@ impl Replica {
         checking.await.unwrap_or(Health::NoQuorum)
     }
 
-    /// Sets whether this node reports that it accepts requests without an API key.
-    pub fn report_optional_auth(&self, is_optional: bool) {
-        let core = &self.inner.core;
-        core.is_auth_optional.store(is_optional, Ordering::Relaxed);
+    /// Reports to peers that this node accepts requests without an API key, and for how many
+    /// seconds it has done so while the cluster requires keys.
+    pub fn report_optional_auth(&self, seconds: u64) {
+        self.inner.core.optional_auth_s.send_replace(Some(seconds));
     }
 
     /// The members that report so, among those that responded to a recent [`Replica::survey`].
-    pub async fn nodes_with_optional_auth(&self) -> Vec<NodeId> {
+    pub async fn nodes_with_optional_auth(&self) -> Vec<(NodeId, u64)> {
         let core = Arc::clone(&self.inner.core);
         let asking = async move { optional_auth::nodes(&core).await };
         self.inner.runtime.spawn(asking).await.unwrap_or_default()

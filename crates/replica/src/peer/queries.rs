@@ -26,14 +26,14 @@ impl Network {
         }
     }
 
-    /// Whether a peer is configured to accept requests without an API key.
-    pub(crate) async fn is_auth_optional(
+    /// See [`Answer::Auth`].
+    pub(crate) async fn optional_auth(
         &self,
         to: NodeId,
         node: &Node,
-    ) -> Result<bool, PeerError> {
+    ) -> Result<Option<u64>, PeerError> {
         match self.query(to, node, Request::Auth).await?.answer {
-            Answer::Auth { is_optional } => Ok(is_optional),
+            Answer::Auth { optional_s } => Ok(optional_s),
             other => Err(PeerError::unexpected(&other)),
         }
     }

@@ -28,6 +28,9 @@ use crate::state::AppState;
 
 /// Timeout for writing the audit record of a membership change.
 const RECORD_MS_MAX: u64 = 10_000;
+/// Turning keys on or off leaves nodes at `--auth optional` for a while, and each restart waits for
+/// a healthy cluster.
+const ROLLOUT_S_MAX: u64 = 15 * 60;
 
 pub(crate) async fn get(
     State(app): State<AppState>,
@@ -186,9 +189,10 @@ impl AppState {
     }
 }
 
-fn optional_auth(node: NodeId) -> SecurityWarning {
+fn optional_auth((node, seconds): (NodeId, u64)) -> SecurityWarning {
     let mut warning = SecurityWarning::default();
     warning.node = node;
+    warning.overdue = seconds >= ROLLOUT_S_MAX;
     warning.detail = format!(
         "node {node} runs with --auth optional, but the cluster requires keys: it serves clients \
         without a key until it is restarted without that flag"

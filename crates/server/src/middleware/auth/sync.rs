@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use axum::body::Bytes;
+use fermata_api::auth::AuthStatus;
 use fermata_api::{headers, routes};
+use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_replica::ForwardError;
 use http::header::CONTENT_TYPE;
@@ -45,7 +47,23 @@ pub(crate) async fn maintain(app: AppState) {
             sleep(RECHECK_INTERVAL).await;
         }
     };
-    tokio::join!(recheck, refresh);
+    tokio::join!(recheck, refresh, report_optional_auth(&app));
+}
+
+/// Keeps the cluster status informed if this node runs with `--auth optional`.
+async fn report_optional_auth(app: &AppState) {
+    let mut since: Option<Instant> = None;
+    while app.auth_status() == AuthStatus::Optional {
+        if !app.replica.read(Pool::requires_keys) {
+            since = None;
+        } else if since.is_none() {
+            since = Some(Instant::now());
+            tracing::warn!("the cluster requires keys, but this node runs with --auth optional");
+        }
+        let seconds = since.map_or(0, |it| it.elapsed().as_secs());
+        app.replica.report_optional_auth(seconds);
+        sleep(RECHECK_INTERVAL).await;
+    }
 }
 
 /// Waits until this node has every key change that was committed before the call.
