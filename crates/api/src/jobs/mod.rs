@@ -315,6 +315,9 @@ pub struct Job {
     /// The tenant (S69).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// The owner of the API key that launched it (S59).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// False if the launch dropped inherited `rate` limits; otherwise absent (S73).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherit_rates: Option<bool>,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::ClientError;
 use crate::transport::Client;
 
-/// A new cluster takes a few seconds to reach format 2, and its first request often creates a key.
+/// A new cluster takes a few seconds to raise its format, and its first request often creates a key.
 const FORMAT_WAIT_MAX: Duration = Duration::from_secs(5);
 const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -20,18 +20,24 @@ impl Client {
     /// retries safe. It cannot be read again later.
     ///
     /// # Errors
-    /// Codes include `id_conflict`, and `membership_conflict` on format 1. After an unknown outcome,
-    /// revoke the id and create it again.
+    /// Codes include `id_conflict`, and `membership_conflict` on format 1, or on format 2 for a key
+    /// with restrictions. After an unknown outcome, revoke the id and create it again.
     pub async fn create_key(&self, mut key: KeyRequest) -> Result<CreatedKey, ClientError> {
         // The thread's generator is cryptographically secure.
         key.secret
             .get_or_insert_with(|| Secret::from_random(rand::random()));
+        let lists = [&key.targets, &key.groups, &key.tenants];
+        let is_restricted = !key.read.is_all()
+            || lists.iter().any(|it| it.is_some())
+            || key.priority_max.is_some()
+            || key.unfinished_max.or(key.backoff_max_s).is_some();
+        let format = if is_restricted { 3 } else { 2 };
         let ends = Instant::now() + self.options().deadline.min(FORMAT_WAIT_MAX);
         loop {
             let response = self.post(routes::KEYS.to_owned(), &key).await;
             let code = response.as_ref().err().and_then(ClientError::code);
             if code != Some(ErrorCode::MembershipConflict) || Instant::now() >= ends {
-                return self.explain_old_nodes(2, response).await;
+                return self.explain_old_nodes(format, response).await;
             }
             sleep(FORMAT_POLL_INTERVAL).await;
         }

@@ -13,7 +13,8 @@ use crate::transport::request::ApiRequest;
 
 impl Client {
     /// Creates or updates a server regardless of its revision, retrying while the cluster is
-    /// unreachable. A server that an operator has disabled stays disabled.
+    /// unreachable. A server that an operator has disabled stays disabled, and a worker key
+    /// does not replace groups that an admin set (S108).
     ///
     /// A server that this creates is deleted after 24 hours offline, unless an operator edits it
     /// (S77). Use [`Client::put_server`] for one that must stay.
@@ -50,6 +51,10 @@ impl Client {
                 Err(error) if error.is_tls() => return Err(error),
                 Err(error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. })) => {
                     warn!(%error, "server not registered yet; retrying");
+                }
+                Ok(view) if view.groups != body.groups => {
+                    warn!(server, groups = ?view.groups, "keeping the groups that an admin set");
+                    return Ok(view);
                 }
                 registered => return registered,
             }

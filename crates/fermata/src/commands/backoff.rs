@@ -13,7 +13,7 @@ use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
-use crate::output::table::{Cell, cell, table};
+use crate::output::table::{Cell, cell, maybe, table};
 use crate::process::runtime::block_on;
 
 #[derive(Debug, clap::Args)]
@@ -93,15 +93,16 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
-        table(printer, ["ID", "UNTIL", "REMAINING"], &rows)
+        table(printer, ["ID", "UNTIL", "REMAINING", "KEY"], &rows)
     })
 }
 
-fn row(backoff: &BackoffView) -> [Cell; 3] {
+fn row(backoff: &BackoffView) -> [Cell; 4] {
     [
         cell(&backoff.id),
         cell(backoff.until),
         cell(remaining(backoff)),
+        maybe(backoff.key.as_ref()),
     ]
 }
 

@@ -84,6 +84,9 @@ impl AppState {
         mut request: QuotaUse,
         is_derived: bool,
     ) -> Result<Response, ApiError> {
+        if request.tenant.is_none() {
+            request.tenant = principal.restrictions().default_tenant();
+        }
         request.check().map_err(invalid)?;
         let given = request.id.as_deref().filter(|_| is_derived);
         let scoped = given.and_then(|id| self.scoped_id(principal, id));

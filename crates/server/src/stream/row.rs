@@ -28,6 +28,8 @@ pub(super) struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) backoff_until: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) backoff_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     tenants: Option<NonZeroU64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     quota: Option<String>,
@@ -96,6 +98,9 @@ impl Row {
             waits_for: pool.waits_for,
             r#override: pool.r#override,
             backoff_until,
+            backoff_key: backoff_until
+                .and_then(|_| state.backoff_key(name))
+                .map(str::to_owned),
             tenants: NonZeroU64::new(pool.tenants),
             quota: pool.quota,
             unit: pool.unit,

@@ -59,6 +59,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("quota", job.quota.as_ref().map(cell)),
         ("take", job.take.then(|| cell("yes"))),
         ("tenant", job.tenant.as_ref().map(cell)),
+        ("owner", job.owner.as_ref().map(cell)),
         ("priority", Some(cell(job.priority.get()))),
         ("position", job.position.map(cell)),
         ("executor", Some(cell(json_name(&job.executor)))),

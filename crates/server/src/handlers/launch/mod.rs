@@ -65,6 +65,7 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
             if is_derived {
                 app.scope_job(&principal, &mut launch);
             }
+            app.restrict(&principal, [&mut launch]);
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
                 return Box::pin(app.dry_run_one(&principal, &launch)).await;
