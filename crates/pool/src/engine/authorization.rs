@@ -25,6 +25,12 @@ impl Pool {
         self.server_owners.get(&number).map(|owner| &**owner)
     }
 
+    /// The owner of the key that launched a job.
+    #[must_use]
+    pub fn job_owner(&self, job: JobNumber) -> Option<&str> {
+        self.job_origins.get(&job)?.owner.as_deref()
+    }
+
     /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
     /// whose bindings cover it.
     #[must_use]

@@ -60,6 +60,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
     shown.launch_number = view.number.0;
     shown.lease_s = job.lease.as_deref().map(|lease| u64::from(lease.lease_s));
     shown.limits = view.terms.limits.iter().filter_map(sourced).collect();
+    shown.owner = pool.job_owner(view.number).map(Into::into);
     shown.throttles = pool.throttles(view.number);
     let options = pool.launch_options(view.number);
     if !options.is_default() {
