@@ -16,6 +16,7 @@ mod rate_checks;
 mod replay;
 #[path = "../../examples/run_cases/scenario.rs"]
 mod scenario;
+mod senders;
 mod server_expiry;
 mod waiter_classes;
 

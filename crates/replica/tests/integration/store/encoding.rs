@@ -164,6 +164,7 @@ fn ordinal(command: &Command) -> usize {
         Command::DeleteQuota { .. } => 45,
         Command::SetCalendar(_) => 46,
         Command::UseQuota(_) => 47,
+        Command::EndSession { .. } => 48,
     }
 }
 

@@ -11,6 +11,7 @@ mod format_2_keys;
 mod format_2_quotas;
 mod format_3;
 mod format_3_quotas;
+mod format_3_senders;
 mod format_3_workers;
 mod fsync;
 mod full_disk;

@@ -2,11 +2,13 @@
 
 mod bindings;
 mod browsers;
+mod idempotency;
 mod keys;
 mod ownership;
 mod quotas;
 mod roles;
 mod rollout;
+mod sessions;
 
 use fermata_server::member::Start;
 use fermata_server::{Auth, AuthMode, Options};

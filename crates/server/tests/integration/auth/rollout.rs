@@ -86,6 +86,69 @@ async fn peer_headers_from_a_client_are_ignored() {
     assert_eq!(record.unwrap()["actor"], "ops@127.0.0.1");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_left_optional_is_reported_and_gives_away_no_secrets() {
+    for open in 0..2 {
+        let mode = |node| match node == open {
+            true => options(AuthMode::Optional),
+            false => required(),
+        };
+        let nodes = pair(mode(0), mode(1)).await;
+        let action = json!({"url": "http://hooks.example/?s3cr3t", "headers": {"x": "s3cr3t"}});
+        nodes[0]
+            .expect(200, ROOT, "PUT /v1/events/e", json!({"on_start": action}))
+            .await;
+        for node in &nodes {
+            let warning = until("the warning", || async {
+                let status = node.expect(200, ROOT, "GET /v1/cluster", json!({})).await;
+                status["security_warnings"].as_array()?.first().cloned()
+            })
+            .await;
+            assert_eq!(
+                json!([warning["node"], warning["overdue"]]),
+                json!([open + 1, false])
+            );
+        }
+        let node = &nodes[open];
+        for path in [
+            "backup",
+            "audit?values=true",
+            "audit?consistency=stale",
+            "keys",
+        ] {
+            node.expect(401, "", &format!("GET /v1/{path}"), json!({}))
+                .await;
+        }
+        let event = until("the event", || async {
+            let response = node.get("/v1/events/e?consistency=stale").await;
+            (response.status == 200).then(|| response.json().to_string())
+        })
+        .await;
+        assert!(!event.contains("s3cr3t"), "{event}");
+        assert_eq!(
+            node.send_as(ROOT, "GET /v1/backup", json!({})).await.status,
+            200
+        );
+    }
+}
+
+#[tokio::test]
+async fn optional_node_opens_again_once_keys_are_not_required() {
+    let node = Node::configured(1, Start::Bootstrap, options(AuthMode::Optional)).await;
+    for (required, status) in [(true, 401), (false, 200)] {
+        node.expect(
+            200,
+            ROOT,
+            "PUT /v1/settings/auth",
+            json!({"required": required}),
+        )
+        .await;
+        assert_eq!(node.get("/v1/backup").await.status, status);
+        let cluster = node.get("/v1/cluster").await.json();
+        assert_eq!(cluster["security_warnings"].is_array(), required);
+    }
+}
+
 #[tokio::test]
 async fn the_bootstrap_key_works_on_format_1() {
     let node =

@@ -1,0 +1,98 @@
+//! Each owner has its own idempotency keys (S111).
+
+use fermata_pool::command::Command;
+use fermata_server::member::UpgradePolicy;
+use http::Method;
+
+use super::*;
+
+async fn post(node: &Node, key: &str, path: &str, name: &str, body: &Value) -> Response {
+    let bearer = format!("Bearer {key}");
+    let mut headers = vec![("idempotency-key", name)];
+    headers.extend((!key.is_empty()).then_some(("authorization", &*bearer)));
+    node.json(Method::POST, path, &headers, body.clone()).await
+}
+
+async fn launch(node: &Node, key: &str, name: &str) -> (u16, Value) {
+    let response = post(node, key, "/v1/jobs", name, &json!({"executor": "caller"})).await;
+    (response.status, response.json()["id"].clone())
+}
+
+async fn submitter(node: &Node, id: &str, owner: &str) -> String {
+    node.create_key(id, json!({"role": "submitter", "owner": owner}))
+        .await
+}
+
+#[tokio::test]
+async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
+    let node = secured().await;
+    let (a, b) = (
+        submitter(&node, "a", "a").await,
+        submitter(&node, "b", "b").await,
+    );
+    let rotated = submitter(&node, "b2", "b").await;
+    let (of_a, of_b) = (
+        launch(&node, &a, "order-1001").await,
+        launch(&node, &b, "order-1001").await,
+    );
+    assert_eq!((of_a.0, of_b.0), (201, 201));
+    assert_ne!(of_a.1, of_b.1);
+    assert_eq!(launch(&node, &a, "order-1001").await.1, of_a.1);
+    assert_eq!(launch(&node, &rotated, "\"order-1001\"").await.1, of_b.1);
+    let changed = post(&node, &b, "/v1/jobs", "order-1001", &json!({})).await;
+    assert_eq!(changed.outcome().1, "id_conflict");
+
+    for (key, params) in [(&a, 1), (&b, 2), (&a, 1), (&rotated, 2)] {
+        let job = json!({"executor": "caller", "params": {"n": params}});
+        let batch = post(
+            &node,
+            key,
+            "/v1/jobs",
+            "batch",
+            &json!({"jobs": [job, job]}),
+        )
+        .await;
+        assert_eq!(batch.status, 200, "{}", batch.json());
+    }
+    assert_eq!(node.replica.read(|pool| pool.stats().launched), 6);
+
+    let quota = json!({"rates": [{"count": 100, "per_seconds": 3_600, "style": "sliding"}]});
+    node.expect(200, ROOT, "PUT /v1/quotas/q", quota).await;
+    let mut remaining = Vec::new();
+    for action in ["take", "charge"] {
+        for key in [&a, &b, &a, &rotated] {
+            let path = format!("/v1/quotas/q/{action}");
+            let receipt = post(&node, key, &path, action, &json!({})).await;
+            assert_eq!(receipt.status, 200, "{}", receipt.json());
+            remaining.push(receipt.json()["usage"]["rates"][0]["remaining"].clone());
+        }
+    }
+    assert_eq!(json!(remaining), json!([99, 98, 98, 98, 97, 96, 96, 96]));
+}
+
+#[tokio::test]
+async fn retry_takes_effect_once_across_an_upgrade_and_a_first_key() {
+    let binary = (3, UpgradePolicy::Hold);
+    let optional = options(AuthMode::Optional);
+    let node = Node::configured_binary(1, Start::Bootstrap, optional, binary).await;
+    node.replica
+        .propose(Command::RaiseFormat { to: 2 })
+        .await
+        .unwrap();
+    let (a, b) = (
+        submitter(&node, "a", "a").await,
+        submitter(&node, "b", "b").await,
+    );
+    let (owned, anonymous) = (
+        launch(&node, &a, "one").await,
+        launch(&node, "", "two").await,
+    );
+    assert_eq!((owned.0, anonymous.0), (201, 201));
+    assert_eq!(launch(&node, &b, "one").await.0, 403);
+    node.expect(200, ROOT, "POST /v1/cluster/upgrade", json!({}))
+        .await;
+    assert_eq!(launch(&node, &b, "one").await.0, 201);
+    assert_eq!(launch(&node, &a, "one").await.1, owned.1);
+    assert_eq!(launch(&node, &a, "two").await.1, anonymous.1);
+    assert_eq!(node.replica.read(|pool| pool.stats().launched), 3);
+}
