@@ -5,14 +5,15 @@ use fermata_pool::job::{Difference, Failure, MetaLine, Note, PutBackCause};
 
 use super::to_api::time;
 
-pub(super) fn line(line: &MetaLine) -> jobs::MetaLine {
+/// A mismatch warning names the other job only if `is_visible` accepts its id.
+pub(super) fn line(line: &MetaLine, is_visible: impl Fn(&str) -> bool) -> jobs::MetaLine {
     jobs::MetaLine {
         at: time(line.at),
-        text: note(&line.note),
+        text: note(&line.note, &is_visible),
     }
 }
 
-fn note(note: &Note) -> String {
+fn note(note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
     match note {
         Note::Delayed => "launched with a delay".to_owned(),
         Note::Queued(why) => format!("queued: {}", why.code()),
@@ -35,7 +36,7 @@ fn note(note: &Note) -> String {
         }
         Note::Stopping(why) => format!("stop requested: {}", why.code()),
         Note::Retry { retry, due } => format!("retry {retry} is due at {due}"),
-        Note::Differs(difference) => differs(difference),
+        Note::Differs(difference) => differs(difference, is_visible),
         Note::DiffersFromQuota(it) => format!(
             "warning: {} is {} here, but quota \"{}\" applies with {}",
             it.what, it.ours, it.job, it.theirs
@@ -73,12 +74,16 @@ fn failed(failure: &Failure) -> String {
     }
 }
 
-fn differs(difference: &Difference) -> String {
+fn differs(difference: &Difference, is_visible: &dyn Fn(&str) -> bool) -> String {
     let Difference {
         what,
         ours,
         theirs,
         job,
     } = difference;
-    format!("warning: {what} is {ours} here and {theirs} in job {job} of the same pool")
+    let job = match is_visible(job) {
+        true => format!("job {job}"),
+        false => "another job".to_owned(),
+    };
+    format!("warning: {what} is {ours} here and {theirs} in {job} of the same pool")
 }

@@ -11,9 +11,11 @@ pub(crate) mod named_quotas;
 pub(crate) mod normalize;
 pub(crate) mod quotas;
 pub(crate) mod rates;
+mod redact;
 pub(crate) mod rejections;
 pub(crate) mod submission;
 pub(crate) mod to_api;
+pub(crate) mod visibility;
 pub(crate) mod why;
 
 #[cfg(test)]

@@ -20,8 +20,10 @@ use fermata_pool::server::Server;
 use fermata_pool::terms::{Source, SourcedLimit};
 use fermata_pool::time::Instant;
 
+use super::meta_log;
 use super::quotas::costs_by_window;
 use super::rejections::reason;
+use super::visibility::Visibility;
 
 /// Rounds up to milliseconds (S30).
 pub(crate) fn time(at: Instant) -> Timestamp {
@@ -34,14 +36,15 @@ pub(crate) fn millis_until(end: Instant, at: Instant) -> u64 {
 }
 
 /// How much of a job is shown.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Detail {
-    Full,
+#[derive(Clone, Copy)]
+pub(crate) enum Detail<'a> {
+    /// The meta log names other jobs, so it depends on the reader.
+    Full(&'a Visibility),
     /// Omits parameters and the meta log; used in lists.
     Brief,
 }
 
-pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
+pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
     let job = view.job;
     let mut shown = Job::default();
     shown.id = String::from(&*job.id);
@@ -69,9 +72,11 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail) -> Job {
         shown.inherit_rates = options.drops_inherited_rates.then_some(false);
     }
     show_quota(pool, view, &mut shown);
-    if detail == Detail::Full {
+    if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
-        shown.meta = job.meta.iter().map(super::meta_log::line).collect();
+        let is_visible = |job: &str| visibility.sees_job_id(pool, job);
+        let lines = job.meta.iter();
+        shown.meta = lines.map(|it| meta_log::line(it, is_visible)).collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
         shown.position = pool.position_of(view);

@@ -22,6 +22,7 @@ use serde::Deserialize;
 use tokio::time::timeout_at;
 
 use crate::convert::from_api::invalid;
+use crate::convert::visibility::Visibility;
 use crate::convert::{quotas, rejections};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, OptionalJson, Query};
@@ -43,10 +44,12 @@ pub(crate) async fn cancel(
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
 ) -> Result<Response, ApiError> {
+    let visibility = &principal.visibility();
     app.authorize_cancel(&principal, deadline, &job).await?;
     let command = Command::Cancel { job: job.clone() };
-    app.propose_for_job(deadline, &job, command).await?;
-    Ok(json(StatusCode::OK, &app.job(&job)?))
+    app.propose_for_job(deadline, &job, visibility, command)
+        .await?;
+    Ok(json(StatusCode::OK, &app.job(&job, visibility)?))
 }
 
 pub(crate) async fn started(
@@ -58,6 +61,7 @@ pub(crate) async fn started(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(StartedRequest { attempt }): Json<StartedRequest>,
 ) -> Result<Response, ApiError> {
+    let visibility = &principal.visibility();
     app.authorize_attempt(&principal, deadline, &job, Some(attempt))
         .await?;
     let command = Command::Started {
@@ -66,14 +70,15 @@ pub(crate) async fn started(
         from: None,
     };
     let confirmed = async {
-        app.wait_until_confirmable(deadline, &slot, &job, attempt)
+        app.wait_until_confirmable(deadline, &slot, &job, attempt, visibility)
             .await?;
         app.replica.caller_came(&job);
-        app.propose_for_job(deadline, &job, command).await
+        app.propose_for_job(deadline, &job, visibility, command)
+            .await
     };
     let confirmed = confirmed.await;
     confirmed.map_err(|error| with_attempt_detail(error, attempt))?;
-    Ok(json(StatusCode::OK, &respond(&app.job(&job)?)))
+    Ok(json(StatusCode::OK, &respond(&app.job(&job, visibility)?)))
 }
 
 pub(crate) async fn completed(
@@ -85,6 +90,7 @@ pub(crate) async fn completed(
     Json(body): Json<CompletionReport>,
 ) -> Result<Response, ApiError> {
     let attempt = body.attempt;
+    let visibility = &principal.visibility();
     app.authorize_attempt(&principal, deadline, &job, Some(attempt))
         .await?;
     let description = description("description", body.description)?;
@@ -107,9 +113,11 @@ pub(crate) async fn completed(
         .as_ref()
         .and_then(|_| app.sender_attribute(&principal));
     let command = command.with(report.into_attributes().into_iter().chain(sender).collect());
-    let proposed = app.propose_for_job(deadline, &job, command).await;
+    let proposed = app
+        .propose_for_job(deadline, &job, visibility, command)
+        .await;
     proposed.map_err(|error| with_attempt_detail(error, attempt))?;
-    Ok(json(StatusCode::OK, &app.job(&job)?))
+    Ok(json(StatusCode::OK, &app.job(&job, visibility)?))
 }
 
 pub(crate) async fn heartbeat(
@@ -120,12 +128,13 @@ pub(crate) async fn heartbeat(
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(body): OptionalJson<HeartbeatRequest>,
 ) -> Result<Response, ApiError> {
+    let visibility = &principal.visibility();
     app.authorize_attempt(&principal, deadline, &job, body.attempt)
         .await?;
     // A server's job has no lease of its own; the worker's polls keep it alive. An unknown job may
     // just mean that this node is a deposed leader, which the renewal below detects.
     let is_servers = app
-        .job(&job)
+        .job(&job, visibility)
         .is_ok_and(|view| view.executor == Executor::Server);
     let heard = async {
         if is_servers {
@@ -139,7 +148,7 @@ pub(crate) async fn heartbeat(
     };
     let heard = timeout_at(deadline.at, heard).await;
     heard.map_err(|_| ApiError::quorum_timeout())??;
-    let view = app.job(&job)?;
+    let view = app.job(&job, visibility)?;
     match heartbeat_rejection(&view, body.attempt) {
         None => Ok(json(StatusCode::OK, &respond(&view))),
         Some(mut problem) => {
@@ -219,6 +228,7 @@ impl AppState {
         slot: &RequestSlot,
         job: &str,
         attempt: u32,
+        visibility: &Visibility,
     ) -> Result<(), ApiError> {
         let not_ready = || {
             let Leadership::Leader { claim } = *self.replica.leadership().borrow() else {
@@ -234,7 +244,7 @@ impl AppState {
         match not_ready() {
             None => return Ok(()),
             Some(NotReady::NotStarted(refusal)) => {
-                return Err(self.with_job(job, rejections::refusal(refusal).into()));
+                return Err(self.with_job(job, visibility, rejections::refusal(refusal).into()));
             }
             Some(NotReady::Pending) => {}
         }

@@ -14,6 +14,7 @@ use http::StatusCode;
 
 use crate::convert::from_api::invalid;
 use crate::convert::quotas;
+use crate::convert::visibility::{Visibility, select};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Query, Scope};
@@ -43,7 +44,8 @@ pub(crate) async fn extend(
     let view = app.replica.read(|pool| {
         // It may have been cleared since.
         let until = pool.backoff_until(&id, at).unwrap_or(at);
-        quotas::backoff(pool, &id, until, at)
+        let view = quotas::backoff(pool, &id, until, at);
+        principal.visibility().redact_backoff(pool, view)
     });
     Ok(json(StatusCode::OK, &view))
 }
@@ -62,14 +64,17 @@ pub(crate) async fn clear(
 
 pub(crate) async fn list(
     State(app): State<AppState>,
+    visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(QUOTAS).await?;
     let at = app.replica.now();
     let backoffs = |pool: &Pool, after: &str, most| {
-        let backoffs = pool.backoffs(after, at).take(most);
-        backoffs
-            .map(|(id, until)| quotas::backoff(pool, id, until, at))
+        let view = |id: &str| Some(quotas::backoff(pool, id, pool.backoff_until(id, at)?, at));
+        let all = pool.backoffs(after, at).filter_map(|(id, _)| view(id));
+        select(visibility.scopes(pool), after, all, view)
+            .take(most)
+            .map(|view| visibility.redact_backoff(pool, view))
             .collect()
     };
     let page = app.page(&query, backoffs, |view: &BackoffView| view.id.clone());

@@ -15,6 +15,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::Serialize;
 
 use super::request_checks::Resource;
+use crate::convert::visibility::{Visibility, select};
 use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -72,7 +73,10 @@ fn locate_unknown_quota(
         .replica
         .read(|pool| quotas.find(|(_, name)| pool.quota(name).is_none()))
     {
-        Some((field, name)) => app.unknown_quota(&name).with_field(field).into(),
+        Some((field, name)) => app
+            .unknown_quota(&name, &Visibility::ALL)
+            .with_field(field)
+            .into(),
         None => error,
     }
 }
@@ -107,8 +111,9 @@ pub(crate) async fn list_events(
     Query(query): Query<PageQuery>,
 ) -> Response {
     let events = |pool: &Pool, after: &str, most| {
-        let events = pool.events(after).take(most);
-        events
+        let names = principal.visibility().events(pool);
+        select(names, after, pool.events(after), |id| pool.event(id))
+            .take(most)
             .map(|stored| principal.redact(to_api::event(pool, &stored)))
             .collect()
     };
@@ -133,15 +138,16 @@ pub(crate) async fn put_category(
         if_revision,
     };
     app.edit(actor, deadline, expected, command).await?;
-    category_response(&app, &id)
+    category_response(&app, &Visibility::ALL, &id)
 }
 
 pub(crate) async fn get_category(
     State(app): State<AppState>,
+    visibility: Visibility,
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    category_response(&app, &id)
+    category_response(&app, &visibility, &id)
 }
 
 pub(crate) async fn delete_category(
@@ -164,10 +170,12 @@ pub(crate) async fn delete_category(
 
 pub(crate) async fn list_categories(
     State(app): State<AppState>,
+    visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
     let categories = |pool: &Pool, after: &str, most| {
-        let categories = pool.categories(after).take(most);
+        let (names, all) = (visibility.categories(pool), pool.categories(after));
+        let categories = select(names, after, all, |id| pool.category(id)).take(most);
         categories.map(|stored| to_api::category(&stored)).collect()
     };
     let page = app.page(&query, categories, |category| {
@@ -220,6 +228,7 @@ impl AppState {
 fn event_response(app: &AppState, principal: &Principal, id: &str) -> Result<Response, ApiError> {
     let event = app.replica.read(|pool| {
         pool.event(id)
+            .filter(|_| principal.visibility().sees_event(pool, id))
             .map(|stored| principal.redact(to_api::event(pool, &stored)))
     });
     let Some(event) = event else {
@@ -229,10 +238,18 @@ fn event_response(app: &AppState, principal: &Principal, id: &str) -> Result<Res
     Ok(with_etag(&event, event.revision))
 }
 
-fn category_response(app: &AppState, id: &str) -> Result<Response, ApiError> {
-    let category = app
-        .replica
-        .read(|pool| pool.category(id).map(|stored| to_api::category(&stored)));
+fn category_response(
+    app: &AppState,
+    visibility: &Visibility,
+    id: &str,
+) -> Result<Response, ApiError> {
+    let category = app.replica.read(|pool| {
+        let is_visible = visibility
+            .categories(pool)
+            .is_none_or(|ids| ids.contains(id));
+        let stored = pool.category(id).filter(|_| is_visible)?;
+        Some(to_api::category(&stored))
+    });
     let Some(category) = category else {
         let unknown = Refusal::UnknownCategory {
             category: id.into(),

@@ -2,6 +2,8 @@
 //!
 //! A dry run is a `POST`, but it is routed like a read and has the same consistency.
 
+use std::collections::HashSet;
+
 use axum::response::Response;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::why::DryRunResponse;
@@ -24,16 +26,17 @@ impl AppState {
     ) -> Result<Response, ApiError> {
         self.require_format(format_of(job)).await?;
         let at = self.replica.now();
-        let job = &job.submission();
+        let (job, visibility) = (&job.submission(), &principal.visibility());
         let found = self.replica.read(|pool| {
             let calendar = self.calendar();
             check_owner_room(pool, principal, &job.launch.id, 0)?;
             pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, (at, &calendar)))
+                .map(|view| visibility.redact_why(pool, view))
         });
         Ok(json(
             StatusCode::OK,
-            &found.map_err(|it| self.rejection(it))?,
+            &found.map_err(|it| self.rejection(it, visibility))?,
         ))
     }
 
@@ -56,7 +59,8 @@ impl AppState {
             let detail = format!("{error}; send one job or a smaller batch");
             ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("dry_run")
         })?;
-        let mut reject = self.batch_rejections();
+        let (visibility, mut earlier) = (&principal.visibility(), HashSet::new());
+        let mut reject = self.batch_rejections(visibility);
         let mut added = 0;
         let results = jobs.into_iter().enumerate().map(|(place, job)| {
             let job = job?;
@@ -73,7 +77,10 @@ impl AppState {
             let view = why::of_dry_run(rehearsal.pool(), &job, &found, (at, &calendar));
             added += u64::from(is_new && !found.standing.is_final());
             rehearsal.submit(&job);
-            Ok(view)
+            earlier.insert(view.id.clone());
+            // The rehearsal's copy of the state has no owners.
+            let redact = |pool: &Pool| visibility.redact_why_except(pool, view, &earlier);
+            Ok(self.replica.read(redact))
         });
         Ok(json(StatusCode::OK, &DryRunResponse::from_iter(results)))
     }

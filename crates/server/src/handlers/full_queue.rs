@@ -2,11 +2,19 @@
 
 use fermata_pool::Pool;
 
-/// Names the limit that was reached and, in a quota, the tenant that has queued the most.
-pub(crate) fn cause(pool: &Pool, name: &str, tenant: Option<&str>) -> String {
+use crate::convert::visibility::Visibility;
+
+/// Names the limit that was reached and, in a quota, the tenant that has queued the most, if it is
+/// visible.
+pub(crate) fn cause(
+    pool: &Pool,
+    name: &str,
+    tenant: Option<&str>,
+    visibility: &Visibility,
+) -> String {
     let of_tenant = tenant.and_then(|tenant| tenant_limit(pool, name, tenant));
     of_tenant.unwrap_or_else(|| {
-        let largest = largest_backlog(pool, name).unwrap_or_default();
+        let largest = largest_backlog(pool, name, visibility).unwrap_or_default();
         format!("the queue of {name} is full{largest}")
     })
 }
@@ -19,9 +27,11 @@ fn tenant_limit(pool: &Pool, name: &str, tenant: &str) -> Option<String> {
         .then(|| format!("tenant \"{tenant}\" is at per_tenant.queue {limit} of quota \"{quota}\""))
 }
 
-fn largest_backlog(pool: &Pool, name: &str) -> Option<String> {
+fn largest_backlog(pool: &Pool, name: &str, visibility: &Visibility) -> Option<String> {
     let quota = pool.quota_of_pool(name)?;
-    let (tenant, own) = pool.largest_backlog(name)?;
+    let (tenant, own) = pool
+        .largest_backlog(name)
+        .filter(|(tenant, _)| visibility.sees_tenant(tenant))?;
     let all = pool.quota_usage(&quota.name, None, pool.stamp().at)?.queued;
     let verb = quota.per_tenant.queue.map_or("set", |_| "lower");
     Some(format!(

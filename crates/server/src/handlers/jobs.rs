@@ -9,7 +9,9 @@ use fermata_pool::query::JobFilter;
 use http::StatusCode;
 
 use crate::convert::from_api;
+use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
+use crate::convert::visibility::Visibility;
 use crate::handlers::pagination;
 use crate::protocol::extract::{Id, Query};
 use crate::protocol::response::{ApiError, json};
@@ -21,10 +23,15 @@ const ROWS_MAX: usize = 10_000;
 
 pub(crate) async fn get(
     State(app): State<AppState>,
+    visibility: Visibility,
     Id(id): Id,
     Query(JobQuery { .. }): Query<JobQuery>,
 ) -> Result<Response, ApiError> {
-    Ok(json(StatusCode::OK, &app.job(&id)?))
+    let job = app.replica.read(|pool| {
+        let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it))?;
+        Some(to_api::job(pool, &view, Detail::Full(&visibility)))
+    });
+    Ok(json(StatusCode::OK, &job.ok_or_else(|| unknown_job(&id))?))
 }
 
 pub(crate) async fn list(

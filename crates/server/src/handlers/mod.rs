@@ -9,6 +9,7 @@ pub(crate) mod cluster;
 pub(crate) mod definitions;
 pub(crate) mod dry_run;
 pub(crate) mod full_queue;
+mod hidden;
 pub(crate) mod impact;
 pub(crate) mod jobs;
 pub(crate) mod keys;

@@ -15,6 +15,7 @@ use super::definitions::with_etag;
 use super::request_checks::Resource;
 use crate::convert::from_api::invalid;
 use crate::convert::named_quotas;
+use crate::convert::visibility::{Visibility, select};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query};
@@ -41,16 +42,17 @@ pub(crate) async fn put(
         if_revision: expected.revision,
     };
     app.edit(actor, deadline, expected, command).await?;
-    quota_response(&app, &name)
+    quota_response(&app, &Visibility::ALL, &name)
 }
 
 pub(crate) async fn get(
     State(app): State<AppState>,
+    visibility: Visibility,
     Key(name): Key,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(NAMED_QUOTAS).await?;
-    quota_response(&app, &name)
+    quota_response(&app, &visibility, &name)
 }
 
 pub(crate) async fn delete(
@@ -72,6 +74,8 @@ pub(crate) async fn delete(
             && let Some(users) = app.replica.read(|pool| describe_users(pool, &name))
         {
             error.problem.detail = format!("quota \"{name}\" is still in use by {users}");
+        } else if error.problem.code == ErrorCode::UnknownPool {
+            error.problem.detail = app.unknown_quota(&name, &Visibility::ALL).detail;
         }
         error
     })?;
@@ -80,12 +84,14 @@ pub(crate) async fn delete(
 
 pub(crate) async fn list(
     State(app): State<AppState>,
+    visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(NAMED_QUOTAS).await?;
     let at = app.replica.now();
     let quotas = |pool: &Pool, after: &str, most| {
-        let quotas = pool.quotas(after).take(most);
+        let (names, all) = (visibility.quotas(pool), pool.quotas(after));
+        let quotas = select(names, after, all, |name| pool.quota(name)).take(most);
         quotas
             .map(|stored| named_quotas::view(pool, &stored, at))
             .collect()
@@ -98,16 +104,19 @@ pub(crate) async fn list(
 
 pub(crate) async fn list_tenants(
     State(app): State<AppState>,
+    visibility: Visibility,
     Key(name): Key,
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(NAMED_QUOTAS).await?;
-    if app.replica.read(|pool| pool.quota(&name).is_none()) {
-        return Err(app.unknown_quota(&name).into());
+    let is_known = |pool: &Pool| pool.quota(&name).is_some() && visibility.sees_quota(pool, &name);
+    if !app.replica.read(is_known) {
+        return Err(app.unknown_quota(&name, &visibility).into());
     }
     let at = app.replica.now();
     let tenants = |pool: &Pool, after: &str, most| {
-        let tenants = pool.quota_tenants(&name, after).take(most);
+        let all = pool.quota_tenants(&name, after);
+        let tenants = select(visibility.tenants(), after, all, |it| Some(it.into())).take(most);
         tenants
             .filter_map(|it| named_quotas::tenant(pool, &name, &it, at))
             .collect()
@@ -116,12 +125,19 @@ pub(crate) async fn list_tenants(
     Ok(json(StatusCode::OK, &page))
 }
 
-fn quota_response(app: &AppState, name: &str) -> Result<Response, ApiError> {
+fn quota_response(
+    app: &AppState,
+    visibility: &Visibility,
+    name: &str,
+) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let quota = app
-        .replica
-        .read(|pool| Some(named_quotas::view(pool, &pool.quota(name)?, at)));
-    let quota = quota.ok_or_else(|| app.unknown_quota(name))?;
+    let quota = app.replica.read(|pool| {
+        let stored = pool
+            .quota(name)
+            .filter(|_| visibility.sees_quota(pool, name))?;
+        Some(named_quotas::view(pool, &stored, at))
+    });
+    let quota = quota.ok_or_else(|| app.unknown_quota(name, visibility))?;
     Ok(with_etag(&quota, quota.revision))
 }
 

@@ -139,8 +139,10 @@ impl AppState {
         deadline: Deadline,
         job: &str,
     ) -> Result<(), ApiError> {
+        let visibility = &principal.visibility();
         let check = |pool: &Pool, key: &ApiKey| {
-            let view = pool.job(job).ok_or_else(|| unknown_job(job))?;
+            let view = pool.job(job).filter(|it| visibility.sees_job(pool, it));
+            let view = view.ok_or_else(|| unknown_job(job))?;
             require(
                 pool.owns_job(key, view.number),
                 key,
@@ -159,8 +161,10 @@ impl AppState {
         job: &str,
         attempt: Option<u32>,
     ) -> Result<(), ApiError> {
+        let visibility = &principal.visibility();
         let check = |pool: &Pool, key: &ApiKey| {
-            let view = pool.job(job).ok_or_else(|| unknown_job(job))?;
+            let view = pool.job(job).filter(|it| visibility.sees_job(pool, it));
+            let view = view.ok_or_else(|| unknown_job(job))?;
             let is_current = attempt.is_none_or(|attempt| attempt == view.job.attempt);
             let is_executor = match (view.terms.executor, view.server) {
                 (Executor::Caller, _) => pool.owns_job(key, view.number),
@@ -174,7 +178,7 @@ impl AppState {
             require(is_executor, key, "is not the executor of job", job)
         };
         let checked = self.authorize(principal, deadline, check).await;
-        checked.map_err(|error| self.with_job(job, error))
+        checked.map_err(|error| self.with_job(job, visibility, error))
     }
 
     pub(crate) async fn authorize_server(
@@ -184,7 +188,11 @@ impl AppState {
         server: &str,
         action: ServerAction<'_>,
     ) -> Result<(), ApiError> {
+        let visibility = principal.visibility();
         let check = |pool: &Pool, key: &ApiKey| {
+            if !visibility.sees_server(pool, server) {
+                reject_hidden_server(pool, key, server, action)?;
+            }
             pool.authorize_server(key, server)
                 .and_then(|()| match action {
                     ServerAction::Poll => pool.authorize_membership(key, server),
@@ -248,6 +256,30 @@ impl AppState {
             Box::pin(self.propose(deadline, command)).await?;
         }
         Ok(())
+    }
+}
+
+/// A server that the key does not see is absent, except that its id is taken (S113).
+fn reject_hidden_server(
+    pool: &Pool,
+    key: &ApiKey,
+    server: &str,
+    action: ServerAction<'_>,
+) -> Result<(), ApiError> {
+    match action {
+        ServerAction::Use | ServerAction::Poll | ServerAction::Delete => {
+            Err(super::servers::unknown(server).into())
+        }
+        ServerAction::Define(_) => {
+            let is_other = key.server.as_deref().is_some_and(|it| it != server);
+            // The binding's own error does not tell whether the server exists.
+            require(
+                is_other || pool.server(server).is_none(),
+                key,
+                "does not own server",
+                server,
+            )
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use fermata_pool::format::QUOTAS;
 use fermata_pool::id::is_bucket_name;
 use http::StatusCode;
 
+use crate::convert::visibility::{Visibility, select};
 use crate::convert::{from_api, quotas, rates};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -24,23 +25,28 @@ use crate::state::AppState;
 
 pub(crate) async fn get(
     State(app): State<AppState>,
+    visibility: Visibility,
     Scope(id): Scope,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
     let view = app.replica.read(|pool| {
-        let view = pool.pool(&id, at)?;
-        Some(rates::pool(pool, &view, (at, &app.calendar())))
+        let view = pool
+            .pool(&id, at)
+            .filter(|_| visibility.sees_scope(pool, &id))?;
+        let view = rates::pool(pool, &view, (at, &app.calendar()));
+        Some(visibility.redact_pool(pool, view))
     });
-    let view = view.ok_or_else(|| unknown_pool(&app, &id))?;
+    let view = view.ok_or_else(|| unknown_pool(&app, &visibility, &id))?;
     Ok(json(StatusCode::OK, &view))
 }
 
-fn unknown_pool(app: &AppState, id: &str) -> ProblemDetails {
+fn unknown_pool(app: &AppState, visibility: &Visibility, id: &str) -> ProblemDetails {
     let detail = if is_bucket_name(id) {
         let window = routes::path(routes::WINDOW, id);
         format!("\"{id}\" is a rate bucket, not a pool; use GET {window}")
     } else if let Some(event) = id.strip_prefix("event:")
+        && app.replica.read(|pool| visibility.sees_event(pool, event))
         && let Some(used) = pool_of_event(app, event).filter(|used| used != id)
     {
         format!("pool \"{id}\" not found; event \"{event}\" uses pool \"{used}\"")
@@ -57,13 +63,19 @@ fn pool_of_event(app: &AppState, event: &str) -> Option<String> {
     })
 }
 
-pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
+pub(crate) async fn list(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Query(query): Query<PageQuery>,
+) -> Response {
     let at = app.replica.now();
     let pools = |pool: &Pool, after: &str, most| {
-        let pools = pool.pools(after, at).take(most);
+        let (names, all) = (visibility.scopes(pool), pool.pools(after, at));
+        let pools = select(names, after, all, |id| pool.pool(id, at)).take(most);
         let calendar = app.calendar();
         pools
             .map(|view| rates::pool(pool, &view, (at, &calendar)))
+            .map(|view| visibility.redact_pool(pool, view))
             .collect()
     };
     let page = app.page(&query, pools, |pool: &pools::Pool| pool.id.clone());
@@ -72,18 +84,23 @@ pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQu
 
 pub(crate) async fn list_tenants(
     State(app): State<AppState>,
+    visibility: Visibility,
     Scope(id): Scope,
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(QUOTAS).await?;
     let at = app.replica.now();
-    if app.replica.read(|pool| pool.pool(&id, at).is_none()) {
-        return Err(unknown_pool(&app, &id).into());
+    let is_known = |pool: &Pool| pool.pool(&id, at).is_some() && visibility.sees_scope(pool, &id);
+    if !app.replica.read(is_known) {
+        return Err(unknown_pool(&app, &visibility, &id).into());
     }
     let tenants = |pool: &Pool, after: &str, most| {
-        let tenants = pool.tenants(&id, after).take(most);
+        let tenants = pool.tenants(&id, after);
+        let tenants = tenants
+            .filter(|it| visibility.sees_tenant(it.tenant))
+            .take(most);
         tenants
-            .map(|view| quotas::tenant(pool, &id, &view))
+            .map(|view| visibility.redact_tenant(pool, quotas::tenant(pool, &id, &view)))
             .collect()
     };
     let page = app.page(&query, tenants, |view: &TenantView| view.tenant.clone());
@@ -92,11 +109,13 @@ pub(crate) async fn list_tenants(
 
 pub(crate) async fn list_windows(
     State(app): State<AppState>,
+    visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
     let at = app.replica.now();
     let windows = |pool: &Pool, after: &str, most| {
-        let windows = pool.windows(after, at).take(most);
+        let (names, all) = (visibility.scopes(pool), pool.windows(after, at));
+        let windows = select(names, after, all, |id| pool.window(id, at)).take(most);
         let calendar = app.calendar();
         windows
             .map(|view| rates::window(pool, &view, (at, &calendar)))
@@ -108,12 +127,15 @@ pub(crate) async fn list_windows(
 
 pub(crate) async fn get_window(
     State(app): State<AppState>,
+    visibility: Visibility,
     Scope(id): Scope,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
     let view = app.replica.read(|pool| {
-        let view = pool.window(&id, at)?;
+        let view = pool
+            .window(&id, at)
+            .filter(|_| visibility.sees_scope(pool, &id))?;
         Some(rates::window(pool, &view, (at, &app.calendar())))
     });
     let view = view.ok_or_else(|| {
@@ -167,11 +189,14 @@ pub(crate) async fn put_override(
 
 pub(crate) async fn get_override(
     State(app): State<AppState>,
+    visibility: Visibility,
     Scope(id): Scope,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let view = app.replica.read(|pool| {
-        let sizes = pool.override_of(&id)?;
+        let sizes = pool
+            .override_of(&id)
+            .filter(|_| visibility.sees_scope(pool, &id))?;
         Some(rates::named_override(pool, &id, sizes))
     });
     let view = view.ok_or_else(|| {
@@ -195,12 +220,14 @@ pub(crate) async fn delete_override(
 
 pub(crate) async fn list_overrides(
     State(app): State<AppState>,
+    visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
     let overrides = |pool: &Pool, after: &str, most| {
-        let overrides = pool.overrides(after).take(most);
-        overrides
-            .map(|(name, sizes)| rates::named_override(pool, name, sizes))
+        let view = |id: &str| Some(rates::named_override(pool, id, pool.override_of(id)?));
+        let all = pool.overrides(after).filter_map(|(id, _)| view(id));
+        select(visibility.scopes(pool), after, all, view)
+            .take(most)
             .collect()
     };
     let page = app.page(&query, overrides, |view: &OverrideView| view.id.clone());

@@ -21,6 +21,7 @@ use http::{HeaderMap, StatusCode};
 use super::take::CONTENDED_RETRY_MS;
 use super::{full_queue, rate_headers};
 use crate::convert::from_api::invalid;
+use crate::convert::visibility::Visibility;
 use crate::convert::{named_quotas, rates, to_api};
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
@@ -95,26 +96,32 @@ impl AppState {
             request.id = scoped;
         }
         self.authorize_use(principal, deadline, &request).await?;
+        let visibility = &principal.visibility();
         let is_plain = request.id.is_none() && !request.is_charge;
         if is_plain && self.quota_wait_ms(&request).is_some_and(|ms| ms > 0) {
-            return Ok(self.deny_use(&request));
+            return Ok(self.deny_use(&request, visibility));
         }
         let owner = self.owning_key(principal).map(Attribute::Key);
         let sender = Vec::from_iter(owner.into_iter().chain(derived));
         let command = Command::UseQuota(Box::new(request.clone())).with(sender);
-        match self.propose(deadline, command).await {
+        let explain = |refusal| self.rejection(refusal, visibility);
+        match self.propose_with(deadline, command, explain).await {
             Ok(Outcome::Job(it)) if !it.standing.is_final() => {
                 // It was queued, so it is missing only if its retention is over already.
-                let job = self.job(&it.job).map_err(|_| ApiError::unknown())?;
+                let job = self
+                    .job(&it.job, visibility)
+                    .map_err(|_| ApiError::unknown())?;
                 Ok(json(StatusCode::ACCEPTED, &job))
             }
             Ok(Outcome::Job(it)) if matches!(it.standing, Standing::Aborted { .. }) => {
-                Ok(self.deny_use(&request))
+                Ok(self.deny_use(&request, visibility))
             }
             Ok(_) => Ok(self.receipt(&request)),
             Err(mut error) => match error.problem.code {
-                ErrorCode::RateLimited if request.timeout_s > 0 => Ok(self.deny_wait(&request)),
-                ErrorCode::RateLimited => Ok(self.deny_use(&request)),
+                ErrorCode::RateLimited if request.timeout_s > 0 => {
+                    Ok(self.deny_wait(&request, visibility))
+                }
+                ErrorCode::RateLimited => Ok(self.deny_use(&request, visibility)),
                 ErrorCode::IdConflict => {
                     error.problem.detail =
                         "the key was already used for a different request".into();
@@ -128,7 +135,12 @@ impl AppState {
 
     /// The response to a take that waited and has ended. One whose time is up is withdrawn by
     /// cancelling it, so only an early cancellation is somebody else's.
-    pub(crate) fn ended_take_response(&self, job: Job, is_early: bool) -> Response {
+    pub(crate) fn ended_take_response(
+        &self,
+        job: Job,
+        is_early: bool,
+        visibility: &Visibility,
+    ) -> Response {
         if is_early && job.reason == Some(AbortReason::Cancelled) {
             let detail = format!("take \"{}\" was cancelled while it waited", job.id);
             return response::problem(&ProblemDetails::new(ErrorCode::Final, detail));
@@ -137,7 +149,7 @@ impl AppState {
         let request = named_quotas::use_of_job(job);
         match is_charged {
             true => self.receipt(&request),
-            false => self.deny_use(&request),
+            false => self.deny_use(&request, visibility),
         }
     }
 
@@ -165,19 +177,19 @@ impl AppState {
 
     /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the
     /// blocked gate is the cause (S80).
-    fn deny_wait(&self, request: &QuotaUse) -> Response {
+    fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> Response {
         let name = pool_of(&request.quota);
         let cause = self.replica.read(|pool| {
             let has_queue = pool.quota_of_pool(&name)?.queue > 0;
-            has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref()))
+            has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
         });
         match cause {
             Some(cause) => self.denial(request, ErrorCode::QueueFull, &cause),
-            None => self.deny_use(request),
+            None => self.deny_use(request, visibility),
         }
     }
 
-    fn deny_use(&self, request: &QuotaUse) -> Response {
+    fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> Response {
         let (name, at) = (pool_of(&request.quota), self.replica.now());
         let cause = self.replica.read(|pool| {
             let needs = pool.quota_use_rates(request, at);
@@ -185,7 +197,7 @@ impl AppState {
                 let sizes = rates::overridden(pool, &name, pool.override_of(&name)?);
                 Some(format!("{name} is overridden: {sizes}"))
             };
-            rate_headers::blocking(pool, needs, Some(&name), at, &self.calendar())
+            rate_headers::blocking(pool, needs, Some(&name), visibility, at, &self.calendar())
                 .or_else(overridden)
         });
         let mut cause =

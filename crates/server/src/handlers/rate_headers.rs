@@ -19,6 +19,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::convert::named_quotas::WindowLabel;
 use crate::convert::to_api::{millis_until, time};
+use crate::convert::visibility::Visibility;
 
 const POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 const LIMIT: HeaderName = HeaderName::from_static("ratelimit");
@@ -78,12 +79,16 @@ pub(crate) fn blocking(
     pool: &Pool,
     rates: Vec<JobRate>,
     pool_name: Option<&str>,
+    visibility: &Visibility,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<String> {
     let reserved = rates.iter().find_map(|rate| {
         let holder = rate.reserved_by.as_ref()?;
-        Some(format!("{} is reserved for job \"{holder}\"", rate.window))
+        Some(match visibility.sees_job_id(pool, holder) {
+            true => format!("{} is reserved for job \"{holder}\"", rate.window),
+            false => format!("{} is reserved for another job", rate.window),
+        })
     });
     let short = rates.into_iter().filter_map(|rate| {
         let cost = rate.cost;

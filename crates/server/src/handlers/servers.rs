@@ -16,6 +16,7 @@ use super::attempts::EmptyBody;
 use super::definitions::with_etag;
 use super::ownership::ServerAction;
 use super::request_checks::Resource;
+use crate::convert::visibility::Visibility;
 use crate::convert::{from_api, rejections, to_api};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -66,9 +67,13 @@ pub(crate) async fn put(
 
 pub(crate) async fn get(
     State(app): State<AppState>,
+    visibility: Visibility,
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
+    if !app.replica.read(|pool| visibility.sees_server(pool, &id)) {
+        return Err(unknown(&id).into());
+    }
     respond(&app, &id)
 }
 
@@ -127,10 +132,18 @@ pub(crate) async fn leave(
     respond(&app, &server)
 }
 
-pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
+pub(crate) async fn list(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Query(query): Query<PageQuery>,
+) -> Response {
     let servers = |pool: &Pool, after: &str, most| {
-        let servers = pool.servers(after).take(most);
-        servers.map(|server| to_api::server(pool, server)).collect()
+        let servers = pool.servers(after);
+        let servers = servers.filter(|it| visibility.sees_server(pool, &it.definition.id));
+        servers
+            .take(most)
+            .map(|server| to_api::server(pool, server))
+            .collect()
     };
     let mut page = app.page(&query, servers, |server: &ServerView| server.id.clone());
     for server in &mut page.items {

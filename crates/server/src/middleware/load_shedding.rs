@@ -16,7 +16,9 @@ use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout};
 
 use crate::middleware::Continuation;
+use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
+use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 use crate::state::capacity::too_large;
@@ -43,7 +45,10 @@ pub(crate) async fn admit(app: &AppState, request: Request, next: impl Continuat
 
 async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<Bytes, ApiError> {
     let deadline = Deadline::of(&parts.headers, Instant::now())?;
-    let slot = app.capacity.admit()?;
+    let sender = parts.extensions.get::<Principal>();
+    let owner = sender.and_then(|it| Some(&it.key.as_ref()?.owner));
+    let is_forwarded = parts.extensions.get::<Forwarded>().is_some();
+    let slot = app.capacity.admit(owner, is_forwarded)?;
     let announced = parts.headers.get(CONTENT_LENGTH);
     let announced: Option<u64> = announced.and_then(|length| length.to_str().ok()?.parse().ok());
     if announced.is_some_and(|bytes| bytes > BODY_BYTES_MAX as u64) {

@@ -19,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use fermata_api::headers::APPLIED_INDEX;
 use fermata_api::jobs::{BatchResponse, Job, JobQuery, LaunchQuery, Wait};
 use fermata_api::problem::ProblemDetails;
+use fermata_pool::query::JobView;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
@@ -26,6 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
+use crate::convert::visibility::Visibility;
 use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
@@ -69,10 +71,11 @@ pub(crate) async fn long_poll(
         None => None,
     };
     let slot = hold.and_then(|_| request.extensions().get::<Arc<RequestSlot>>().cloned());
+    let visibility = hold.and_then(|_| Visibility::of_request(request.extensions()).ok());
     let is_get = request.method() == Method::GET;
     // Boxed, so that its memory is freed before the wait.
     let answered = Box::pin(next.run(request)).await;
-    let Some(mut hold) = hold else {
+    let Some((mut hold, visibility)) = hold.zip(visibility) else {
         return answered;
     };
     // The slot is kept until the response, which limits the number of long polls.
@@ -89,9 +92,18 @@ pub(crate) async fn long_poll(
         Err(_) => return ApiError::unknown().into_response(),
     };
     let mut held = match (is_get, parts.status) {
-        (true, StatusCode::OK) => app.wait_after_get(hold, &parts.headers, &body).await,
-        (false, StatusCode::CREATED) => app.wait_after_launch(hold, &parts.headers, &body).await,
-        (false, StatusCode::OK) => app.wait_after_batch(hold, &parts.headers, &body).await,
+        (true, StatusCode::OK) => {
+            app.wait_after_get(hold, &visibility, &parts.headers, &body)
+                .await
+        }
+        (false, StatusCode::CREATED) => {
+            app.wait_after_launch(hold, &visibility, &parts.headers, &body)
+                .await
+        }
+        (false, StatusCode::OK) => {
+            app.wait_after_batch(hold, &visibility, &parts.headers, &body)
+                .await
+        }
         _ => return Response::from_parts(parts, body.into()),
     };
     keep_cluster_headers(&parts.headers, &mut held);
@@ -137,6 +149,7 @@ impl AppState {
     async fn wait_after_launch(
         &self,
         hold: JobWait,
+        visibility: &Visibility,
         headers: &HeaderMap,
         body: &Bytes,
     ) -> Response {
@@ -144,8 +157,8 @@ impl AppState {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
-        match self.watch(hold, headers, view).await {
-            WaitOutcome::Reached(view) => self.launch_response(view),
+        match self.watch(hold, visibility, headers, view).await {
+            WaitOutcome::Reached(view) => self.launch_response(view, visibility),
             WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => {
                 let answer = response::json(StatusCode::ACCEPTED, &view);
                 self.with_rate_headers(&[&view.id], answer)
@@ -153,19 +166,31 @@ impl AppState {
         }
     }
 
-    async fn wait_after_get(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
+    async fn wait_after_get(
+        &self,
+        hold: JobWait,
+        visibility: &Visibility,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) -> Response {
         let view: Job = match parse_response(body) {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
-        match self.watch(hold, headers, view).await {
+        match self.watch(hold, visibility, headers, view).await {
             WaitOutcome::Reached(view) => response::json(StatusCode::OK, &view),
             WaitOutcome::TimedOut(view) => response::json(StatusCode::ACCEPTED, &view),
             WaitOutcome::Expired(view) => ApiError::from(unknown_job(&view.id)).into_response(),
         }
     }
 
-    async fn wait_after_batch(&self, hold: JobWait, headers: &HeaderMap, body: &Bytes) -> Response {
+    async fn wait_after_batch(
+        &self,
+        hold: JobWait,
+        visibility: &Visibility,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) -> Response {
         let mut batch: BatchResponse = match parse_response(body) {
             Ok(batch) => batch,
             Err(error) => return error.into_response(),
@@ -175,8 +200,8 @@ impl AppState {
             let Some(view) = result.job.take() else {
                 continue;
             };
-            match self.watch(hold, headers, *view).await {
-                WaitOutcome::Reached(view) => *result = self.launched(view).into(),
+            match self.watch(hold, visibility, headers, *view).await {
+                WaitOutcome::Reached(view) => *result = self.launched(view, visibility).into(),
                 WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => {
                     result.status = StatusCode::ACCEPTED.as_u16();
                     result.job = Some(Box::new(view));
@@ -190,6 +215,7 @@ impl AppState {
     pub(super) async fn watch(
         &self,
         hold: JobWait,
+        visibility: &Visibility,
         headers: &HeaderMap,
         known: Job,
     ) -> WaitOutcome {
@@ -204,10 +230,14 @@ impl AppState {
             return WaitOutcome::TimedOut(known);
         }
         let listener = self.notifications.jobs.listen(&known.id);
+        // Once the job has expired, another owner may reuse its id.
+        let is_same =
+            |view: &JobView<'_>| visibility.is_all() || view.number.0 == known.launch_number;
         loop {
             let notified = listener.next();
             let state = self.replica.read(|pool| {
                 pool.job(&known.id)
+                    .filter(is_same)
                     .map(|view| to_api::state(&view.job.state))
             });
             let Some(state) = state else {
@@ -217,7 +247,8 @@ impl AppState {
             if has_come || self.is_detached() || Instant::now() >= hold.until {
                 let view = self.replica.read(|pool| {
                     pool.job(&known.id)
-                        .map(|view| to_api::job(pool, &view, Detail::Full))
+                        .filter(is_same)
+                        .map(|view| to_api::job(pool, &view, Detail::Full(visibility)))
                 });
                 let view = view.unwrap_or(known);
                 return match has_come {

@@ -90,7 +90,8 @@ async fn wait(
         let ended = waiter
             .until_ended(&parts.headers, take, begun + timeout + grace)
             .await?;
-        response = app.ended_take_response(ended, begun.elapsed() < timeout);
+        let visibility = waiter.principal.visibility();
+        response = app.ended_take_response(ended, begun.elapsed() < timeout, &visibility);
         keep_cluster_headers(&parts.headers, &mut response);
     }
     if !response.status().is_server_error() {
@@ -120,7 +121,11 @@ impl Waiter {
         if self.slot.as_ref().is_some_and(|slot| slot.hold().is_err()) {
             until = Instant::now();
         }
-        let mut outcome = self.app.watch(self.hold(until), headers, take).await;
+        let visibility = &self.principal.visibility();
+        let mut outcome = self
+            .app
+            .watch(self.hold(until), visibility, headers, take)
+            .await;
         let hold = self.hold(Instant::now() + COMMIT_TIMEOUT);
         if let WaitOutcome::TimedOut(take) = &outcome
             && Instant::now() < hold.until
@@ -134,7 +139,7 @@ impl Waiter {
                 hold.until,
             ))
             .await;
-            outcome = self.app.watch(hold, headers, take).await;
+            outcome = self.app.watch(hold, visibility, headers, take).await;
         }
         if let WaitOutcome::Reached(take) = outcome {
             return Ok(take);

@@ -8,3 +8,4 @@ pub(crate) mod principal;
 pub(crate) mod response;
 pub(crate) mod round_trip;
 pub(crate) mod session;
+mod visibility;

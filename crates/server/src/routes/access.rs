@@ -31,6 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
             .needs_format(API_KEYS)
             .describe("revoke_key", "Revoke an API key", |it| it.no_content()),
         get(routes::AUTH, Viewer, keys::get_settings)
+            .unfiltered()
             .needs_format(API_KEYS)
             .describe("get_auth", "Get whether keys are required", |it| {
                 it.ok(&[of::<AuthSettings>])
@@ -42,6 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .ok(&[of::<AuthSettings>])
             }),
         get(routes::SESSION, Identified, session::get)
+            .unfiltered()
             .never_shed()
             .describe("get_session", "Identify the sender", |it| {
                 it.no_query().ok(&[of::<SessionView>])

@@ -13,12 +13,14 @@ use crate::openapi::schemas::{inline, of, page};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::CLUSTER, Viewer, cluster::get).local().describe(
-            "get_cluster",
-            "Get the cluster status",
-            |it| it.ok(&[of::<ClusterStatus>]),
-        ),
+        get(routes::CLUSTER, Viewer, cluster::get)
+            .unfiltered()
+            .local()
+            .describe("get_cluster", "Get the cluster status", |it| {
+                it.ok(&[of::<ClusterStatus>])
+            }),
         get(routes::LEADER, Viewer, leader::get)
+            .unfiltered()
             .local()
             .background()
             .describe("get_leader", "Get or wait for the leader", |it| {
@@ -49,6 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
             },
         ),
         get(routes::FORMAT, Viewer, upgrade::format)
+            .unfiltered()
             .local()
             .describe("get_format", "Get the state format", |it| {
                 it.ok(&[of::<FormatView>])

@@ -18,6 +18,7 @@ const EVENT: &str = r#"{"limits": [
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(routes::EVENTS, Viewer, definitions::list_events)
+            .filtered()
             .preconditions()
             .describe("list_events", "List events", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<EventDefinition>])
@@ -30,6 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .with_revision()
             }),
         get(routes::EVENT, Viewer, definitions::get_event)
+            .filtered()
             .preconditions()
             .describe("get_event", "Get an event", |it| {
                 it.ok(&[of::<EventDefinition>]).with_revision()
@@ -40,6 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
                 it.no_content().with_revision()
             }),
         get(routes::CATEGORIES, Viewer, definitions::list_categories)
+            .filtered()
             .preconditions()
             .describe("list_categories", "List categories", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Category>])
@@ -55,6 +58,7 @@ pub(super) fn routes() -> Vec<Route> {
                 .with_revision()
             }),
         get(routes::CATEGORY, Viewer, definitions::get_category)
+            .filtered()
             .preconditions()
             .describe("get_category", "Get a category", |it| {
                 it.ok(&[of::<Category>]).with_revision()
@@ -65,6 +69,7 @@ pub(super) fn routes() -> Vec<Route> {
                 it.no_content().with_revision()
             }),
         get(routes::SETTINGS, Viewer, definitions::get_settings)
+            .unfiltered()
             .preconditions()
             .describe("get_settings", "Get the settings", |it| {
                 it.ok(&[of::<Settings>]).with_revision()
@@ -77,6 +82,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .with_revision()
             }),
         get(routes::MEMORY, Viewer, memory::get)
+            .unfiltered()
             .needs_format(MEMORY_BUDGET)
             .describe("get_memory", "Get the memory budget", |it| {
                 it.ok(&[of::<MemoryView>])

@@ -2,12 +2,14 @@
 
 use axum::extract::Request;
 use axum::handler::Handler;
+use axum::response::IntoResponse;
 
 use super::route::{Endpoint, ResponseFuture, Routing};
 use crate::middleware::format_gate::reject_if_unsupported;
 use crate::middleware::leader_forwarding::{ResponseMode, route_to_leader};
 use crate::middleware::long_poll::long_poll;
 use crate::middleware::take_wait::wait_for_take;
+use crate::protocol::principal::Principal;
 use crate::state::AppState;
 
 // Each step is boxed separately, so that a request allocates only for the steps of its route.
@@ -15,6 +17,12 @@ impl Handler<(), AppState> for &'static Endpoint {
     type Future = ResponseFuture;
 
     fn call(self, request: Request, app: AppState) -> ResponseFuture {
+        if !self.serves_own_readers
+            && let Some(principal) = request.extensions().get::<Principal>()
+            && let Err(error) = principal.visibility().require_all(self.rule.path)
+        {
+            return Box::pin(std::future::ready(error.into_response()));
+        }
         let Some(needed) = self.format else {
             return route(self, request, app);
         };

@@ -25,6 +25,7 @@ const TIMED_OUT: &str = "`timeout_s` passed first. The body has the current stat
 pub(super) fn routes() -> Vec<Route> {
     vec![
         post(routes::JOBS, Submitter, launch_on_leader)
+            .filtered()
             .local()
             .describe("launch_job", "Launch a job or a batch", |it| {
                 it.query(inline::<LaunchQuery>)
@@ -54,46 +55,45 @@ pub(super) fn routes() -> Vec<Route> {
                     )
                     .errors(&[429])
             }),
-        get(routes::JOBS, Viewer, jobs::list).describe("list_jobs", "List jobs", |it| {
-            it.query(inline::<JobsQuery>).ok(&[page::<Job>])
-        }),
+        get(routes::JOBS, Viewer, jobs::list)
+            .filtered()
+            .describe("list_jobs", "List jobs", |it| {
+                it.query(inline::<JobsQuery>).ok(&[page::<Job>])
+            }),
         get(routes::JOB, Viewer, jobs::get)
+            .filtered()
             .waits_for_job()
             .describe("get_job", "Get or wait for a job", |it| {
                 it.query(inline::<JobQuery>)
                     .ok(&[of::<Job>])
                     .response(202, TIMED_OUT, &[of::<Job>])
             }),
-        post(routes::JOB_STARTED, Executor, attempts::started).describe(
-            "confirm_job",
-            "Confirm an attempt before running it",
-            |it| {
-                it.body(&[of::<StartedRequest>], r#"{"attempt": 1}"#)
-                    .ok(&[of::<AttemptAnswer>])
-            },
-        ),
-        post(routes::JOB_HEARTBEAT, Executor, attempts::heartbeat).describe(
-            "renew_job",
-            "Renew a caller's lease",
-            |it| {
+        post(routes::JOB_STARTED, Executor, attempts::started)
+            .filtered()
+            .describe(
+                "confirm_job",
+                "Confirm an attempt before running it",
+                |it| {
+                    it.body(&[of::<StartedRequest>], r#"{"attempt": 1}"#)
+                        .ok(&[of::<AttemptAnswer>])
+                },
+            ),
+        post(routes::JOB_HEARTBEAT, Executor, attempts::heartbeat)
+            .filtered()
+            .describe("renew_job", "Renew a caller's lease", |it| {
                 it.optional_body(&[of::<HeartbeatRequest>], r#"{"attempt": 1}"#)
                     .ok(&[of::<AttemptAnswer>])
-            },
-        ),
-        post(routes::JOB_COMPLETED, Executor, attempts::completed).describe(
-            "complete_job",
-            "Report the result of an attempt",
-            |it| {
+            }),
+        post(routes::JOB_COMPLETED, Executor, attempts::completed)
+            .filtered()
+            .describe("complete_job", "Report the result of an attempt", |it| {
                 it.body(&[of::<CompletionReport>], r#"{"attempt": 1, "code": 0}"#)
                     .ok(&[of::<Job>])
-            },
-        ),
-        post(routes::JOB_CANCEL, Submitter, attempts::cancel).describe(
-            "cancel_job",
-            "Cancel a job",
-            |it| it.ok(&[of::<Job>]),
-        ),
-        get(routes::JOB_WHY, Viewer, why::get).describe(
+            }),
+        post(routes::JOB_CANCEL, Submitter, attempts::cancel)
+            .filtered()
+            .describe("cancel_job", "Cancel a job", |it| it.ok(&[of::<Job>])),
+        get(routes::JOB_WHY, Viewer, why::get).filtered().describe(
             "explain_job",
             "Explain why a job waits",
             |it| it.ok(&[of::<Explanation>]),

@@ -21,6 +21,7 @@ const COST: &str = r#"{"cost": {"tokens": 1200}, "tenant": "acme"}"#;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         post(routes::QUOTA_TAKE, Submitter, quota_use::take)
+            .filtered()
             .needs_format(NAMED_QUOTAS)
             .waits_for_take()
             .describe("take_quota", "Take from all rates of a quota", |it| {
@@ -28,11 +29,13 @@ pub(super) fn routes() -> Vec<Route> {
                 with_receipt(it.optional_body(&[of::<QuotaTake>], COST)).errors(&[429])
             }),
         post(routes::QUOTA_CHARGE, Submitter, quota_use::charge)
+            .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("charge_quota", "Record usage of a quota", |it| {
                 with_receipt(named(it).optional_body(&[of::<QuotaCharge>], COST))
             }),
         get(routes::QUOTAS, Viewer, named_quotas::list)
+            .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("list_quotas", "List quotas", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Quota>])
@@ -47,6 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .with_revision()
             }),
         get(routes::QUOTA, Viewer, named_quotas::get)
+            .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("get_quota", "Get a quota and its usage", |it| {
                 named(it).ok(&[of::<Quota>]).with_revision()
@@ -58,6 +62,7 @@ pub(super) fn routes() -> Vec<Route> {
                 named(it).no_content().with_revision()
             }),
         get(routes::QUOTA_TENANTS, Viewer, named_quotas::list_tenants)
+            .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe(
                 "list_quota_tenants",

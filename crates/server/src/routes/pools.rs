@@ -15,42 +15,46 @@ use crate::stream;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::POOLS, Viewer, pools::list).describe("list_pools", "List pools", |it| {
-            it.query(inline::<PageQuery>).ok(&[page::<Pool>])
-        }),
-        get(routes::POOL, Viewer, pools::get).describe("get_pool", "Get a pool", |it| {
-            it.scope_id().ok(&[of::<Pool>])
-        }),
+        get(routes::POOLS, Viewer, pools::list).filtered().describe(
+            "list_pools",
+            "List pools",
+            |it| it.query(inline::<PageQuery>).ok(&[page::<Pool>]),
+        ),
+        get(routes::POOL, Viewer, pools::get)
+            .filtered()
+            .describe("get_pool", "Get a pool", |it| {
+                it.scope_id().ok(&[of::<Pool>])
+            }),
         get(routes::POOL_IMPACT, Viewer, impact::get).describe(
             "get_impact",
             "Preview an override or reset",
             |it| it.ok(&[of::<ImpactView>]),
         ),
-        get(routes::WINDOWS, Viewer, pools::list_windows).describe(
-            "list_windows",
-            "List open windows",
-            |it| it.query(inline::<PageQuery>).ok(&[page::<Window>]),
-        ),
+        get(routes::WINDOWS, Viewer, pools::list_windows)
+            .filtered()
+            .describe("list_windows", "List open windows", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<Window>])
+            }),
         delete(routes::WINDOWS, Admin, pools::reset_windows).describe(
             "reset_windows",
             "Reset all windows",
             |it| it.no_content(),
         ),
-        get(routes::WINDOW, Viewer, pools::get_window).describe(
-            "get_window",
-            "Get a window",
-            |it| it.scope_id().ok(&[of::<Window>]),
-        ),
+        get(routes::WINDOW, Viewer, pools::get_window)
+            .filtered()
+            .describe("get_window", "Get a window", |it| {
+                it.scope_id().ok(&[of::<Window>])
+            }),
         delete(routes::WINDOW, Admin, pools::reset_window).describe(
             "reset_window",
             "Reset a window",
             |it| it.scope_id().no_content(),
         ),
-        get(routes::OVERRIDES, Viewer, pools::list_overrides).describe(
-            "list_overrides",
-            "List overrides",
-            |it| it.query(inline::<PageQuery>).ok(&[page::<OverrideView>]),
-        ),
+        get(routes::OVERRIDES, Viewer, pools::list_overrides)
+            .filtered()
+            .describe("list_overrides", "List overrides", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<OverrideView>])
+            }),
         put(routes::OVERRIDE, Admin, pools::put_override).describe(
             "put_override",
             "Create or replace an override",
@@ -63,11 +67,11 @@ pub(super) fn routes() -> Vec<Route> {
                     .ok(&[of::<OverrideView>])
             },
         ),
-        get(routes::OVERRIDE, Viewer, pools::get_override).describe(
-            "get_override",
-            "Get an override",
-            |it| it.scope_id().ok(&[of::<OverrideView>]),
-        ),
+        get(routes::OVERRIDE, Viewer, pools::get_override)
+            .filtered()
+            .describe("get_override", "Get an override", |it| {
+                it.scope_id().ok(&[of::<OverrideView>])
+            }),
         delete(routes::OVERRIDE, Admin, pools::delete_override).describe(
             "delete_override",
             "Delete an override",
@@ -82,6 +86,7 @@ pub(super) fn routes() -> Vec<Route> {
             |it| it.no_content(),
         ),
         get(routes::STREAM, Viewer, stream::open)
+            .filtered()
             .local()
             .setup(stream::start)
             .describe("stream", "Follow live updates", |it| {

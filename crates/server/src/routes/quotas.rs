@@ -13,6 +13,7 @@ use crate::openapi::schemas::{inline, of, page};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         post(routes::RATE_TAKE, Submitter, take::take)
+            .unfiltered()
             .needs_format(QUOTAS)
             .describe("take_rate", "Take units from a rate bucket", |it| {
                 it.id_pattern("^.+$", "llm-tokens")
@@ -25,6 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .errors(&[429])
             }),
         post(routes::WINDOW_BACKOFF, Submitter, backoffs::extend)
+            .filtered()
             .needs_format(QUOTAS)
             .describe("back_off", "Start or extend a backoff", |it| {
                 it.scope_id()
@@ -37,11 +39,13 @@ pub(super) fn routes() -> Vec<Route> {
                 it.scope_id().no_content()
             }),
         get(routes::BACKOFFS, Viewer, backoffs::list)
+            .filtered()
             .needs_format(QUOTAS)
             .describe("list_backoffs", "List active backoffs", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<BackoffView>])
             }),
         get(routes::POOL_TENANTS, Viewer, pools::list_tenants)
+            .filtered()
             .needs_format(QUOTAS)
             .describe("list_tenants", "List a pool's waiting tenants", |it| {
                 it.scope_id()

@@ -1,7 +1,8 @@
 //! The declaration of one method of one path.
 //!
 //! By default the leader handles a request, preconditions are rejected, any format will do, and an
-//! overloaded node sheds the request. The methods of [`Endpoint`] change that.
+//! overloaded node sheds the request. A key with `read: "own"` is denied, so that a new route cannot
+//! reveal other owners' resources by oversight. The methods of [`Endpoint`] change that.
 
 use std::pin::Pin;
 
@@ -40,6 +41,8 @@ pub(super) struct Endpoint {
     pub(super) routing: Routing,
     pub(super) preconditions: Preconditions,
     pub(super) is_sheddable: bool,
+    /// Whether keys with `read: "own"` may use the route (S113).
+    pub(super) serves_own_readers: bool,
     pub(super) setup: Option<Setup>,
 }
 
@@ -106,8 +109,20 @@ impl Endpoint {
             routing: Routing::Leader(ResponseMode::Immediate),
             preconditions: Preconditions::Unsupported,
             is_sheddable: true,
+            serves_own_readers: false,
             setup: None,
         }
+    }
+
+    /// Admits keys with `read: "own"`, because the handler applies their `Visibility`.
+    pub(super) fn filtered(mut self) -> Self {
+        self.serves_own_readers = true;
+        self
+    }
+
+    /// Admits keys with `read: "own"`, because a response names nothing of another owner.
+    pub(super) fn unfiltered(self) -> Self {
+        self.filtered()
     }
 
     /// Rejects requests while a node does not support `format`.

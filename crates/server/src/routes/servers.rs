@@ -13,6 +13,7 @@ use crate::openapi::schemas::{inline, merged, of, page};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         post(routes::SERVER_POLL, Worker, poll::poll)
+            .filtered()
             .long_poll()
             .background()
             .describe(
@@ -26,12 +27,13 @@ pub(super) fn routes() -> Vec<Route> {
                     .ok(&[merged::<PollResponse, PollTraces>])
                 },
             ),
-        get(routes::SERVERS, Viewer, servers::list).describe(
-            "list_servers",
-            "List servers",
-            |it| it.query(inline::<PageQuery>).ok(&[page::<ServerView>]),
-        ),
+        get(routes::SERVERS, Viewer, servers::list)
+            .filtered()
+            .describe("list_servers", "List servers", |it| {
+                it.query(inline::<PageQuery>).ok(&[page::<ServerView>])
+            }),
         put(routes::SERVER, Worker, servers::put)
+            .filtered()
             .preconditions()
             .describe("put_server", "Create or replace a server", |it| {
                 it.body(
@@ -43,11 +45,13 @@ pub(super) fn routes() -> Vec<Route> {
                 .headers(&["If-Match", "If-None-Match", "Prefer"], &[])
             }),
         get(routes::SERVER, Viewer, servers::get)
+            .filtered()
             .preconditions()
             .describe("get_server", "Get a server", |it| {
                 it.ok(&[of::<ServerView>]).with_revision()
             }),
         delete(routes::SERVER, Worker, servers::delete)
+            .filtered()
             .preconditions()
             .describe("delete_server", "Delete a server", |it| {
                 it.no_content().with_revision()
@@ -57,13 +61,11 @@ pub(super) fn routes() -> Vec<Route> {
             "Drain a server",
             |it| it.ok(&[of::<ServerView>]),
         ),
-        post(routes::SERVER_LEAVE, Worker, servers::leave).describe(
-            "leave_server",
-            "Report that a worker has stopped",
-            |it| {
+        post(routes::SERVER_LEAVE, Worker, servers::leave)
+            .filtered()
+            .describe("leave_server", "Report that a worker has stopped", |it| {
                 it.body(&[of::<LeaveRequest>], r#"{"incarnation": 1}"#)
                     .ok(&[of::<ServerView>])
-            },
-        ),
+            }),
     ]
 }

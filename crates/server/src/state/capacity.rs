@@ -1,4 +1,6 @@
-//! Limits on concurrent requests, long polls and buffered request and response bytes.
+//! Limits on concurrent requests, long polls, queued commands and buffered bytes.
+//!
+//! Except for response bytes, each is a [`Budget`], so one owner's load leaves room for others.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -6,72 +8,105 @@ use axum::body::{Body, Bytes};
 use axum::response::Response;
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_replica::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::Config;
+use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
+use crate::state::budget::{Budget, Share};
 
 /// Maximum bytes of parameters in all batch responses that are being built or sent.
 const RESPONSE_BYTES_MAX: u32 = 128 << 20;
 /// Smaller responses reserve nothing, so that large ones cannot hold them up.
 const RESERVED_BYTES_MIN: usize = 256 << 10;
+/// The bytes that take as large a part of the proposal queue as one command does.
+const BYTES_PER_COMMAND: usize = (QUEUED_BYTES_MAX / QUEUED_COMMANDS_MAX) as usize;
 
 pub(crate) struct Capacity {
-    calls_max: usize,
-    held_max: usize,
-    calls: Arc<Semaphore>,
-    held: Arc<Semaphore>,
-    body_bytes: Arc<Semaphore>,
+    calls: Arc<Budget>,
+    held: Arc<Budget>,
+    /// The connections that long polls occupy. The open file limit can make them the scarcer one.
+    held_connections: Arc<Budget>,
+    body_bytes: Arc<Budget>,
+    commands: Arc<Budget>,
     response_bytes: Arc<Semaphore>,
 }
 
 /// The capacity that one request and its body use.
 #[derive(Debug)]
 pub(crate) struct RequestSlot {
+    owner: Option<Arc<str>>,
     taken: Mutex<Permits>,
-    held: Arc<Semaphore>,
+    held: Arc<Budget>,
+    /// `None` for a forwarded request, which has no connection of its own.
+    held_connections: Option<Arc<Budget>>,
 }
 
 /// Released on drop.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Permits {
-    #[expect(dead_code, reason = "released on drop")]
-    slot: Option<OwnedSemaphorePermit>,
-    body: Option<OwnedSemaphorePermit>,
+    _slot: Share,
+    _connection: Option<Share>,
+    body: Option<Share>,
+    is_long_poll: bool,
 }
 
 impl Capacity {
     pub(crate) fn new(config: &Config) -> Self {
         Self {
-            calls_max: config.calls_max,
-            held_max: config.held_max,
-            calls: Arc::new(Semaphore::new(config.calls_max)),
-            held: Arc::new(Semaphore::new(config.held_max)),
-            body_bytes: Arc::new(Semaphore::new(config.body_bytes_max)),
+            calls: Budget::new(config.calls_max),
+            held: Budget::new(config.held_max),
+            held_connections: Budget::new(config.connections_max),
+            body_bytes: Budget::new(config.body_bytes_max),
+            commands: Budget::new(QUEUED_COMMANDS_MAX as usize),
             response_bytes: Arc::new(Semaphore::new(RESPONSE_BYTES_MAX as usize)),
         }
     }
 
     /// Returns the number of requests in progress and of open long polls.
     pub(crate) fn taken(&self) -> (usize, usize) {
-        let calls = self.calls_max - self.calls.available_permits();
-        (calls, self.held_max - self.held.available_permits())
+        (self.calls.used(), self.held.used())
     }
 
-    pub(crate) fn admit(&self) -> Result<Arc<RequestSlot>, ApiError> {
-        let slot = Arc::clone(&self.calls)
-            .try_acquire_owned()
-            .map_err(|_| ApiError::overloaded("too many concurrent requests on this node"))?;
+    pub(crate) fn admit(
+        &self,
+        owner: Option<&Arc<str>>,
+        is_forwarded: bool,
+    ) -> Result<Arc<RequestSlot>, ApiError> {
+        let slot = self.calls.take(owner, 1);
         let taken = Permits {
-            slot: Some(slot),
+            _slot: slot.ok_or_else(|| too_many("concurrent requests"))?,
+            _connection: None,
             body: None,
+            is_long_poll: false,
         };
         Ok(Arc::new(RequestSlot {
+            owner: owner.cloned(),
             taken: Mutex::new(taken),
             held: Arc::clone(&self.held),
+            held_connections: (!is_forwarded).then(|| Arc::clone(&self.held_connections)),
         }))
+    }
+
+    /// Takes room in the proposal queue. One small command needs none, because there are far fewer
+    /// request slots than the queue holds.
+    pub(crate) fn reserve_commands(
+        &self,
+        principal: &Principal,
+        commands: usize,
+        bytes: usize,
+    ) -> Result<Option<Share>, ApiError> {
+        let amount = commands + bytes / BYTES_PER_COMMAND;
+        let Some(key) = principal.key.as_ref().filter(|_| amount > 1) else {
+            return Ok(None);
+        };
+        // The largest request must fit while the queue is empty.
+        let amount = amount.min(QUEUED_COMMANDS_MAX as usize / 2);
+        let share = self.commands.take(Some(&key.owner), amount);
+        share.map(Some).ok_or_else(|| too_many("queued commands"))
     }
 
     /// Waits for capacity for a response. Call it before proposing, while failing is still safe.
@@ -117,17 +152,9 @@ impl Capacity {
             if read.len() + data.len() > BODY_BYTES_MAX {
                 return Err(too_large().into());
             }
-            let room = u32::try_from(data.len())
-                .ok()
-                .and_then(|bytes| {
-                    Arc::clone(&self.body_bytes)
-                        .try_acquire_many_owned(bytes)
-                        .ok()
-                })
-                .ok_or_else(|| {
-                    ApiError::overloaded("too many request bytes buffered on this node")
-                })?;
-            slot.add_body(room);
+            if !slot.add_body(&self.body_bytes, data.len()) {
+                return Err(too_many("request bytes buffered"));
+            }
             read.extend_from_slice(&data);
         }
         Ok(read.into())
@@ -167,20 +194,31 @@ impl AsRef<[u8]> for ReservedBytes {
 impl RequestSlot {
     /// Switches to a long-poll slot and releases the request slot and body capacity.
     pub(crate) fn hold(&self) -> Result<(), ApiError> {
-        let held = Arc::clone(&self.held)
-            .try_acquire_owned()
-            .map_err(|_| ApiError::overloaded("too many long polls on this node"))?;
-        *self.lock() = Permits {
-            slot: Some(held),
+        let mut taken = self.lock();
+        if taken.is_long_poll {
+            return Ok(());
+        }
+        let take = |budget: &Arc<Budget>| {
+            let share = budget.take(self.owner.as_ref(), 1);
+            share.ok_or_else(|| too_many("long polls"))
+        };
+        *taken = Permits {
+            _slot: take(&self.held)?,
+            _connection: self.held_connections.as_ref().map(take).transpose()?,
             body: None,
+            is_long_poll: true,
         };
         Ok(())
     }
 
-    fn add_body(&self, room: OwnedSemaphorePermit) {
+    fn add_body(&self, budget: &Arc<Budget>, bytes: usize) -> bool {
+        let owner = self.owner.as_ref();
         match &mut self.lock().body {
-            Some(body) => body.merge(room),
-            none => *none = Some(room),
+            Some(body) => body.grow(owner, bytes),
+            none => {
+                *none = budget.take(owner, bytes);
+                none.is_some()
+            }
         }
     }
 
@@ -190,6 +228,10 @@ impl RequestSlot {
     }
 }
 
+fn too_many(what: &str) -> ApiError {
+    ApiError::overloaded(&format!("too many {what} on this node"))
+}
+
 pub(crate) fn too_large() -> ProblemDetails {
     let detail = format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes");
     ProblemDetails::new(ErrorCode::BodyTooLarge, detail)
@@ -197,7 +239,48 @@ pub(crate) fn too_large() -> ProblemDetails {
 
 #[cfg(test)]
 mod tests {
+    use fermata_pool::access::ApiKey;
+
     use super::*;
+
+    fn sender(owner: &str) -> Principal {
+        Principal::of(Arc::new(ApiKey {
+            owner: owner.into(),
+            ..ApiKey::default()
+        }))
+    }
+
+    #[test]
+    fn one_owners_batches_leave_room_in_the_proposal_queue() {
+        let config = Config::default();
+        let capacity = Capacity::new(&config);
+        for (commands, bytes) in [(1_000, 50_000), (1, 64 << 10)] {
+            let reserve = |owner| capacity.reserve_commands(&sender(owner), commands, bytes);
+            let held = Vec::from_iter(std::iter::from_fn(|| reserve("a").ok()));
+            // The owner's other requests add one small command each.
+            let queued = (held.len() + 1) * commands + config.calls_max;
+            assert!(queued as u64 <= QUEUED_COMMANDS_MAX);
+            let queued = (held.len() + 1) * bytes + config.calls_max * BYTES_PER_COMMAND;
+            assert!(queued as u64 <= QUEUED_BYTES_MAX);
+            assert!(reserve("b").is_ok());
+        }
+    }
+
+    #[test]
+    fn one_owners_long_polls_leave_connections_free() {
+        let capacity = Capacity::new(&Config {
+            connections_max: 32,
+            ..Config::default()
+        });
+        let hold = |owner: &str, is_forwarded| {
+            let slot = capacity.admit(Some(&owner.into()), is_forwarded).unwrap();
+            slot.hold().is_ok().then_some(slot)
+        };
+        let held = Vec::from_iter(std::iter::from_fn(|| hold("a", false)));
+        assert_eq!((held.len(), capacity.taken()), (29, (0, 29)));
+        assert!(hold("b", false).is_some());
+        assert!(hold("a", true).is_some());
+    }
 
     #[tokio::test]
     async fn a_response_holds_its_capacity_until_its_bytes_are_freed() {

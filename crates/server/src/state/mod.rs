@@ -1,6 +1,7 @@
 //! State shared by all requests: the replica, capacity limits and the leader's bookkeeping.
 
 pub(crate) mod access;
+pub(crate) mod budget;
 pub(crate) mod capacity;
 mod certificates;
 pub(crate) mod format;
@@ -12,13 +13,14 @@ pub(crate) mod start_actions;
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers::{AGE_MS, APPLIED_INDEX, CLUSTER, MEMBERS};
 use fermata_api::jobs::Job;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::command::Command;
-use fermata_pool::outcome::Outcome;
+use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::time::{Boundaries, Instant};
 use fermata_replica::{Proposed, Replica};
 use http::{HeaderMap, HeaderValue};
@@ -26,19 +28,24 @@ use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use crate::config::{Config, Options};
-use crate::convert::rejections::unknown_job;
+use crate::convert::rejections::{refusal, unknown_job};
 use crate::convert::to_api::{self, Detail};
+use crate::convert::visibility::Visibility;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::header_text;
 use crate::protocol::response::ApiError;
 use crate::state::access::Access;
+use crate::state::budget::Share;
 use crate::state::capacity::Capacity;
 use crate::state::certificates::PeerCertificates;
 use crate::state::metrics::Metrics;
 use crate::state::notifications::Notifications;
 use crate::state::polls::Polls;
 use crate::state::start_actions::StartActions;
+
+/// How long a proposal still counts against its owner after the deadline of its request.
+const ABANDONED_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A cheaply cloneable handle to the shared state.
 #[derive(Clone)]
@@ -92,11 +99,11 @@ impl AppState {
         }))
     }
 
-    /// Reads a job from the local replica.
-    pub(crate) fn job(&self, id: &str) -> Result<Job, ProblemDetails> {
+    /// Reads a job from the local replica. The caller has checked that the sender may see it.
+    pub(crate) fn job(&self, id: &str, visibility: &Visibility) -> Result<Job, ProblemDetails> {
         let view = self.replica.read(|pool| {
             pool.job(id)
-                .map(|view| to_api::job(pool, &view, Detail::Full))
+                .map(|view| to_api::job(pool, &view, Detail::Full(visibility)))
         });
         view.ok_or_else(|| unknown_job(id))
     }
@@ -128,11 +135,21 @@ impl AppState {
         deadline: Deadline,
         command: Command,
     ) -> Result<Outcome, ApiError> {
+        self.propose_with(deadline, command, refusal).await
+    }
+
+    /// Like [`Self::propose`], with another explanation of a rejection.
+    pub(crate) async fn propose_with(
+        &self,
+        deadline: Deadline,
+        command: Command,
+        explain: impl FnOnce(Refusal) -> ProblemDetails,
+    ) -> Result<Outcome, ApiError> {
         self.require_format(command.format_min()).await?;
         let proposal = self.metrics.time_commit(self.replica.propose(command));
         let proposal = timeout_at(deadline.at, proposal);
         match proposal.await.map_err(|_| ApiError::unknown())?? {
-            Outcome::Refused(refusal) => Err(self.rejection(refusal).into()),
+            Outcome::Refused(refusal) => Err(explain(refusal).into()),
             outcome => Ok(outcome),
         }
     }
@@ -177,29 +194,55 @@ impl AppState {
         Ok(outcomes)
     }
 
+    /// Like [`Self::propose_all`], and keeps `share` until the commands have left the queue, even
+    /// if the sender has stopped waiting.
+    pub(crate) async fn propose_reserved(
+        &self,
+        deadline: Deadline,
+        commands: Vec<Command>,
+        share: Option<Share>,
+    ) -> Result<Vec<Outcome>, ApiError> {
+        let Some(share) = share else {
+            return self.propose_all(deadline, commands).await;
+        };
+        let (app, at) = (self.clone(), deadline.at + ABANDONED_WAIT_MAX);
+        let proposal = tokio::spawn(async move {
+            let _share = share;
+            app.propose_all(Deadline { at, ..deadline }, commands).await
+        });
+        let joined = timeout_at(deadline.at, proposal).await.ok();
+        joined.and_then(Result::ok).ok_or_else(ApiError::unknown)?
+    }
+
     /// Like [`Self::propose`], but a rejection includes the job, which saves the executor a
     /// request.
     pub(crate) async fn propose_for_job(
         &self,
         deadline: Deadline,
         job: &str,
+        visibility: &Visibility,
         command: Command,
     ) -> Result<(), ApiError> {
         let proposed = self.propose(deadline, command).await;
-        proposed.map_err(|error| self.with_job(job, error))?;
+        proposed.map_err(|error| self.with_job(job, visibility, error))?;
         Ok(())
     }
 
     /// Attaches the job's current state to an error.
-    pub(crate) fn with_job(&self, job: &str, mut error: ApiError) -> ApiError {
+    pub(crate) fn with_job(
+        &self,
+        job: &str,
+        visibility: &Visibility,
+        mut error: ApiError,
+    ) -> ApiError {
         match error.problem.code {
             ErrorCode::UnknownJob => error.problem = Box::new(unknown_job(job)),
             ErrorCode::Final => {
                 error.problem.detail = format!("job \"{job}\" has ended");
-                error.problem.job = self.job(job).ok().map(Box::new);
+                error.problem.job = self.job(job, visibility).ok().map(Box::new);
             }
             ErrorCode::StaleAttempt | ErrorCode::NotActive => {
-                error.problem.job = self.job(job).ok().map(Box::new);
+                error.problem.job = self.job(job, visibility).ok().map(Box::new);
             }
             _ => {}
         }

@@ -6,16 +6,17 @@ use fermata_api::problem::ProblemDetails;
 use fermata_pool::outcome::Refusal;
 
 use crate::convert::rejections;
+use crate::convert::visibility::Visibility;
 use crate::state::AppState;
 
 /// How many of the first names are compared, and how many of those with the same first character.
 const CANDIDATES_MAX: usize = 500;
 
 impl AppState {
-    /// Builds the problem. That of an unknown quota has the closest name.
-    pub(crate) fn rejection(&self, refusal: Refusal) -> ProblemDetails {
+    /// Builds the problem. That of an unknown quota has the closest visible name.
+    pub(crate) fn rejection(&self, refusal: Refusal, visibility: &Visibility) -> ProblemDetails {
         let closest = match &refusal {
-            Refusal::UnknownQuota { quota } => self.closest_quota(quota),
+            Refusal::UnknownQuota { quota } => self.closest_quota(quota, visibility),
             _ => None,
         };
         let mut problem = rejections::refusal(refusal);
@@ -26,24 +27,30 @@ impl AppState {
     }
 
     /// Like [`Self::rejection`] for the items of a batch, which get one search in total.
-    pub(crate) fn batch_rejections(&self) -> impl FnMut(Refusal) -> ProblemDetails + '_ {
+    pub(crate) fn batch_rejections<'a>(
+        &'a self,
+        visibility: &'a Visibility,
+    ) -> impl FnMut(Refusal) -> ProblemDetails + 'a {
         let mut has_searched = false;
         move |refusal| {
             let is_unknown = matches!(refusal, Refusal::UnknownQuota { .. });
             match is_unknown && !mem::replace(&mut has_searched, true) {
-                true => self.rejection(refusal),
+                true => self.rejection(refusal, visibility),
                 false => rejections::refusal(refusal),
             }
         }
     }
 
-    pub(crate) fn unknown_quota(&self, name: &str) -> ProblemDetails {
-        self.rejection(Refusal::UnknownQuota { quota: name.into() })
+    pub(crate) fn unknown_quota(&self, name: &str, visibility: &Visibility) -> ProblemDetails {
+        self.rejection(Refusal::UnknownQuota { quota: name.into() }, visibility)
     }
 
-    fn closest_quota(&self, given: &str) -> Option<Box<str>> {
+    fn closest_quota(&self, given: &str, visibility: &Visibility) -> Option<Box<str>> {
         let initial: String = given.chars().take(1).collect();
         let names: Vec<Box<str>> = self.replica.read(|pool| {
+            if let Some(names) = visibility.quotas(pool) {
+                return names.into_iter().map(Into::into).collect();
+            }
             let first = pool.quotas("").take(CANDIDATES_MAX);
             let quotas = first.chain(pool.quotas(&initial).take(CANDIDATES_MAX));
             quotas.map(|it| it.definition.name.clone()).collect()

@@ -18,18 +18,21 @@ use tokio::time::Instant;
 use self::response::Form;
 use crate::convert::rejections;
 use crate::convert::submission::NewJob;
+use crate::convert::visibility::Visibility;
 use crate::idempotency::fingerprint;
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
+use crate::state::budget::Share;
 use crate::state::capacity::RequestSlot;
 use crate::state::{AppState, unexpected};
 use crate::telemetry::trace_context;
 
 pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response, ApiError> {
     let principal = Principal::of_request(request.extensions())?;
+    let visibility = &principal.visibility();
     let deadline = Deadline::of_request(request.extensions())?;
     let query: LaunchQuery = extract::query(request.uri())?;
     let is_dry = query.dry_run == Some(true);
@@ -66,16 +69,20 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
                 app.scope_job(&principal, &mut launch);
             }
             app.restrict(&principal, [&mut launch]);
+            app.hide_from_launch(visibility, deadline, &launch).await?;
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
                 return Box::pin(app.dry_run_one(&principal, &launch)).await;
             }
-            match app.propose(deadline, launch.into_command(&sender)).await? {
+            let _share = app.capacity.reserve_commands(&principal, 1, body.len())?;
+            let command = launch.into_command(&sender);
+            let explain = |refusal| app.rejection(refusal, visibility);
+            match app.propose_with(deadline, command, explain).await? {
                 Outcome::Job(mut outcome) => {
                     if app.needs_renewal(&outcome) {
                         Box::pin(app.renew_repeated(deadline, &mut outcome)).await?;
                     }
-                    Ok(app.respond_to_launch(&outcome, form)?)
+                    Ok(app.respond_to_launch(&outcome, form, visibility)?)
                 }
                 outcome => Err(unexpected(&outcome)),
             }
@@ -84,11 +91,16 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
             let key = key.map(|key| app.canonical_key(key, items.len()));
             let mut checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
             app.restrict(&principal, checked.iter_mut().flatten());
+            app.hide_from_batch(visibility, deadline, &mut checked)
+                .await?;
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {
                 Box::pin(app.dry_run_all(&principal, checked)).await
             } else {
-                Box::pin(app.launch_all(deadline, &sender, checked, form)).await
+                let share = app
+                    .capacity
+                    .reserve_commands(&principal, checked.len(), body.len())?;
+                Box::pin(app.launch_all(deadline, &sender, checked, share, form, visibility)).await
             }
         }
     }
@@ -147,7 +159,9 @@ impl AppState {
         deadline: Deadline,
         sender: &[Attribute],
         launches: Vec<Result<NewJob, ProblemDetails>>,
+        share: Option<Share>,
         form: Form,
+        visibility: &Visibility,
     ) -> Result<Response, ApiError> {
         // The response repeats each job's parameters, so it can be far larger than the request.
         // A minimal one repeats those of aborted jobs, and any job may be aborted.
@@ -165,9 +179,12 @@ impl AppState {
         let mut commands = Vec::with_capacity(launches.len());
         let mut add = |job: NewJob| commands.push(job.into_command(sender));
         let checked = Vec::from_iter(launches.into_iter().map(|launch| launch.map(&mut add)));
-        let mut outcomes = self.propose_all(deadline, commands).await?.into_iter();
+        let mut outcomes = self
+            .propose_reserved(deadline, commands, share)
+            .await?
+            .into_iter();
         let mut items = Vec::with_capacity(checked.len());
-        let mut reject = self.batch_rejections();
+        let mut reject = self.batch_rejections(visibility);
         for (index, item) in checked.into_iter().enumerate() {
             items.push(match item.map(|()| outcomes.next()) {
                 Err(problem) => Err(problem),
@@ -184,7 +201,9 @@ impl AppState {
             }
         }
         try_join_all(renewals).await?;
-        reservation.attach(self.respond_to_batch(items, form)).await
+        reservation
+            .attach(self.respond_to_batch(items, form, visibility))
+            .await
     }
 }
 

@@ -11,6 +11,7 @@ use fermata_pool::outcome::{JobOutcome, Standing};
 use http::{HeaderValue, StatusCode};
 
 use super::in_batch;
+use crate::convert::visibility::Visibility;
 use crate::convert::{rates, to_api};
 use crate::handlers::full_queue;
 use crate::handlers::rate_headers::{self, Rate};
@@ -65,12 +66,14 @@ impl AppState {
         &self,
         outcome: &JobOutcome,
         form: Form,
+        visibility: &Visibility,
     ) -> Result<Response, ProblemDetails> {
         if form == Form::Full {
-            let response = created_or_rejected(self.explain(self.job(&outcome.job)?, outcome));
+            let job = self.job(&outcome.job, visibility)?;
+            let response = created_or_rejected(self.explain(job, outcome, visibility));
             return Ok(self.with_rate_headers(&[&outcome.job], response));
         }
-        let response = match self.minimal(outcome) {
+        let response = match self.minimal(outcome, visibility) {
             Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
             Err(problem) => response::problem(&problem),
         };
@@ -82,33 +85,44 @@ impl AppState {
         &self,
         items: Vec<Result<JobOutcome, ProblemDetails>>,
         form: Form,
+        visibility: &Visibility,
     ) -> Response {
         match form {
             Form::Full => {
-                let full = |it: &JobOutcome| self.explain(self.job(&it.job)?, it);
+                let full =
+                    |it: &JobOutcome| self.explain(self.job(&it.job, visibility)?, it, visibility);
                 self.batch_response(&describe_each(items, full).collect())
             }
             Form::Minimal => {
                 let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
                 let rate = self.tightest_rate(&ids);
                 let batch: MinimalBatchResponse =
-                    describe_each(items, |it| self.minimal(it)).collect();
+                    describe_each(items, |it| self.minimal(it, visibility)).collect();
                 with_rate(rate, mark_minimal(json(StatusCode::OK, &batch)))
             }
         }
     }
 
-    fn minimal(&self, outcome: &JobOutcome) -> Result<MinimalJob, ProblemDetails> {
+    fn minimal(
+        &self,
+        outcome: &JobOutcome,
+        visibility: &Visibility,
+    ) -> Result<MinimalJob, ProblemDetails> {
         if matches!(outcome.standing, Standing::Aborted { .. }) {
-            self.explain(self.job(&outcome.job)?, outcome)?;
+            self.explain(self.job(&outcome.job, visibility)?, outcome, visibility)?;
         }
         let state = to_api::standing(&outcome.standing);
         Ok(MinimalJob::new(String::from(&*outcome.job), state))
     }
 
     /// A repeat of a rejected launch gets no retry time, because it can never succeed (S40).
-    fn explain(&self, job: Job, outcome: &JobOutcome) -> Result<Job, ProblemDetails> {
-        self.launched(job).map_err(|mut problem| {
+    fn explain(
+        &self,
+        job: Job,
+        outcome: &JobOutcome,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
+        self.launched(job, visibility).map_err(|mut problem| {
             if outcome.repeated {
                 problem.retry_after_ms = None;
             }
@@ -117,21 +131,29 @@ impl AppState {
     }
 
     /// Like [`Job::launched`], with details of the limit that rejected the job.
-    pub(crate) fn launched(&self, job: Job) -> Result<Job, ProblemDetails> {
+    pub(crate) fn launched(
+        &self,
+        job: Job,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
         job.launched()
-            .map_err(|problem| self.explain_rejection(*problem))
+            .map_err(|problem| self.explain_rejection(*problem, visibility))
     }
 
-    fn explain_rejection(&self, mut problem: ProblemDetails) -> ProblemDetails {
+    fn explain_rejection(
+        &self,
+        mut problem: ProblemDetails,
+        visibility: &Visibility,
+    ) -> ProblemDetails {
         let Some(job) = problem.job.take() else {
             return problem;
         };
         if problem.code == ErrorCode::RateLimited
-            && let Some(cause) = self.blocking_rate(&job.id)
+            && let Some(cause) = self.blocking_rate(&job.id, visibility)
         {
             problem.detail = format!("{}; {cause}", problem.detail);
         }
-        problem.detail.extend(self.blocking_limit(&job));
+        problem.detail.extend(self.blocking_limit(&job, visibility));
         problem.detail.extend(self.overridden(&job.id));
         problem.retry_after_ms = self.replica.read(|pool| {
             // Use the last replicated timestamp, not the local clock: it is never ahead of the
@@ -144,23 +166,30 @@ impl AppState {
         problem
     }
 
-    fn blocking_rate(&self, job: &str) -> Option<String> {
+    fn blocking_rate(&self, job: &str, visibility: &Visibility) -> Option<String> {
         self.replica.read(|pool| {
             let (view, at) = (pool.job(job)?, pool.stamp().at);
             let (rates, name) = (pool.job_rates(&view, at), pool.pool_name(&view));
-            rate_headers::blocking(pool, rates, name.as_deref(), at, &self.calendar())
+            rate_headers::blocking(
+                pool,
+                rates,
+                name.as_deref(),
+                visibility,
+                at,
+                &self.calendar(),
+            )
         })
     }
 
     /// Describes the non-rate limit that rejected the job.
-    fn blocking_limit(&self, job: &Job) -> Option<String> {
+    fn blocking_limit(&self, job: &Job, visibility: &Visibility) -> Option<String> {
         let pool = job.pool.as_deref()?;
         match job.reason? {
             AbortReason::ConcurrencyLimited => self
                 .blocking_tenant_max(job)
                 .or_else(|| Some(format!("; {pool} has no free slot"))),
             AbortReason::QueueFull => self.replica.read(|state| {
-                let cause = full_queue::cause(state, pool, job.tenant.as_deref());
+                let cause = full_queue::cause(state, pool, job.tenant.as_deref(), visibility);
                 Some(format!("; {cause}"))
             }),
             AbortReason::NoServer => self.replica.read(|pool| {
@@ -196,9 +225,9 @@ impl AppState {
         })
     }
 
-    pub(crate) fn launch_response(&self, job: Job) -> Response {
+    pub(crate) fn launch_response(&self, job: Job, visibility: &Visibility) -> Response {
         let id = job.id.clone();
-        self.with_rate_headers(&[&id], created_or_rejected(self.launched(job)))
+        self.with_rate_headers(&[&id], created_or_rejected(self.launched(job, visibility)))
     }
 
     /// Adds the headers of the jobs' tightest rate limit.

@@ -100,7 +100,7 @@ pub(crate) async fn poll(
     // quorum has usually confirmed the leader anyway.
     let is_awaited = !reports.is_empty() || poll.draining || poll.hold.is_short();
     let reported = if is_awaited || !poll.arrival.is_known {
-        Some(Box::pin(app.commit_reports(&poll, reports)).await?)
+        Some(Box::pin(app.commit_reports_of(&principal, &poll, reports)).await?)
     } else {
         None
     };

@@ -3,6 +3,8 @@
 //! They form one proposal, in that order. The commit confirms the leader, so it also renews the
 //! lease. Reports are idempotent (S40), so a worker resends a failed poll in full.
 
+use std::collections::HashSet;
+
 use fermata_api::jobs::JobState;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
@@ -19,6 +21,7 @@ use tokio::time::timeout_at;
 use super::attempt_of;
 use crate::convert::{from_api, quotas, rejections, to_api};
 use crate::handlers::attempts::{NotReady, description};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::polls::Poll;
 use crate::state::{AppState, unexpected};
@@ -27,6 +30,8 @@ use crate::state::{AppState, unexpected};
 pub(super) struct Reports {
     started: Vec<(AttemptRef, Command)>,
     completed: Vec<(AttemptRef, Command)>,
+    /// The size of the descriptions.
+    bytes: usize,
 }
 
 /// The renewed lease and one result per report, in request order.
@@ -63,6 +68,7 @@ impl Reports {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
+            bytes: 0,
         };
         for (position, confirmed) in started.into_iter().enumerate() {
             let command = Command::Started {
@@ -75,6 +81,7 @@ impl Reports {
         for (position, ended) in completed.into_iter().enumerate() {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
+            reports.bytes += ended.description.as_ref().map_or(0, String::len);
             let report = quotas::report(ended.cost, ended.throttled, features);
             let (report, mut code) = storable(report, ended.code, features);
             let key = report.throttle.as_ref().and_then(|_| sender());
@@ -104,13 +111,38 @@ impl Reports {
 }
 
 impl AppState {
-    /// Commits the reports and renews the lease (S41). Confirmations that are not ready get an
-    /// error and stay out of the log.
-    pub(super) async fn commit_reports(
+    /// Like [`Self::commit_reports`], within the owner's share of the proposal queue. A job that
+    /// the sender does not see is reported as unknown (S113).
+    pub(super) async fn commit_reports_of(
         &self,
+        principal: &Principal,
         poll: &Poll,
         reports: Reports,
     ) -> Result<Renewal, ApiError> {
+        let count = reports.started.len() + reports.completed.len();
+        let _share = self
+            .capacity
+            .reserve_commands(principal, count, reports.bytes)?;
+        let visibility = principal.visibility();
+        let mut hidden = HashSet::new();
+        if !visibility.is_all() {
+            let reported = reports.started.iter().chain(&reports.completed);
+            let jobs = reported.map(|(attempt, _)| &attempt.job);
+            self.replica.read(|pool| {
+                hidden.extend(jobs.filter(|id| !visibility.sees_job_id(pool, id)).cloned());
+            });
+        }
+        let mut renewal = self.commit_reports(poll, reports).await?;
+        let results = renewal.started.iter_mut().chain(&mut renewal.completed);
+        for result in results.filter(|it| hidden.contains(&it.job)) {
+            (result.state, result.error) = (None, Some(ErrorCode::UnknownJob));
+        }
+        Ok(renewal)
+    }
+
+    /// Commits the reports and renews the lease (S41). Confirmations that are not ready get an
+    /// error and stay out of the log.
+    async fn commit_reports(&self, poll: &Poll, reports: Reports) -> Result<Renewal, ApiError> {
         // Every offered attempt started before or under this claim.
         let not_ready: Vec<Option<NotReady>> = self.replica.read(|pool| {
             let confirmed = reports.started.iter().map(|(attempt, _)| attempt);

@@ -1,0 +1,81 @@
+//! Removes the names of invisible resources from views (S113). Totals stay complete.
+//!
+//! Lists lose such names. A single name becomes [`REDACTED`], so the view still explains a wait.
+
+use std::collections::HashSet;
+
+use fermata_api::pools::{self, Gate};
+use fermata_api::quotas::{BackoffView, TenantView};
+use fermata_api::why::{Explanation, GateDetail};
+use fermata_pool::Pool;
+
+use super::audit::REDACTED;
+use super::visibility::Visibility;
+
+impl Visibility {
+    pub(crate) fn redact_pool(&self, pool: &Pool, mut view: pools::Pool) -> pools::Pool {
+        self.redact_job(pool, view.head.as_mut());
+        self.redact_gate(pool, view.waits_for.as_mut());
+        view
+    }
+
+    pub(crate) fn redact_tenant(&self, pool: &Pool, mut view: TenantView) -> TenantView {
+        self.redact_job(pool, Some(&mut view.head));
+        self.redact_gate(pool, view.waits_for.as_mut());
+        view
+    }
+
+    pub(crate) fn redact_why(&self, pool: &Pool, view: Explanation) -> Explanation {
+        self.redact_why_except(pool, view, &HashSet::new())
+    }
+
+    /// `own` has the sender's jobs that exist only in a dry run.
+    pub(crate) fn redact_why_except(
+        &self,
+        pool: &Pool,
+        mut view: Explanation,
+        own: &HashSet<String>,
+    ) -> Explanation {
+        let sees = |id: &String| own.contains(id) || self.sees_job_id(pool, id);
+        let redact = |id: &mut String| redact_unless(sees(id), id);
+        view.behind.iter_mut().for_each(redact);
+        for gate in &mut view.gates {
+            gate.reserved_by.iter_mut().for_each(redact);
+            match &mut gate.what {
+                GateDetail::Slot { holders: jobs, .. } | GateDetail::Rate { ahead: jobs, .. } => {
+                    jobs.retain(sees);
+                }
+                GateDetail::Server { servers, .. } => {
+                    for server in servers {
+                        redact_unless(self.sees_server(pool, &server.id), &mut server.id);
+                    }
+                }
+                _ => {}
+            }
+        }
+        view
+    }
+
+    pub(crate) fn redact_backoff(&self, pool: &Pool, mut view: BackoffView) -> BackoffView {
+        view.key.take_if(|key| !self.sees_key(pool, key));
+        view
+    }
+
+    pub(crate) fn redact_gate(&self, pool: &Pool, gate: Option<&mut Gate>) {
+        if let Some(Gate::Rate { id }) = gate {
+            redact_unless(self.sees_scope(pool, id), id);
+        }
+    }
+
+    fn redact_job(&self, pool: &Pool, id: Option<&mut String>) {
+        if let Some(id) = id {
+            redact_unless(self.sees_job_id(pool, id), id);
+        }
+    }
+}
+
+fn redact_unless(is_visible: bool, name: &mut String) {
+    if !is_visible {
+        REDACTED.clone_into(name);
+    }
+}

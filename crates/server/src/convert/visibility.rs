@@ -1,0 +1,246 @@
+//! Which resources a sender sees (S113). Only a key with `read: "own"` is limited.
+//!
+//! A handler treats whatever is not visible as absent. [`super::redact`] removes the names of such
+//! resources from the views of visible ones.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, Restrictions, Role};
+use fermata_pool::command::Event;
+use fermata_pool::id::parse_quota_bucket;
+use fermata_pool::limits::{Limit, LimitKind};
+use fermata_pool::named_quota::pool_of;
+use fermata_pool::query::JobView;
+
+/// The names that a list may show, or `None` for all.
+pub(crate) type Names = Option<BTreeSet<String>>;
+
+#[derive(Clone)]
+pub(crate) struct Visibility(Option<Own>);
+
+#[derive(Clone)]
+struct Own {
+    key: Arc<ApiKey>,
+    restrictions: Arc<Restrictions>,
+}
+
+impl PartialEq for Visibility {
+    fn eq(&self, other: &Self) -> bool {
+        self.key().map(|key| &key.hash) == other.key().map(|key| &key.hash)
+    }
+}
+
+impl Visibility {
+    pub(crate) const ALL: Self = Self(None);
+
+    pub(crate) fn of(key: Option<&Arc<ApiKey>>, restrictions: Option<&Arc<Restrictions>>) -> Self {
+        let own = key.zip(restrictions.filter(|it| it.reads_own));
+        Self(own.map(|(key, restrictions)| Own {
+            key: Arc::clone(key),
+            restrictions: Arc::clone(restrictions),
+        }))
+    }
+
+    pub(crate) fn is_all(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// The key, if it has `read: "own"`.
+    pub(crate) fn key(&self) -> Option<&ApiKey> {
+        self.0.as_ref().map(|own| &*own.key)
+    }
+
+    /// The owner to which lists of jobs are limited.
+    pub(crate) fn owner(&self) -> Option<&Arc<str>> {
+        self.key().map(|key| &key.owner)
+    }
+
+    fn allows(&self, check: impl FnOnce(&Own) -> bool) -> bool {
+        self.0.as_ref().is_none_or(check)
+    }
+
+    /// A worker also sees the jobs that it is running.
+    pub(crate) fn sees_job(&self, pool: &Pool, view: &JobView<'_>) -> bool {
+        self.allows(|Own { key, .. }| {
+            let owner = Some(&*key.owner);
+            let server = view.server.filter(|_| key.role == Role::Worker);
+            pool.job_owner(view.number) == owner
+                || server.is_some_and(|server| pool.server_owner(server) == owner)
+        })
+    }
+
+    pub(crate) fn sees_job_id(&self, pool: &Pool, id: &str) -> bool {
+        self.allows(|_| pool.job(id).is_some_and(|view| self.sees_job(pool, &view)))
+    }
+
+    pub(crate) fn sees_event(&self, pool: &Pool, id: &str) -> bool {
+        self.allows(|own| {
+            if !own.key.events.is_empty() {
+                return lists(&own.key.events, id);
+            }
+            let event = pool.event(id);
+            event.is_some_and(|it| own.has_pool_of(pool, it.definition))
+                && !own.events_of_others(pool).any(|it| it == id)
+        })
+    }
+
+    pub(crate) fn sees_quota(&self, pool: &Pool, name: &str) -> bool {
+        self.allows(|own| {
+            lists(&own.key.capacity_keys, name) || own.has_event_with(pool, &pool_of(name))
+        })
+    }
+
+    /// Whether a pool or bucket is visible, with its window, override, backoff and history.
+    pub(crate) fn sees_scope(&self, pool: &Pool, id: &str) -> bool {
+        self.allows(|own| match id.split_once(':') {
+            Some(("cap" | "rate", key)) => {
+                lists(&own.key.capacity_keys, key) || own.has_event_with(pool, id)
+            }
+            Some(("event", event)) => self.sees_event(pool, event),
+            Some(("job", job)) => self.sees_job_id(pool, job),
+            Some(("node", rest)) => rest
+                .split_once('@')
+                .is_some_and(|(_, job)| self.sees_job_id(pool, job)),
+            _ => parse_quota_bucket(id).is_some_and(|(quota, _, tenant)| {
+                tenant.is_none_or(|it| self.sees_tenant(it)) && self.sees_quota(pool, &quota)
+            }),
+        })
+    }
+
+    /// Tenants have no owner, so a key sees only those that it lists.
+    pub(crate) fn sees_tenant(&self, tenant: &str) -> bool {
+        self.allows(|own| own.tenants().any(|it| it == tenant))
+    }
+
+    pub(crate) fn sees_server(&self, pool: &Pool, id: &str) -> bool {
+        self.allows(|Own { key, restrictions }| {
+            let Some(server) = pool.server(id) else {
+                return false;
+            };
+            let (groups, owner) = (&server.definition.groups, pool.server_owner(id));
+            let mut targets = restrictions.targets.iter().flatten();
+            // A server has no owner between its registration and its first poll.
+            let is_free = || {
+                let joinable = restrictions.groups.as_deref();
+                key.role == Role::Worker
+                    && joinable.is_none_or(|all| groups.iter().all(|it| all.contains(it)))
+                    && pool.authorize_server(key, id).is_ok()
+            };
+            key.server.as_deref() == Some(id)
+                || targets.any(|it| **it == *id || groups.contains(it))
+                || owner.map_or_else(is_free, |owner| *owner == *key.owner)
+        })
+    }
+
+    pub(crate) fn sees_key(&self, pool: &Pool, id: &str) -> bool {
+        self.allows(|own| pool.key(id).is_some_and(|it| it.key.owner == own.key.owner))
+    }
+
+    pub(crate) fn events(&self, pool: &Pool) -> Names {
+        let own = self.0.as_ref()?;
+        if !own.key.events.is_empty() || own.key.capacity_keys.is_empty() {
+            return Some(own.key.events.iter().map(ToString::to_string).collect());
+        }
+        let events = pool.events("").map(|it| it.definition);
+        let events = events.filter(|event| own.has_pool_of(pool, event));
+        let mut ids: BTreeSet<String> = events.map(|event| event.id.to_string()).collect();
+        for id in own.events_of_others(pool) {
+            ids.remove(id);
+        }
+        Some(ids)
+    }
+
+    pub(crate) fn categories(&self, pool: &Pool) -> Names {
+        let category = |id: &String| pool.event(id)?.definition.category.as_deref();
+        let events = self.events(pool)?;
+        Some(events.iter().filter_map(category).map(Into::into).collect())
+    }
+
+    pub(crate) fn quotas(&self, pool: &Pool) -> Names {
+        let scopes = self.scopes(pool)?;
+        let quotas = scopes.iter().filter_map(|id| pool.quota_of_pool(id));
+        Some(quotas.map(|quota| quota.name.to_string()).collect())
+    }
+
+    /// Omits the pools of single jobs, which would take a scan to find.
+    pub(crate) fn scopes(&self, pool: &Pool) -> Names {
+        let own = self.0.as_ref()?;
+        let mut ids: BTreeSet<String> = own.scopes_of_events(pool).collect();
+        ids.extend(own.key.events.iter().map(|id| format!("event:{id}")));
+        for key in &own.key.capacity_keys {
+            ids.extend([pool_of(key), format!("rate:{key}")]);
+        }
+        let quotas = Vec::from_iter(ids.iter().filter_map(|id| pool.quota_of_pool(id)));
+        for quota in quotas {
+            ids.extend(quota.rates.iter().map(|rate| quota.window_id(rate, None)));
+            for rate in &quota.per_tenant.rates {
+                ids.extend(own.tenants().map(|it| quota.window_id(rate, Some(it))));
+            }
+        }
+        Some(ids)
+    }
+
+    pub(crate) fn tenants(&self) -> Names {
+        Some(self.0.as_ref()?.tenants().map(Into::into).collect())
+    }
+}
+
+impl Own {
+    fn tenants(&self) -> impl Iterator<Item = &str> {
+        self.restrictions.tenants.iter().flatten().map(|it| &**it)
+    }
+
+    fn scopes_of_events(&self, pool: &Pool) -> impl Iterator<Item = String> {
+        let events = self.key.events.iter().filter_map(|id| pool.event(id));
+        let scopes = events.flat_map(|it| pool.scopes_of_event(it.definition));
+        scopes.map(|(id, _)| id)
+    }
+
+    fn has_event_with(&self, pool: &Pool, scope: &str) -> bool {
+        self.scopes_of_events(pool).any(|id| id == scope)
+    }
+
+    /// Whether the event or its category puts its jobs into the pool of a listed capacity key.
+    fn has_pool_of(&self, pool: &Pool, event: &Event) -> bool {
+        let is_listed = |key: &str| lists(&self.key.capacity_keys, key);
+        let names_key = |limit: &Limit| match &limit.kind {
+            LimitKind::Job(job) => job.cap_key.as_deref().is_some_and(is_listed),
+            _ => limit.quota_name().is_some_and(is_listed),
+        };
+        let category = event.category.as_deref().and_then(|id| pool.category(id));
+        let inherited = category.into_iter().flat_map(|it| &it.definition.limits);
+        // Resolving the limits is much slower, and a list checks every event.
+        if !event.limits.iter().chain(inherited).any(names_key) {
+            return false;
+        }
+        let own = pool.scopes_of_event(event).into_iter().next();
+        own.is_some_and(|(id, _)| id.strip_prefix("cap:").is_some_and(is_listed))
+    }
+
+    /// The events that other owners' submitter keys list, which a shared quota must not reveal.
+    fn events_of_others<'a>(&'a self, pool: &'a Pool) -> impl Iterator<Item = &'a str> {
+        let keys = pool.keys("").map(|it| &it.key);
+        keys.filter(|it| it.role == Role::Submitter && it.owner != self.key.owner)
+            .flat_map(|it| it.events.iter().map(|id| &**id))
+    }
+}
+
+fn lists(names: &[Box<str>], name: &str) -> bool {
+    names.iter().any(|it| **it == *name)
+}
+
+/// Lists `all` items, or else looks up the `names` after the cursor, without scanning the others.
+pub(crate) fn select<T>(
+    names: Names,
+    after: &str,
+    all: impl Iterator<Item = T>,
+    get: impl Fn(&str) -> Option<T>,
+) -> impl Iterator<Item = T> {
+    let all = names.is_none().then_some(all);
+    let names = names.into_iter().flatten();
+    let named = names.filter(move |name| name.as_str() > after);
+    let all = all.into_iter().flatten();
+    all.chain(named.filter_map(move |name| get(&name)))
+}
