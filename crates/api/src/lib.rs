@@ -60,4 +60,5 @@ pub mod settings;
 pub mod stats;
 pub mod time;
 pub mod trace;
+pub mod usage;
 pub mod why;

@@ -275,6 +275,10 @@ pub struct RateUsage {
     /// When a fixed window or period ends, a sliding window empties or a token bucket is full. Null
     /// if there is no such time.
     pub resets_at: Option<Timestamp>,
+    /// When a calendar rate is used up at its current pace, if that is before it resets (S103).
+    /// Absent for tenants and in receipts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs_out_at: Option<Timestamp>,
     /// When the window's backoff ends (S66).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backoff_until: Option<Timestamp>,

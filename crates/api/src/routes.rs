@@ -70,6 +70,8 @@ pub const QUOTA_TENANTS: &str = "/v1/quotas/{id}/tenants";
 pub const QUOTA_TAKE: &str = "/v1/quotas/{id}/take";
 /// `POST`: records usage that has already happened.
 pub const QUOTA_CHARGE: &str = "/v1/quotas/{id}/charge";
+/// `GET`: the usage history of a pool, bucket or quota.
+pub const USAGE: &str = "/v1/usage/{id}";
 /// One override: `PUT`, `GET`, `DELETE`.
 pub const OVERRIDE: &str = "/v1/overrides/{id}";
 /// All overrides: `GET`.

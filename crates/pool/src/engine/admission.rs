@@ -122,6 +122,9 @@ impl Pool {
     fn count_skipped(&mut self, it: &Applicant, reason: Reason, context: &mut ApplyContext) {
         let skipped = reason == Reason::RateLimited;
         self.header.stats.skipped += u64::from(skipped);
+        if skipped {
+            self.record_throttle(it);
+        }
         if skipped && self.records_rate_checks {
             self.record_skipped(it, context);
         }
@@ -149,6 +152,9 @@ impl Pool {
         let by_rate = blocked.is_some_and(|blocked| blocked.reason() == Reason::RateLimited);
         self.header.stats.queued_by_rate += u64::from(by_rate);
         self.header.stats.throttled += u64::from(by_rate);
+        if by_rate {
+            self.record_throttle(it);
+        }
         let note = blocked.map_or(Note::QueuedBehind, |blocked| Note::Queued(blocked.reason()));
         self.jobs.change(&number, |job| job.log(now, note));
         self.notify(number, context);

@@ -37,6 +37,7 @@ impl Pool {
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
             self.evict_finished();
+            self.finish_history();
             Ok(outcomes)
         } else {
             Err(NotLeader {

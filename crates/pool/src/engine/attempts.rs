@@ -73,6 +73,7 @@ impl Pool {
 
     /// Makes a starting job active (S13, S87).
     pub(super) fn confirm(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.record_confirmation(number);
         let Some(job) = self.jobs.get(&number) else {
             return;
         };

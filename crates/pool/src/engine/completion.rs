@@ -95,6 +95,7 @@ impl Pool {
     ) {
         let now = self.now();
         let server = attempt.as_ref().and_then(|attempt| attempt.server);
+        self.record_end(number, result);
         let last = attempt.map(|attempt| LastAttempt {
             at: attempt.at,
             index: attempt.index,

@@ -74,6 +74,7 @@ impl Pool {
             self.check_head(*number)?;
         }
         self.check_usage()?;
+        self.check_history()?;
         self.check_classes()?;
         self.check_managed()?;
         self.check_head_rows()?;

@@ -42,7 +42,11 @@ impl Pool {
         let needed = used + used / 4;
         let had_budget = self.features().has_memory_budget();
         let was_fair = self.features().schedules_fairly();
+        let had_history = self.features().records_usage();
         self.header.format = self.header.format.max(to);
+        if !had_history && self.features().records_usage() {
+            self.begin_history();
+        }
         if !was_fair && self.features().schedules_fairly() {
             self.reindex_heads();
         }

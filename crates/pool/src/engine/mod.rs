@@ -23,6 +23,7 @@ mod queue_timeouts;
 mod queues;
 mod quotas;
 mod rates;
+mod recording;
 mod refunds;
 mod reports;
 pub(crate) mod resolve;

@@ -83,6 +83,7 @@ impl Pool {
         let (now, row) = (self.now(), self.scopes.get(&scope));
         let was_open = row.is_some_and(|row| self.live_window(scope, row, now).is_some());
         self.close_window(scope);
+        self.touch_window(scope);
         self.refresh_rate(scope);
         if was_open {
             self.wake_rate_waiters(scope);
@@ -146,5 +147,6 @@ impl Pool {
         self.refresh_rate(number);
         self.recheck_own_gates(number);
         self.wake_all_waiters(number);
+        self.touch_window(number);
     }
 }

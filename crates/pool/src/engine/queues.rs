@@ -43,6 +43,7 @@ impl Pool {
         let first = jobs.first();
         self.index.demand.update(waits, &interned, (order, pool));
         self.track_queue_deadline(number, waits);
+        self.touch_history(pool);
         let first = match tenant_queue {
             Some(queue) => {
                 let first = self.index_tenant_job(&queue, order, waits);

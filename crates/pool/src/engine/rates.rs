@@ -142,6 +142,7 @@ impl Pool {
     pub(crate) fn store_window(&mut self, number: ScopeNumber, window: Meter) {
         self.scopes
             .change(&number, |scope| scope.window = Some(window.into()));
+        self.touch_rates(number);
         self.refresh_rate(number);
     }
 

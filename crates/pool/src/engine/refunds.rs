@@ -24,6 +24,11 @@ impl Pool {
             }
         });
         let (attempt, was_active, pool) = released.flatten()?;
+        if was_active {
+            self.touch_history(pool);
+        } else {
+            self.touch_rates(pool);
+        }
         if let Some(deadline) = attempt.deadline {
             let by_deadline = if was_active {
                 &mut self.index.time_limits

@@ -139,6 +139,7 @@ impl Pool {
                 self.settle(number, &windows, cost, &report.costs);
             }
             self.account_for_settlement(&windows.job, &report.costs);
+            self.record_report(&windows.job, report);
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle, key);
                 let throttles = self.throttles(number);

@@ -136,6 +136,8 @@ impl Pool {
                     .server_expiries
                     .extend(at.map(|at| (at, *server)));
             }
+            Row::Series(number, series) => self.index.series.add(*number, series),
+            Row::SeriesPoint(key, point) => self.index.series.add_point(key, point),
             Row::Quota(pool, stored) => self.index_quota(*pool, stored),
             Row::Key(stored) => self.index_key(&stored.key),
             Row::Backoff(scope, until) => self.index_backoff(*scope, *until),

@@ -56,6 +56,7 @@ impl Pool {
             let scope = self.scope_of(name);
             taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
         }
+        self.record_charge(it);
         self.header.stats.acquired += taken.as_slice().len() as u64;
         for ticket in taken.as_slice() {
             let declared = |name: &str| it.interned.rate_at(name);

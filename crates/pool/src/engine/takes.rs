@@ -35,6 +35,7 @@ impl Pool {
             cost: take.cost,
         };
         self.charge(scope, &charge);
+        self.record_take(scope, take);
         self.header.stats.acquired += 1;
         self.record_rate_check(scope, |_| None, RateOutcome::Acquired, context);
         Ok(Outcome::Done)

@@ -22,6 +22,7 @@ pub mod quota;
 pub(crate) mod rate;
 pub(crate) mod restrictions;
 pub mod scope;
+pub mod series;
 pub mod server;
 pub mod session;
 pub(crate) mod share;

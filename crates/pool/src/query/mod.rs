@@ -11,6 +11,7 @@ pub(crate) mod pools;
 mod quotas;
 mod rates;
 mod scopes;
+mod series;
 mod tenants;
 mod usage;
 
@@ -21,5 +22,6 @@ pub use pools::{PoolView, WindowView};
 pub use quotas::{QuotaUsage, QuotaUsers, RateUsage};
 pub use rates::{JobRate, WindowUsage};
 pub use scopes::ScopeView;
+pub use series::{Figures, Resolution, UsageHistory};
 pub use tenants::TenantView;
 pub use usage::UsageCursor;

@@ -10,7 +10,8 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, Features, MEMORY_BUDGET,
-    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, WORKER_CHURN,
+    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY,
+    WORKER_CHURN,
 };
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
@@ -19,6 +20,7 @@ use crate::model::job_spec::Terms;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
+use crate::model::series::{Point, PointKey, Series, SeriesNumber, Step, TrackedTenant};
 use crate::model::server::Server;
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
@@ -295,6 +297,24 @@ tables! {
     in group_sources: Table<ServerNumber, GroupSource>,
         write |server, source| (*server, *source),
         read (server, source);
+
+    /// The part of a pool's usage history that still changes (S102).
+    Series(number: SeriesNumber, series: Cow<'a, Series>) since USAGE_HISTORY
+    in series: Table<SeriesNumber, Box<Series>>,
+        write |number, it| (*number, Cow::Borrowed(it)),
+        read (number, Box::new(series.into_owned()));
+
+    /// A closed minute or hour of a series (S102).
+    SeriesPoint(key: PointKey, point: Cow<'a, Point>) since USAGE_HISTORY
+    in series_points: Table<PointKey, Box<Point>>,
+        write |key, it| (*key, Cow::Borrowed(it)),
+        read (key, Box::new(point.into_owned()));
+
+    /// A tenant of a series' open minute or hour (S104).
+    SeriesTenant(key: (SeriesNumber, Step, Arc<str>), tenant: Cow<'a, TrackedTenant>) since USAGE_HISTORY
+    in series_tenants: Table<(SeriesNumber, Step, Arc<str>), TrackedTenant>,
+        write |key, it| (key.clone(), Cow::Borrowed(it)),
+        read (key, tenant.into_owned());
 }
 
 impl Pool {

@@ -62,6 +62,7 @@ impl Pool {
             }
         }
         self.quotas.insert(pool, Arc::clone(&stored));
+        self.touch_quota(pool);
         self.move_windows(old.as_ref().map(|it| &it.quota), quota);
         for key in &queues {
             self.queues.change(key, |queue| queue.gate = Gate::Due);
@@ -92,6 +93,7 @@ impl Pool {
         if let Some(by) = self.events_naming(name).next().or_else(job) {
             return Err(Refusal::InUse { by: by.into() });
         }
+        self.touch_quota(pool);
         self.quotas.remove(&pool);
         self.index.quota_names.remove(name);
         self.retire_revision(old.revision);

@@ -3,7 +3,7 @@
 use super::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START,
     NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE,
-    TRACE_CONTEXT, WORKER_CHURN,
+    TRACE_CONTEXT, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -60,6 +60,12 @@ impl Features {
     #[must_use]
     pub fn schedules_fairly(self) -> bool {
         self.format >= FAIR_SCHEDULING
+    }
+
+    /// `apply` records the usage history (S102–S104).
+    #[must_use]
+    pub fn records_usage(self) -> bool {
+        self.format >= USAGE_HISTORY
     }
 
     /// A queued job in `skip` mode waits during a backoff (S96).

@@ -69,6 +69,9 @@ pub const SEPARATE_SENDERS: u32 = 3;
 /// (S106–S113).
 pub const SHARED_CLUSTERS: u32 = 3;
 
+/// From this format on, the state holds a usage history (S102–S104).
+pub const USAGE_HISTORY: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -9,6 +9,7 @@ pub(crate) mod managed;
 pub(crate) mod members;
 pub(crate) mod queue_ages;
 pub(crate) mod resource;
+pub(crate) mod series;
 pub(crate) mod usage;
 pub(crate) mod waiter_classes;
 
@@ -25,6 +26,7 @@ use crate::state::index::job_ids::JobIds;
 use crate::state::index::managed::ManagedHeads;
 use crate::state::index::members::Members;
 use crate::state::index::queue_ages::QueueAges;
+use crate::state::index::series::{SeriesIndex, Touched};
 use crate::state::index::usage::Usage;
 use crate::state::index::waiter_classes::WaiterClasses;
 use alloc::boxed::Box;
@@ -94,6 +96,9 @@ pub(crate) struct Index {
     pub(crate) tenant_queues: SortedMap<QueueKey, Ranked>,
     /// The number of queued jobs and takes of each tenant, by pool.
     pub(crate) backlogs: SortedSet<(ScopeNumber, u64, Arc<str>)>,
+    pub(crate) series: SeriesIndex,
+    /// Empty between entries.
+    pub(crate) touched: Touched,
     pub(crate) managed: ManagedHeads,
     pub(crate) queue_ages: QueueAges,
     pub(crate) demand: DemandIndex,

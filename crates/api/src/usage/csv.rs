@@ -1,0 +1,115 @@
+//! A usage history as CSV (RFC 4180), for the server and the CLI.
+
+use super::{UsageCounts, UsageHistory};
+
+const MONTHS: [&str; 12] = [
+    "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+];
+
+impl UsageHistory {
+    /// One row per point, or per tenant if the history has tenants. The row of everything else has
+    /// the kind `other` and no name.
+    #[must_use]
+    pub fn to_csv(&self) -> String {
+        let rows = match &self.tenants {
+            Some(_) => self.tenant_rows(),
+            None => self.point_rows(),
+        };
+        rows.iter().map(|row| row.join(",") + "\r\n").collect()
+    }
+
+    fn point_rows(&self) -> Vec<Vec<String>> {
+        let rates = || self.total.peaks.iter().map(|peak| &peak.rate);
+        let mut header = self.header(&["at"]);
+        header.extend(["peak_running".into(), "peak_queued".into()]);
+        header.extend(rates().flat_map(|it| [format!("peak:{it}"), format!("limit:{it}")]));
+        let mut rows = vec![header];
+        for point in &self.points {
+            let figures = &point.figures;
+            let mut row = self.row([point.at.to_string()], &figures.counts);
+            row.extend([figures.peak_running, figures.peak_queued].map(|it| it.to_string()));
+            for rate in rates() {
+                let peak = figures.peaks.iter().find(|peak| peak.rate == *rate);
+                let cells = peak.map(|it| [it.used.to_string(), it.limit.to_string()]);
+                row.extend(cells.unwrap_or_default());
+            }
+            rows.push(row);
+        }
+        rows
+    }
+
+    fn tenant_rows(&self) -> Vec<Vec<String>> {
+        let mut rows = vec![self.header(&["tenant", "kind"])];
+        let tenants = self.tenants.iter().flatten();
+        rows.extend(tenants.map(|it| self.row([text(&it.tenant), "tenant".into()], &it.counts)));
+        let other = self.other.iter();
+        rows.extend(other.map(|it| self.row([String::new(), "other".into()], it)));
+        rows
+    }
+
+    fn header(&self, first: &[&str]) -> Vec<String> {
+        let mut header: Vec<String> = first.iter().map(|it| (*it).to_owned()).collect();
+        header.push("starts".into());
+        header.extend(
+            self.total
+                .counts
+                .units
+                .keys()
+                .map(|it| format!("units:{it}")),
+        );
+        let rest = [
+            "failures",
+            "throttles",
+            "backoffs",
+            "wait_mean_ms",
+            "wait_max_ms",
+        ];
+        header.extend(rest.map(String::from));
+        header
+    }
+
+    fn row<const N: usize>(&self, first: [String; N], counts: &UsageCounts) -> Vec<String> {
+        let units = self.total.counts.units.keys();
+        let units = units.map(|unit| counts.units.get(unit).copied().unwrap_or(0));
+        let numbers = [counts.starts].into_iter().chain(units).chain([
+            counts.failures,
+            counts.throttles,
+            counts.backoffs,
+            counts.wait_mean_ms,
+            counts.wait_max_ms,
+        ]);
+        first
+            .into_iter()
+            .chain(numbers.map(|it| it.to_string()))
+            .collect()
+    }
+}
+
+/// Quotes a name. An apostrophe precedes one that a spreadsheet might read as a formula, number,
+/// date or boolean.
+fn text(name: &str) -> String {
+    let lower = name.to_lowercase();
+    let is_date = MONTHS.iter().any(|month| lower.starts_with(month))
+        && lower.ends_with(|last: char| last.is_ascii_digit());
+    let is_plain = name.starts_with(char::is_alphabetic)
+        && !is_date
+        && !matches!(lower.trim_end(), "true" | "false");
+    let mark = if is_plain { "" } else { "'" };
+    format!("\"{mark}{}\"", name.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::text;
+
+    #[test]
+    fn names_stay_text_in_a_spreadsheet() {
+        for name in [
+            "=1+1", "+1", "-1", "@x", " =x", "＝x", "007", "1e5", "TRUE", "Sept2", "'a",
+        ] {
+            assert_eq!(text(name), format!("\"'{name}\""));
+        }
+        assert_eq!(text("marketing"), "\"marketing\"");
+        assert_eq!(text("é,\"=x\""), "\"é,\"\"=x\"\"\"");
+    }
+}

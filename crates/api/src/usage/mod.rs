@@ -1,0 +1,181 @@
+//! The usage history of a pool, bucket or quota (S102–S104).
+
+mod csv;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::named_quotas::RateUsage;
+use crate::query::Consistency;
+use crate::time::Timestamp;
+
+/// The query of `GET /v1/usage/{id}`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct UsageQuery {
+    /// The start of the range; 24 hours before its end by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// The end of the range; the present by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+    /// The length of a point. By default a minute if `since` is within the last 3 hours, and
+    /// otherwise an hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<UsageStep>,
+    /// Also divides the total of the range.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<UsageGroup>,
+    /// The form of the response; JSON by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<UsageFormat>,
+    /// The read consistency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
+
+/// The length of a point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum UsageStep {
+    /// Available for the last 24 hours.
+    Minute,
+    /// Available for the last 35 days.
+    #[default]
+    Hour,
+    /// A day of UTC, available for the last 35 days.
+    Day,
+}
+
+/// What a total is divided by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum UsageGroup {
+    /// The tenant.
+    Tenant,
+}
+
+/// The form of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum UsageFormat {
+    /// A `UsageHistory`.
+    Json,
+    /// One row per point, or per tenant with `by=tenant`.
+    Csv,
+}
+
+/// The response to `GET /v1/usage/{id}`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UsageHistory {
+    /// The id of the pool or bucket.
+    pub pool: String,
+    /// The quota that governs the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// The length of a point.
+    pub step: UsageStep,
+    /// The same in seconds.
+    pub step_s: u64,
+    /// The start of the first point, or the requested start if there is none.
+    pub since: Timestamp,
+    /// The end of the last point, or the requested end if there is none.
+    pub until: Timestamp,
+    /// Nothing is known at this step before this time. Null if the pool has no history.
+    pub recorded_since: Option<Timestamp>,
+    /// All points together.
+    pub total: UsageFigures,
+    /// Every recorded period that overlaps the range, oldest first. At most 1,441.
+    pub points: Vec<UsagePoint>,
+    /// With `by=tenant`: the largest tenants of the range, largest first. At most 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<Vec<TenantCounts>>,
+    /// With `by=tenant`: the rest of the total, including work without a tenant. Its longest wait
+    /// is an upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other: Option<UsageCounts>,
+    /// The current usage of the quota's rates. Empty without a quota.
+    pub rates: Vec<RateUsage>,
+}
+
+/// One period of a history.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UsagePoint {
+    /// The start of the period.
+    pub at: Timestamp,
+    /// Its sums and peaks.
+    #[serde(flatten)]
+    pub figures: UsageFigures,
+}
+
+/// The sums and peaks of a period.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UsageFigures {
+    /// The sums.
+    #[serde(flatten)]
+    pub counts: UsageCounts,
+    /// The most jobs in `starting` and `active`.
+    pub peak_running: u64,
+    /// The most queued jobs and takes.
+    pub peak_queued: u64,
+    /// How close each rate came to its limit.
+    pub peaks: Vec<RatePeak>,
+}
+
+/// The sums of a period (S102).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct UsageCounts {
+    /// Confirmed attempts, granted takes and charges.
+    pub starts: u64,
+    /// Their costs by unit, with actual costs in place of estimates. Without a quota, the only
+    /// unit is `units`.
+    pub units: BTreeMap<String, u64>,
+    /// Jobs that ended with a non-zero code or were aborted, except by a cancellation.
+    pub failures: u64,
+    /// Jobs that a rate queued or aborted on arrival, and takes that it queued.
+    pub throttles: u64,
+    /// Attempts that their executor reported as throttled.
+    pub backoffs: u64,
+    /// The mean time that the starts were queued.
+    pub wait_mean_ms: u64,
+    /// The longest time that one of them was queued.
+    pub wait_max_ms: u64,
+}
+
+/// The usage of a rate when it was closest to its limit (S103).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RatePeak {
+    /// The rate's unit and length, such as `tokens/60s` or `requests/month`.
+    pub rate: String,
+    /// What the rate counts.
+    pub unit: String,
+    /// The units in use.
+    pub used: u64,
+    /// The capacity at that time, including an override.
+    pub limit: u64,
+}
+
+/// The sums of one tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TenantCounts {
+    /// The tenant.
+    pub tenant: String,
+    /// Its sums over the periods in which it was among the largest.
+    #[serde(flatten)]
+    pub counts: UsageCounts,
+}
