@@ -13,9 +13,12 @@ use serde::Serialize;
 use super::history::Columns;
 use super::row::Row;
 use super::table::Table;
+use crate::convert::visibility::Visibility;
 use crate::convert::{quotas, to_api};
 
 const TENANTS_MAX: usize = 50;
+/// How far a shared pool's jobs are searched for those that the reader sees.
+const JOBS_SEARCHED_MAX: usize = 2_000;
 
 #[derive(Default, Serialize)]
 pub(super) struct PoolEvent<'a> {
@@ -46,17 +49,36 @@ struct JobSummary {
 }
 
 impl<'a> PoolEvent<'a> {
-    pub(super) fn of_pool(replica: &Replica, id: &'a str, limit: usize) -> Self {
+    pub(super) fn absent(id: &'a str) -> Self {
+        Self {
+            id,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_pool(
+        replica: &Replica,
+        id: &'a str,
+        limit: usize,
+        visibility: &Visibility,
+    ) -> Self {
         let at = replica.now();
         replica.read(|pool| {
-            let queue = pool.queue(id).take(limit).filter_map(|job| pool.job(job));
-            let running = pool.running_jobs(id).take(limit);
+            let sees = |view: &JobView<'_>| visibility.sees_job(pool, view);
+            let queue = pool.queue(id).take(JOBS_SEARCHED_MAX);
+            let queue = queue
+                .filter_map(|job| pool.job(job))
+                .filter(sees)
+                .take(limit);
+            let running = pool.running_jobs(id).take(JOBS_SEARCHED_MAX);
+            let running = running.filter(sees).take(limit);
             let tenants = pool.tenants(id, "").take(TENANTS_MAX);
             Self {
                 id,
                 row: pool
                     .scope_view(id, at)
-                    .and_then(|it| Row::new(pool, it, at)),
+                    .and_then(|it| Row::new(pool, it, at))
+                    .map(|row| row.redacted(pool, visibility)),
                 queue: queue.map(|view| job(pool, &view)).collect(),
                 running: running.map(|view| job(pool, &view)).collect(),
                 tenant_queues: tenants.map(|it| quotas::tenant(pool, id, &it)).collect(),

@@ -8,6 +8,7 @@ use serde::Serialize;
 use tokio::task::yield_now;
 
 use crate::convert::to_api::{self, Detail};
+use crate::convert::visibility::Visibility;
 
 const JOBS_PER_STEP: usize = 1_000;
 const STEPS_MAX: usize = 20;
@@ -26,13 +27,19 @@ pub(super) struct JobsEvent {
     before: Option<u64>,
 }
 
-pub(super) async fn read(replica: &Replica, selection: &JobSelection) -> JobsEvent {
+pub(super) async fn read(
+    replica: &Replica,
+    selection: &JobSelection,
+    visibility: &Visibility,
+) -> JobsEvent {
+    let mut filter = selection.filter.clone();
+    filter.owner = visibility.owner().map(|owner| Box::from(&**owner));
     let mut items = Vec::new();
     let mut before = selection.before;
     for _ in 0..STEPS_MAX {
         let missing = selection.limit - items.len();
         before = replica.read(|pool| {
-            let page = pool.jobs_before(&selection.filter, before, missing, JOBS_PER_STEP);
+            let page = pool.jobs_before(&filter, before, missing, JOBS_PER_STEP);
             let jobs = page.jobs.iter();
             items.extend(jobs.map(|job| to_api::job(pool, job, Detail::Brief)));
             page.next

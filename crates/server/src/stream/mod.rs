@@ -2,7 +2,7 @@
 //!
 //! Each event replaces the previous one of its topic, so changes coalesce and a client that
 //! reconnects needs no cursor. One task, the publisher, reads the state for all streams and encodes
-//! each distinct topic once. It sleeps while there are no streams.
+//! each distinct topic once per [`Visibility`]. It sleeps while there are no streams.
 //!
 //! # Caveats
 //!
@@ -27,21 +27,25 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use futures_util::{StreamExt, stream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
+use crate::convert::visibility::Visibility;
 use crate::protocol::extract::Query;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
+use crate::state::budget::Budget;
 use reader::Reader;
-use topic::StreamQuery;
+use topic::{StreamQuery, Topic};
 
 const STREAMS_MAX: usize = 128;
+/// Gives each of four owners room for a few browser tabs.
+const STREAMS_RESERVE: usize = 32;
 
 /// The handler's link to the publisher.
 #[derive(Clone)]
 pub(crate) struct Streams {
-    slots: Arc<Semaphore>,
+    slots: Arc<Budget>,
     new_readers: mpsc::Sender<Reader>,
 }
 
@@ -49,7 +53,7 @@ pub(crate) struct Streams {
 pub(crate) fn start(app: &AppState, route: MethodRouter<AppState>) -> MethodRouter<AppState> {
     let (new_readers, receiver) = mpsc::channel(STREAMS_MAX);
     tokio::spawn(publisher::run(app.clone(), receiver));
-    let slots = Arc::new(Semaphore::new(STREAMS_MAX));
+    let slots = Budget::with_reserve(STREAMS_MAX, STREAMS_RESERVE);
     route.route_layer(Extension(Streams { slots, new_readers }))
 }
 
@@ -57,15 +61,21 @@ pub(crate) async fn open(
     State(app): State<AppState>,
     Extension(streams): Extension<Streams>,
     principal: Principal,
+    visibility: Visibility,
     Query(query): Query<StreamQuery>,
 ) -> Result<Response, ApiError> {
-    let (reader, mut events) = Reader::new(query.topics()?);
+    let topics = query.topics()?;
+    if topics.contains(&Topic::Stats) {
+        visibility.require_all("the topic `stats`")?;
+    }
+    let (reader, mut events) = Reader::new(topics, visibility);
     if app.is_detached() {
         return Err(ApiError::no_leader(
             "this node is stopping or is not a member",
         ));
     }
-    let slot = streams.slots.try_acquire_owned().map_err(|_| too_many())?;
+    let owner = principal.key.as_ref().map(|key| &key.owner);
+    let slot = streams.slots.take(owner, 1).ok_or_else(too_many)?;
     streams
         .new_readers
         .try_send(reader)
@@ -91,6 +101,7 @@ pub(crate) async fn open(
 
 fn too_many() -> ApiError {
     ApiError::overloaded(&format!(
-        "this node already serves {STREAMS_MAX} streams; close one or use another node"
+        "this node serves at most {STREAMS_MAX} streams, and keeps some for other owners; \
+         close one or use another node"
     ))
 }

@@ -18,6 +18,7 @@ use super::reader::Reader;
 use super::starts::Starts;
 use super::table::Table;
 use super::topic::Topic;
+use crate::convert::visibility::Visibility;
 use crate::convert::{rates, to_api};
 use crate::state::AppState;
 
@@ -118,41 +119,55 @@ impl<'a> Publisher<'a> {
     }
 
     async fn publish(&mut self, readers: &mut [Reader]) {
-        for topic in distinct_topics(readers) {
-            let event = self.event(&topic).await;
-            for reader in &mut *readers {
+        for (topic, visibility) in distinct_topics(readers) {
+            let event = self.event(&topic, &visibility).await;
+            for reader in readers.iter_mut().filter(|it| it.visibility == visibility) {
                 reader.offer(&topic, &event);
             }
             yield_now().await;
         }
     }
 
-    async fn event(&mut self, topic: &Topic) -> Bytes {
+    async fn event(&mut self, topic: &Topic, visibility: &Visibility) -> Bytes {
         let replica = &self.app.replica;
-        let table = self.table.get_or_init(|| Table::read(replica));
+        let own_table = OnceCell::new();
+        let table = if visibility.is_all() {
+            &self.table
+        } else {
+            &own_table
+        };
+        let table = table.get_or_init(|| Table::read_visible(replica, visibility));
         match topic {
             Topic::Pools(selection) => encode("pools", &table.await.select(selection)),
+            Topic::Pool { id, .. } if !replica.read(|pool| visibility.sees_scope(pool, id)) => {
+                encode("pool", &PoolEvent::absent(id))
+            }
             Topic::Pool { id, limit } => {
                 let mut event = if is_bucket_name(id) {
                     PoolEvent::of_bucket(table.await, id, *limit)
                 } else {
-                    PoolEvent::of_pool(replica, id, *limit)
+                    PoolEvent::of_pool(replica, id, *limit, visibility)
                 };
                 event.history = self.history.watch(id, event.row.as_ref(), replica.now());
                 encode("pool", &event)
             }
-            Topic::Jobs(selection) => encode("jobs", &jobs::read(replica, selection).await),
+            Topic::Jobs(selection) => {
+                encode("jobs", &jobs::read(replica, selection, visibility).await)
+            }
             Topic::Stats => encode("stats", &replica.read(rates::stats)),
         }
     }
 }
 
-fn distinct_topics(readers: &[Reader]) -> Vec<Topic> {
+fn distinct_topics(readers: &[Reader]) -> Vec<(Topic, Visibility)> {
     let mut topics = Vec::new();
     let open = readers.iter().filter(|reader| reader.is_open());
-    for topic in open.flat_map(Reader::topics) {
-        if !topics.contains(topic) {
-            topics.push(topic.clone());
+    for reader in open {
+        for topic in reader.topics() {
+            let topic = (topic.clone(), reader.visibility.clone());
+            if !topics.contains(&topic) {
+                topics.push(topic);
+            }
         }
     }
     topics

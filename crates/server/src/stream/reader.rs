@@ -4,11 +4,13 @@ use axum::body::Bytes;
 use tokio::sync::mpsc;
 
 use super::topic::Topic;
+use crate::convert::visibility::Visibility;
 
 /// A reader with this many events waiting for its socket is disconnected.
 const BACKLOG_EVENTS_MAX: usize = 16;
 
 pub(super) struct Reader {
+    pub(super) visibility: Visibility,
     /// Each topic, and the last event sent for it.
     topics: Vec<(Topic, Bytes)>,
     events: mpsc::Sender<Bytes>,
@@ -16,10 +18,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(topics: Vec<Topic>) -> (Self, mpsc::Receiver<Bytes>) {
+    pub(super) fn new(topics: Vec<Topic>, visibility: Visibility) -> (Self, mpsc::Receiver<Bytes>) {
         let (events, receiver) = mpsc::channel(BACKLOG_EVENTS_MAX);
         let topics = topics.into_iter().map(|it| (it, Bytes::new())).collect();
         let reader = Self {
+            visibility,
             topics,
             events,
             has_failed: false,
@@ -57,7 +60,7 @@ mod tests {
 
     #[test]
     fn unchanged_events_are_skipped_and_a_slow_reader_is_closed() {
-        let (mut reader, mut events) = Reader::new(vec![Topic::Stats]);
+        let (mut reader, mut events) = Reader::new(vec![Topic::Stats], Visibility::ALL);
         for number in 0..2 * BACKLOG_EVENTS_MAX {
             reader.offer(&Topic::Stats, &(number / 2).to_string().into());
         }

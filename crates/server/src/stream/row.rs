@@ -11,6 +11,7 @@ use fermata_pool::query::ScopeView;
 use fermata_pool::time::{Boundaries, Instant};
 use serde::Serialize;
 
+use crate::convert::visibility::Visibility;
 use crate::convert::{rates, to_api};
 
 #[derive(Clone, Serialize)]
@@ -115,6 +116,15 @@ impl Row {
             row.starts_after_reset = row.startable(row.allowance_after_reset);
         }
         Some(row)
+    }
+
+    /// Removes the names that the reader does not see (S113).
+    pub(super) fn redacted(mut self, pool: &Pool, visibility: &Visibility) -> Self {
+        self.event.take_if(|id| !visibility.sees_event(pool, id));
+        self.backoff_key
+            .take_if(|id| !visibility.sees_key(pool, id));
+        visibility.redact_gate(pool, self.waits_for.as_mut());
+        self
     }
 
     /// The bucket that the head waits for.

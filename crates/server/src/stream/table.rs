@@ -10,6 +10,7 @@ use tokio::task::yield_now;
 
 use super::row::Row;
 use crate::convert::named_quotas::further_windows;
+use crate::convert::visibility::Visibility;
 
 pub(super) const ROWS_MAX: usize = 50_000;
 const ROWS_PER_STEP: usize = 250;
@@ -78,7 +79,29 @@ struct Blocked {
 }
 
 impl Table {
-    pub(super) async fn read(replica: &Replica) -> Self {
+    /// Looks up the rows of a key with `read: "own"`, so that no count includes other rows.
+    pub(super) async fn read_visible(replica: &Replica, visibility: &Visibility) -> Self {
+        let Some(ids) = replica.read(|pool| visibility.scopes(pool)) else {
+            return Self::read(replica).await;
+        };
+        let mut table = Self::default();
+        for step in Vec::from_iter(ids).chunks(ROWS_PER_STEP) {
+            let at = replica.now();
+            replica.read(|pool| {
+                let rows = step
+                    .iter()
+                    .filter_map(|id| Row::new(pool, pool.scope_view(id, at)?, at));
+                table
+                    .rows
+                    .extend(rows.map(|row| row.redacted(pool, visibility)));
+            });
+            yield_now().await;
+        }
+        table.sum_blocked_queues();
+        table
+    }
+
+    async fn read(replica: &Replica) -> Self {
         let mut table = Self::default();
         let mut budget = ROWS_MAX;
         for prefix in SCAN_ORDER {
