@@ -4,6 +4,7 @@
 
 mod administration;
 mod arguments;
+mod audit_log;
 mod certificate_expiry;
 mod certificates;
 mod compatibility;

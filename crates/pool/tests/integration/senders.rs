@@ -112,7 +112,7 @@ fn launch(pool: &mut Pool, key: &str, id: &str, is_derived: bool) -> Option<(Str
 fn each_owner_launches_a_derived_id_once() {
     let mut pool = pool_on(3);
     assert_eq!(launch(&mut pool, "b", ID, true), Some((ID.into(), false)));
-    let of_a = format!("{ID}-OWNER_A");
+    let of_a = format!("{ID}-e88ee67f59b63aff");
     assert_eq!(launch(&mut pool, "b", &of_a, false), None, "reserved");
     assert_eq!(launch(&mut pool, "a", ID, false), None, "explicit");
     // Frozen: a different id would turn a retry into a second job.
