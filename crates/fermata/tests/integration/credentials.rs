@@ -45,6 +45,39 @@ fn create(cluster: &Cluster, arguments: &str) -> String {
 }
 
 #[test]
+fn isolated_sets_restrictions_that_options_replace() {
+    let cluster = start();
+    for (arguments, code, expected) in [
+        (
+            "a --quota q",
+            0,
+            "read=own targets=[] tenants=[a] priority_max=0 unfinished_max=1000 backoff_max_s=60",
+        ),
+        (
+            "b --event e --owner o --no-tenants --priority-max -5",
+            0,
+            "targets=[o] tenants=[] priority_max=-5",
+        ),
+        (
+            "c --role worker --read all --backoff-max 0",
+            0,
+            "Restrictions: groups=[c] backoff_max_s=0",
+        ),
+        ("d --role viewer --quota q", 0, "Restrictions: read=own\n"),
+        ("e", 2, "needs --quota or --event"),
+        ("e --role admin", 2, "cannot be --isolated"),
+    ] {
+        run(
+            &cluster,
+            ADMIN,
+            &format!("key create {arguments} --isolated"),
+        )
+        .assert_exit(code, expected);
+    }
+    run(&cluster, ADMIN, "key list").assert_exit(0, "groups=[c]");
+}
+
+#[test]
 fn keys_are_created_listed_and_revoked() {
     let cluster = start();
     run(&cluster, "", "job list").assert_exit(4, "FERMATA_API_KEY");

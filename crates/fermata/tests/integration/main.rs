@@ -29,6 +29,7 @@ mod pool_metrics;
 mod quotas;
 mod recovery;
 mod secure_setup;
+mod shared_cluster;
 mod shell;
 mod shutdown;
 mod terminal;

@@ -2,11 +2,11 @@
 
 use super::*;
 
-fn cap(key: &str) -> Value {
+pub(super) fn cap(key: &str) -> Value {
     json!({"type": "job", "amount": 99, "cap_key": key})
 }
 
-fn rate(key: &str) -> Value {
+pub(super) fn rate(key: &str) -> Value {
     json!({"type": "rate", "key": key, "count": 99, "per_seconds": 1})
 }
 
@@ -25,7 +25,7 @@ async fn with_events() -> Node {
 }
 
 /// Sends a launch alone and in a batch, dry and for real. `denied` is the field at fault, if any.
-async fn check(node: &Node, key: &str, mut launch: Value, denied: Option<&str>) {
+pub(super) async fn check(node: &Node, key: &str, mut launch: Value, denied: Option<&str>) {
     if launch.get("targets").is_none() {
         launch["executor"] = json!("caller");
     }

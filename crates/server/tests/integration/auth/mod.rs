@@ -2,10 +2,12 @@
 
 mod bindings;
 mod browsers;
+mod groups;
 mod idempotency;
 mod keys;
 mod ownership;
 mod quotas;
+mod restrictions;
 mod roles;
 mod rollout;
 mod sessions;

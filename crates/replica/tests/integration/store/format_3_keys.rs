@@ -1,0 +1,116 @@
+//! Pins the attributes and rows of restricted API keys.
+
+use super::encoding::fixture_of;
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, Restrictions, Role};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Claim, Command, Entry, Launch, ServerDefinition};
+use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::snapshot::Restore;
+use fermata_pool::time::{Instant, Stamp};
+use fermata_replica::format::snapshot::{RowReader, encode_row};
+use fermata_replica::format::{decode_entry, encode_entry};
+
+fn entry_of(commands: Vec<Command>) -> Entry {
+    Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands,
+    }
+}
+
+fn create_key() -> Command {
+    let key = ApiKey {
+        id: "k".into(),
+        role: Role::Submitter,
+        owner: "team".into(),
+        ..ApiKey::default()
+    };
+    let mut restrictions = Restrictions::default();
+    restrictions.reads_own = true;
+    restrictions.targets = Some(vec!["g".into()]);
+    restrictions.tenants = Some(Vec::new());
+    restrictions.priority_max = Some(5);
+    restrictions.unfinished_max = Some(1);
+    restrictions.backoff_max_s = Some(60);
+    Command::CreateKey(key.into()).with(vec![Attribute::Restrictions(restrictions.into())])
+}
+
+fn launch(id: &str, target: &str) -> Command {
+    let launch = Launch {
+        id: id.into(),
+        targets: Some(vec![target.into()]),
+        delay_s: Some(60),
+        ..Launch::default()
+    };
+    Command::Launch(Box::new(launch))
+        .with(vec![Attribute::Key("k".into()), Attribute::BackoffMax(60)])
+}
+
+fn entry() -> Entry {
+    let put_server = Command::PutServer {
+        server: ServerDefinition {
+            id: "s".into(),
+            groups: vec!["g".into()],
+            ..ServerDefinition::default()
+        },
+        if_revision: None,
+    };
+    let back_off = Command::BackOff {
+        scope: "rate:r".into(),
+        for_s: 600,
+    };
+    entry_of(vec![
+        Command::Takeover,
+        Command::RaiseFormat { to: 3 },
+        create_key(),
+        launch("j", "g"),
+        back_off.with(vec![Attribute::Key("k".into())]),
+        put_server.with(vec![Attribute::Key("bootstrap".into())]),
+    ])
+}
+
+#[test]
+fn entry_with_restrictions() {
+    let bytes = fixture_of(3, "entry-keys", &encode_entry(&entry()).unwrap());
+    assert_eq!(decode_entry(&bytes).unwrap(), entry());
+}
+
+#[test]
+fn format_2_never_drops_restrictions() {
+    assert_eq!(create_key().format_min(), 3);
+    assert_eq!(create_key().for_format(2), create_key());
+}
+
+#[test]
+fn restrictions_apply_after_a_restore() {
+    let mut pool = Pool::new();
+    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+        assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
+    }
+    let mut stream = Vec::new();
+    pool.begin_walk().unwrap();
+    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
+
+    let mut reader = RowReader::default();
+    reader.push(&fixture_of(3, "snapshot-keys", &stream));
+    let mut restore = Restore::default();
+    while let Some(row) = reader.next_row().unwrap() {
+        restore.push(row).unwrap();
+    }
+    let mut pool = restore.finish().unwrap();
+    assert_eq!(pool.backoff_key("rate:r"), Some("k"));
+    assert_eq!(pool.admin_groups("s"), Some(&[Box::from("g")][..]));
+    let launches = entry_of(vec![launch("elsewhere", "h"), launch("second", "g")]);
+    let outcomes = pool.apply(2, &launches).outcomes.unwrap();
+    assert!(
+        matches!(
+            &outcomes[..],
+            [
+                Outcome::Refused(Refusal::Invalid(_)),
+                Outcome::Refused(Refusal::OwnerFull { most: 1, .. })
+            ]
+        ),
+        "{outcomes:?}"
+    );
+}

@@ -1,0 +1,110 @@
+//! Which groups a worker key may give its server (S108).
+
+use super::*;
+
+async fn worker(node: &Node, id: &str, mut body: Value) -> String {
+    body["role"] = json!("worker");
+    node.create_key(id, body).await
+}
+
+/// Stores a server, and returns its groups or the field at fault.
+async fn define(node: &Node, status: u16, key: &str, server: &str, groups: &[&str]) -> Value {
+    let request = format!("PUT /v1/servers/{server}");
+    let response = node
+        .expect(status, key, &request, json!({"groups": groups}))
+        .await;
+    response[if status == 200 { "groups" } else { "field" }].clone()
+}
+
+#[tokio::test]
+async fn a_group_cannot_name_another_server() {
+    let node = secured().await;
+    let a1 = worker(&node, "a1", json!({"server": "a1"})).await;
+    let unbound = worker(&node, "unbound", json!({})).await;
+    worker(&node, "b1", json!({"server": "b1"})).await;
+    define(&node, 200, ROOT, "b2", &[]).await;
+    for taken in ["b1", "b2"] {
+        assert_eq!(define(&node, 403, &a1, "a1", &[taken]).await, "groups");
+    }
+
+    // The groups come first, and the servers later.
+    define(&node, 200, &a1, "a1", &["c1", "c2", "gpu", "main"]).await;
+    define(&node, 200, ROOT, "approved", &["c2"]).await;
+    worker(&node, "c1", json!({"server": "c1"})).await;
+    define(&node, 200, ROOT, "c2", &[]).await;
+    assert_eq!(define(&node, 403, &unbound, "main", &[]).await, "id");
+    define(&node, 200, &unbound, "gpu", &["gpu"]).await;
+    assert_eq!(define(&node, 403, &unbound, "gpu", &[]).await, "id");
+    for (server, groups) in [("a1", json!(["gpu", "main"])), ("approved", json!(["c2"]))] {
+        let request = format!("GET /v1/servers/{server}");
+        assert_eq!(
+            node.expect(200, ROOT, &request, json!({})).await["groups"],
+            groups
+        );
+    }
+    let poll = json!({"incarnation": 1, "wait_ms": 0});
+    node.expect(200, &a1, "POST /v1/servers/a1/poll", poll)
+        .await;
+    node.expect(201, ROOT, "POST /v1/jobs", json!({"targets": ["main"]}))
+        .await;
+    let problem = node
+        .try_as(ROOT, "POST /v1/jobs", json!({"targets": ["c1", "c2"]}))
+        .await;
+    assert_eq!(problem.json()["code"], "no_server");
+}
+
+#[tokio::test]
+async fn a_worker_keeps_the_groups_that_an_admin_set() {
+    let node = secured().await;
+    let key = worker(&node, "w", json!({"server": "s"})).await;
+    define(&node, 200, &key, "s", &["first"]).await;
+    node.expect(
+        200,
+        ROOT,
+        "PUT /v1/servers/s",
+        json!({"groups": ["first"], "max_jobs": 2}),
+    )
+    .await;
+    assert_eq!(
+        define(&node, 200, &key, "s", &["second"]).await,
+        json!(["second"])
+    );
+    define(&node, 200, ROOT, "s", &["admins"]).await;
+    for groups in [&["third"][..], &[]] {
+        assert_eq!(
+            define(&node, 200, &key, "s", groups).await,
+            json!(["admins"])
+        );
+    }
+    node.expect(403, &key, "DELETE /v1/servers/s", json!({}))
+        .await;
+    node.expect(204, ROOT, "DELETE /v1/servers/s", json!({}))
+        .await;
+    assert_eq!(
+        define(&node, 200, &key, "s", &["third"]).await,
+        json!(["third"])
+    );
+}
+
+#[tokio::test]
+async fn a_worker_reaches_only_the_groups_that_its_key_lists() {
+    let node = secured().await;
+    let poll = json!({"incarnation": 1, "wait_ms": 0});
+    let a = worker(&node, "a", json!({"groups": ["a"]})).await;
+    let b = worker(&node, "b", json!({"groups": ["b"]})).await;
+    define(&node, 200, &a, "a1", &["a"]).await;
+    assert_eq!(define(&node, 403, &a, "a1", &["a", "b"]).await, "groups");
+    assert_eq!(define(&node, 403, &a, "b", &[]).await, "id");
+    define(&node, 200, &b, "b1", &["b"]).await;
+    define(&node, 403, &a, "b1", &["a"]).await;
+    node.expect(403, &a, "POST /v1/servers/b1/poll", poll.clone())
+        .await;
+
+    // A key that is bound to the server must first leave the other groups.
+    let bound = worker(&node, "bound", json!({"server": "b1", "groups": ["a"]})).await;
+    node.expect(403, &bound, "POST /v1/servers/b1/poll", poll.clone())
+        .await;
+    define(&node, 200, &bound, "b1", &["a"]).await;
+    node.expect(200, &bound, "POST /v1/servers/b1/poll", poll)
+        .await;
+}
