@@ -9,7 +9,8 @@ use super::OPENAPI;
 use super::route::{Route, get};
 use crate::dashboard;
 use crate::middleware::auth::policy::Access::{Asset, Public};
-use crate::telemetry::{health, metrics};
+use crate::middleware::auth::scrape;
+use crate::telemetry::health;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -23,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("readyz", "Readiness probe", |it| {
                 it.ok_as("text/plain").errors(&[403, 503])
             }),
-        get(routes::METRICS, Public, metrics::metrics)
+        get(routes::METRICS, Public, scrape::metrics)
             .never_shed()
             .describe("metrics", "Prometheus metrics", |it| {
                 it.ok_as("text/plain").errors(&[403])

@@ -6,6 +6,7 @@
 mod credentials;
 pub(crate) mod logout;
 pub(crate) mod policy;
+pub(crate) mod scrape;
 pub(crate) mod session;
 mod sync;
 mod token;

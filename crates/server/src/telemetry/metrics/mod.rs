@@ -6,7 +6,6 @@ mod pools;
 mod recorder;
 mod scrape;
 
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::header::CONTENT_TYPE;
@@ -18,12 +17,18 @@ use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 /// Reports the metrics of the local replica.
-pub(crate) async fn metrics(State(app): State<AppState>) -> Result<Response, ApiError> {
+pub(crate) async fn metrics(app: &AppState, shows_pools: bool) -> Result<Response, ApiError> {
     let health = app.replica.health().await;
     let scrape = Scrape::default();
-    node::collect(&app, health, &scrape);
+    node::collect(app, health, &scrape);
     jobs::collect(&app.replica, &scrape);
-    pools::collect(&app.replica, app.options.metrics_pools, &scrape);
+    if shows_pools {
+        pools::collect(&app.replica, app.options.metrics_pools, &scrape);
+    } else {
+        let help =
+            "1 if the metrics of pools are left out, because the scrape has no suitable key.";
+        scrape.gauge("pool_metrics_hidden", help, 1.0);
+    }
     let mut families = scrape.finish();
     if !app.options.hide_deprecated_metrics {
         let aliases: Vec<_> = families.iter().filter_map(deprecated_alias).collect();

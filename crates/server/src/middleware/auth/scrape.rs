@@ -1,0 +1,38 @@
+//! `/metrics` needs no key, but pool names must not reach a key with `read: "own"` (S113).
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use fermata_pool::Pool;
+use http::request::Parts;
+use tokio::time::timeout;
+
+use super::credentials::authenticate;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+use crate::telemetry;
+
+/// Without a leader a key cannot be checked, and that is when the other metrics matter most.
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Once a key has `read: "own"`, the metrics of single pools need a key that reads everything.
+pub(crate) async fn metrics(
+    State(app): State<AppState>,
+    parts: Parts,
+) -> Result<Response, ApiError> {
+    let shows_pools = app.options.metrics_pools == 0
+        || !app.replica.read(has_own_readers)
+        || reads_all(&app, &parts).await;
+    telemetry::metrics::metrics(&app, shows_pools).await
+}
+
+fn has_own_readers(pool: &Pool) -> bool {
+    let mut restrictions = pool.keys("").filter_map(|it| pool.restrictions(&it.key));
+    restrictions.any(|it| it.reads_own)
+}
+
+async fn reads_all(app: &AppState, parts: &Parts) -> bool {
+    let sender = timeout(AUTHENTICATION_TIMEOUT, authenticate(app, parts)).await;
+    matches!(sender, Ok(Ok(Some(sender))) if sender.own_reader().is_none())
+}
