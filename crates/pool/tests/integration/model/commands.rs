@@ -208,6 +208,7 @@ impl Model {
     ) -> Result<Plan, &'static str> {
         let mut node_event = None;
         let mut node_limits = Vec::new();
+        let mut workflow_targets = None;
         if let Some(parent) = &launch.parent {
             let job = self.job_named(&parent.job);
             let job = job.filter(|job| !job.is_final()).ok_or("unknown_parent")?;
@@ -216,6 +217,7 @@ impl Model {
             let node = node.ok_or("unknown_node")?;
             node_event.clone_from(&node.event);
             node_limits.clone_from(&node.limits);
+            workflow_targets = self.has_format(3).then(|| job.plan.targets.clone());
         }
         let name = launch.event.clone().or(node_event);
         let event = match &name {
@@ -234,15 +236,17 @@ impl Model {
         } else {
             launch.executor.unwrap_or(Executor::Server)
         };
-        let targets = launch.targets.clone().filter(|targets| !targets.is_empty());
+        let of_event = event.map(|event| event.targets.clone());
+        let mut targets = [launch.targets.clone(), of_event, workflow_targets]
+            .into_iter()
+            .flatten();
         let lease_s = launch.lease_s.and_then(|it| u32::try_from(it).ok());
         Ok(Plan {
             params: launch.params.clone().or_else(|| event?.params.clone()),
             priority: launch
                 .priority
                 .unwrap_or(event.map_or(0, |event| event.priority)),
-            targets: targets
-                .unwrap_or_else(|| event.map_or(Vec::new(), |event| event.targets.clone())),
+            targets: targets.find(|it| !it.is_empty()).unwrap_or_default(),
             algo: event.map_or(Algo::FewestJobs, |event| event.algo),
             executor,
             nodes: event.map_or(Vec::new(), |event| event.nodes.clone()),
