@@ -17,6 +17,7 @@ pub(crate) mod report;
 mod servers;
 pub(crate) mod submit;
 mod upgrade;
+mod usage;
 
 use std::fmt::Display;
 

@@ -124,6 +124,7 @@ impl Pool {
             self.close_window(number);
         }
         self.large_overrides.remove(&number);
+        self.touch_window(number);
         if let Some(count) = large_count {
             self.large_overrides.insert(number, count);
         }
@@ -147,6 +148,5 @@ impl Pool {
         self.refresh_rate(number);
         self.recheck_own_gates(number);
         self.wake_all_waiters(number);
-        self.touch_window(number);
     }
 }

@@ -22,6 +22,6 @@ pub use pools::{PoolView, WindowView};
 pub use quotas::{QuotaUsage, QuotaUsers, RateUsage};
 pub use rates::{JobRate, WindowUsage};
 pub use scopes::ScopeView;
-pub use series::{Figures, Resolution, UsageHistory};
+pub use series::{Figures, Resolution, TenantFilter, UsageHistory};
 pub use tenants::TenantView;
 pub use usage::UsageCursor;

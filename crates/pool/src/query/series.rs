@@ -20,6 +20,9 @@ const TENANTS_LISTED_MAX: usize = 100;
 /// The shortest time over which a pace is measured, so that one early start is not a trend.
 const PACE_US_MIN: i64 = 60 * SECOND_US;
 
+/// Whether a tenant may be named. The others count as [`UsageHistory::other`].
+pub type TenantFilter<'a> = &'a dyn Fn(&str) -> bool;
+
 /// The length of the points of a [`UsageHistory`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -130,7 +133,12 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn largest_tenants(&self, range: Range<Instant>, total: &Counts) -> Vec<(Arc<str>, Counts)> {
+    fn largest_tenants(
+        &self,
+        range: Range<Instant>,
+        total: &Counts,
+        is_listed: TenantFilter<'_>,
+    ) -> Vec<(Arc<str>, Counts)> {
         let mut sums: BTreeMap<&Arc<str>, Counts> = BTreeMap::new();
         for at in self.periods(range) {
             if self.series.open_at(self.step, at).is_some() {
@@ -142,7 +150,7 @@ impl<'a> Reader<'a> {
                 sums.entry(name).or_default().merge(counts);
             }
         }
-        let mut sums = Vec::from_iter(sums);
+        let mut sums = Vec::from_iter(sums.into_iter().filter(|(name, _)| is_listed(name)));
         sums.sort_by_cached_key(|(_, counts)| Reverse(counts.size_within(total)));
         let largest = sums.into_iter().take(TENANTS_LISTED_MAX);
         largest.map(|(name, it)| (Arc::clone(name), it)).collect()
@@ -167,7 +175,7 @@ impl Pool {
         &self,
         scope: &str,
         (range, resolution): (Range<Instant>, Resolution),
-        by_tenant: bool,
+        tenants: Option<TenantFilter<'_>>,
         now: Instant,
     ) -> Option<UsageHistory> {
         let (reader, now) = (self.reader(scope, resolution.step())?, now.max(self.now()));
@@ -194,8 +202,8 @@ impl Pool {
                 _ => history.points.push((start_of(at), figures)),
             }
         }
-        if by_tenant {
-            history.tenants = reader.largest_tenants(start..end, &history.total.counts);
+        if let Some(is_listed) = tenants {
+            history.tenants = reader.largest_tenants(start..end, &history.total.counts, is_listed);
         }
         history.other = history.total.counts.clone();
         for (_, counts) in &history.tenants {
@@ -204,10 +212,15 @@ impl Pool {
         Some(history)
     }
 
-    /// The counters of each pool and bucket that has a history, in name order.
-    pub fn usage_totals(&self) -> impl Iterator<Item = (&str, &Totals)> {
-        let names = self.index.series.names.iter();
-        names.filter_map(|(name, number)| Some((&**name, &self.series.get(number)?.totals)))
+    /// The pools and buckets that have a history, in name order.
+    pub fn recorded_scopes(&self) -> impl Iterator<Item = &str> {
+        self.index.series.names.iter().map(|(name, _)| &**name)
+    }
+
+    /// The counters of a pool or bucket, if it has a history.
+    #[must_use]
+    pub fn usage_totals(&self, scope: &str) -> Option<&Totals> {
+        Some(&self.reader(scope, Step::Hour)?.series.totals)
     }
 
     /// When a calendar rate of a quota is used up at its current pace, if that is before it resets

@@ -15,6 +15,7 @@ mod redact;
 pub(crate) mod rejections;
 pub(crate) mod submission;
 pub(crate) mod to_api;
+pub(crate) mod usage;
 pub(crate) mod visibility;
 pub(crate) mod why;
 

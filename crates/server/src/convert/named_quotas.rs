@@ -17,6 +17,7 @@ use fermata_pool::time::Instant;
 use super::from_api::{self, invalid};
 use super::quotas::costs;
 use super::to_api::{self, time};
+use super::usage::add_projections;
 
 /// Validates everything but the time zones, which only the leader can check.
 pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetails> {
@@ -104,6 +105,9 @@ pub(crate) fn view(pool: &Pool, stored: &Stored<'_, Quota>, at: Instant) -> api:
     shown.revision = Some(stored.revision);
     shown.pool = Some(pool_of(name));
     shown.usage = usage(pool, name, at);
+    if let Some(usage) = &mut shown.usage {
+        add_projections(pool, name, at, &mut usage.rates);
+    }
     shown
 }
 

@@ -27,4 +27,5 @@ pub(crate) mod request_checks;
 pub(crate) mod servers;
 pub(crate) mod take;
 pub(crate) mod upgrade;
+pub(crate) mod usage;
 pub(crate) mod why;

@@ -17,6 +17,7 @@ mod pools;
 mod quotas;
 mod route;
 mod servers;
+mod usage;
 
 use std::sync::LazyLock;
 
@@ -47,6 +48,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         quotas::routes(),
         definitions::routes(),
         pools::routes(),
+        usage::routes(),
         cluster::routes(),
         access::routes(),
         node::routes(),

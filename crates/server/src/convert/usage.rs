@@ -1,0 +1,122 @@
+//! Converts the usage history (S102–S104).
+
+use std::ops::Range;
+
+use fermata_api::named_quotas::RateUsage;
+use fermata_api::problem::ProblemDetails;
+use fermata_api::usage::{
+    RatePeak, TenantCounts, UsageCounts, UsageFigures, UsageHistory, UsagePoint, UsageQuery,
+    UsageStep,
+};
+use fermata_pool::Pool;
+use fermata_pool::limits::InvalidField;
+use fermata_pool::query::{self, Figures, Resolution};
+use fermata_pool::series::{Counts, RateSample, Span};
+use fermata_pool::time::{Instant, SECOND_US};
+
+use super::from_api::invalid;
+use super::to_api::time;
+
+const HOUR_US: i64 = 3_600 * SECOND_US;
+
+/// The range and resolution of a query, with its defaults.
+pub(crate) fn range(
+    query: &UsageQuery,
+    now: Instant,
+) -> Result<(Range<Instant>, Resolution), ProblemDetails> {
+    let [since, until] =
+        [query.since, query.until].map(|it| it.map(|at| Instant::from_ms(at.unix_ms())));
+    if let Some((since, until)) = since.zip(until).filter(|(since, until)| since >= until) {
+        let allowed = format!("a time later than since ({since})");
+        return Err(invalid(InvalidField::new("until", until, allowed)));
+    }
+    let until = until.unwrap_or(now.plus_us(1));
+    let since = since.unwrap_or(until.plus_us(-24 * HOUR_US));
+    let resolution = match query.step {
+        Some(UsageStep::Minute) => Resolution::Minute,
+        Some(UsageStep::Day) => Resolution::Day,
+        // The extra minute keeps a request for exactly three hours on this side.
+        None if now.since_us(since) <= 3 * HOUR_US + 60 * SECOND_US => Resolution::Minute,
+        _ => Resolution::Hour,
+    };
+    Ok((since..until, resolution))
+}
+
+/// The response for a pool, without the fields of its quota.
+pub(crate) fn history(
+    id: &str,
+    (range, resolution): (Range<Instant>, Resolution),
+    history: Option<query::UsageHistory>,
+    by_tenant: bool,
+) -> UsageHistory {
+    let mut shown = UsageHistory::default();
+    shown.pool = id.to_owned();
+    shown.step = match resolution {
+        Resolution::Minute => UsageStep::Minute,
+        Resolution::Day => UsageStep::Day,
+        _ => UsageStep::Hour,
+    };
+    shown.step_s = resolution.seconds();
+    shown.recorded_since = history.as_ref().map(|it| time(it.recorded_since));
+    let history = history.unwrap_or_default();
+    let (first, last) = (history.points.first(), history.points.last());
+    shown.since = time(first.map_or(range.start, |(at, _)| *at));
+    let end = range.end.max(range.start);
+    shown.until = time(last.map_or(end, |(at, _)| at.plus_s(shown.step_s)));
+    shown.total = figures(&history.total);
+    shown.points = Vec::from_iter(history.points.iter().map(|(at, it)| {
+        let mut point = UsagePoint::default();
+        (point.at, point.figures) = (time(*at), figures(it));
+        point
+    }));
+    let tenants = history.tenants.iter().map(|(name, it)| {
+        let mut tenant = TenantCounts::default();
+        (tenant.tenant, tenant.counts) = (name.to_string(), counts(it));
+        tenant
+    });
+    shown.tenants = by_tenant.then(|| tenants.collect());
+    shown.other = by_tenant.then(|| counts(&history.other));
+    shown
+}
+
+fn figures(figures: &Figures) -> UsageFigures {
+    let mut shown = UsageFigures::default();
+    shown.counts = counts(&figures.counts);
+    shown.peak_running = figures.peaks.running;
+    shown.peak_queued = figures.peaks.queued;
+    shown.peaks = figures.peaks.rates.iter().filter_map(peak).collect();
+    shown
+}
+
+fn counts(counts: &Counts) -> UsageCounts {
+    let mut shown = UsageCounts::default();
+    shown.starts = counts.starts;
+    let units = counts.units.iter();
+    shown.units = units.map(|(unit, sum)| (unit.to_string(), *sum)).collect();
+    shown.failures = counts.failures;
+    shown.throttles = counts.throttles;
+    shown.backoffs = counts.backoffs;
+    shown.wait_mean_ms = counts.wait_us / counts.starts.max(1) / 1_000;
+    shown.wait_max_ms = counts.wait_max_us / 1_000;
+    shown
+}
+
+fn peak(sample: &RateSample) -> Option<RatePeak> {
+    let mut shown = RatePeak::default();
+    shown.rate = match sample.span {
+        Span::Seconds(seconds) => format!("{}/{seconds}s", sample.unit),
+        Span::Period(period) => format!("{}/{}", sample.unit, period.word()),
+        _ => return None,
+    };
+    shown.unit = sample.unit.to_string();
+    (shown.used, shown.limit) = (sample.used, sample.limit);
+    Some(shown)
+}
+
+/// Adds to the rates of a quota when they run out.
+pub(crate) fn add_projections(pool: &Pool, quota: &str, at: Instant, rates: &mut [RateUsage]) {
+    let usage = pool.quota_usage(quota, None, at).into_iter();
+    for (shown, rate) in rates.iter_mut().zip(usage.flat_map(|it| it.rates)) {
+        shown.runs_out_at = pool.runs_out_at(quota, &rate, at).map(time);
+    }
+}

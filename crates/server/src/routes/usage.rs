@@ -1,0 +1,24 @@
+//! The route of the usage history.
+
+use fermata_api::routes;
+use fermata_api::usage::{UsageHistory, UsageQuery};
+use fermata_pool::format::USAGE_HISTORY;
+
+use super::route::{Route, get};
+use crate::handlers::usage;
+use crate::middleware::auth::policy::Access::Viewer;
+use crate::openapi::schemas::{inline, of};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(routes::USAGE, Viewer, usage::get)
+            .filtered()
+            .needs_format(USAGE_HISTORY)
+            .describe("get_usage", "Get the usage history of a pool", |it| {
+                it.id_pattern("^(cap|event|rate):.+$", "cap:salesforce")
+                    .query(inline::<UsageQuery>)
+                    .ok_as("text/csv")
+                    .ok(&[of::<UsageHistory>])
+            }),
+    ]
+}
