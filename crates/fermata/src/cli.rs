@@ -8,7 +8,7 @@ use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
 use crate::commands::{
     apply, audit, backoff, backup, category, certs, cluster, completions, demo, dev, event, exec,
     export, inspect, internal, job, key, man, overrides, pool, quota, report, restore, serve,
-    server, settings, stats, take, worker,
+    server, settings, stats, take, usage, worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -82,6 +82,8 @@ enum Command {
     Settings(settings::SettingsArgs),
     /// Show job counts and totals
     Stats(stats::StatsArgs),
+    /// Show the usage history of a quota or pool
+    Usage(usage::UsageArgs),
     /// Create, list and revoke API keys
     Key(key::KeyArgs),
     /// Show the audit log of configuration changes
@@ -188,6 +190,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Category(_)
         | Command::Settings(_)
         | Command::Stats(_)
+        | Command::Usage(_)
         | Command::Key(_)
         | Command::Audit(_) => Some(logging::start_response_warnings(format)?),
         _ => None,
@@ -214,6 +217,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Category(args) => category::run(&args, printer),
         Command::Settings(args) => settings::run(&args, printer),
         Command::Stats(args) => stats::run(&args, printer),
+        Command::Usage(args) => usage::run(&args, printer),
         Command::Version => {
             let version = serde_json::json!({ "version": env!("CARGO_PKG_VERSION") });
             printer.show(&version, |_| Cli::command().render_version())

@@ -32,4 +32,5 @@ pub(crate) mod server;
 pub(crate) mod settings;
 pub(crate) mod stats;
 pub(crate) mod take;
+pub(crate) mod usage;
 pub(crate) mod worker;

@@ -64,6 +64,39 @@ pub(crate) fn until(text: &str) -> Result<Until, String> {
     })
 }
 
+/// Parses a duration that ends now, a local midnight or an RFC 3339 timestamp.
+pub(crate) fn past(text: &str) -> Result<Timestamp, String> {
+    let ago = || {
+        let ago_ms = duration_s(text).ok()? * 1_000;
+        Some(Timestamp::from_unix_ms(
+            now().unix_ms().saturating_sub_unsigned(ago_ms),
+        ))
+    };
+    let midnight = || midnight(text, now(), &TimeZone::try_system().ok()?);
+    Timestamp::parse(text)
+        .or_else(ago)
+        .or_else(midnight)
+        .ok_or_else(|| {
+            "expected a duration such as 12h or 30d, today, yesterday, a date such as 2026-03-02, \
+         or an RFC 3339 timestamp"
+                .to_owned()
+        })
+}
+
+/// The start of the named day.
+fn midnight(day: &str, now: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
+    let now = jiff::Timestamp::from_millisecond(now.unix_ms()).ok()?;
+    let today = zone.to_datetime(now).date();
+    let date = match day {
+        "today" => today,
+        "yesterday" => today.yesterday().ok()?,
+        // `Date` would also parse a date with a time, and drop the time.
+        _ => Date::strptime("%Y-%m-%d", day).ok()?,
+    };
+    let start = date.to_zoned(zone.clone()).ok()?.timestamp();
+    Some(Timestamp::from_unix_ms(start.as_millisecond()))
+}
+
 /// Requires a unit, since someone who types `--for 2` rarely means seconds.
 fn duration_s(text: &str) -> Result<u64, String> {
     parse_s(text)
@@ -164,6 +197,22 @@ mod tests {
             "T14:00",
         ] {
             assert!(until(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn named_days_start_at_local_midnight() {
+        let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
+        let now = Timestamp::parse("2026-03-29T22:30:00Z").expect("a time");
+        for (day, expected) in [
+            ("today", "2026-03-29T22:00:00Z"),
+            ("yesterday", "2026-03-28T23:00:00Z"),
+            ("2026-03-02", "2026-03-01T23:00:00Z"),
+        ] {
+            assert_eq!(midnight(day, now, &berlin), Timestamp::parse(expected));
+        }
+        for text in ["30", "2026-03-02T14:00", "2026-02-30"] {
+            assert!(past(text).is_err(), "{text}");
         }
     }
 

@@ -56,19 +56,33 @@ pub(crate) fn table<const COLUMNS: usize>(
     heading: [&str; COLUMNS],
     rows: &[[Cell; COLUMNS]],
 ) -> String {
-    let heading = heading.map(|name| Cell::new(Tone::Strong, name));
-    let mut widths = [0; COLUMNS];
-    for row in std::iter::once(&heading).chain(rows) {
+    table_of(printer, &heading, rows)
+}
+
+/// A [`table`] whose columns depend on the data.
+pub(crate) fn table_of(
+    printer: Printer,
+    heading: &[impl AsRef<str>],
+    rows: &[impl AsRef<[Cell]>],
+) -> String {
+    let heading = Vec::from_iter(
+        heading
+            .iter()
+            .map(|name| Cell::new(Tone::Strong, name.as_ref())),
+    );
+    let rows = || std::iter::once(&heading[..]).chain(rows.iter().map(AsRef::as_ref));
+    let mut widths = vec![0; heading.len()];
+    for row in rows() {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(render(cell).chars().count());
         }
     }
     let mut text = String::new();
-    for row in std::iter::once(&heading).chain(rows) {
+    for row in rows() {
         for (column, cell) in row.iter().enumerate() {
             let cell_text = render(cell);
             text.push_str(&printer.paint(cell.tone, cell_text));
-            if column + 1 < COLUMNS {
+            if column + 1 < widths.len() {
                 let gap = widths[column] - cell_text.chars().count() + 2;
                 text.extend(std::iter::repeat_n(' ', gap));
             }

@@ -133,6 +133,7 @@ fn details(shown: &Shown, printer: Printer) -> String {
             "USED",
             "LEFT",
             "RESETS AT",
+            "RUNS OUT AT",
             "BACKOFF UNTIL",
             "WINDOW",
         ];
@@ -146,12 +147,13 @@ fn details(shown: &Shown, printer: Printer) -> String {
     parts.join("\n")
 }
 
-fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
+fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 7] {
     [
         cell(format_rate(rate)),
         of(usage.used, Some(usage.limit)).with_suffix(&usage.unit),
         cell(usage.remaining),
         maybe(usage.resets_at),
+        maybe(usage.runs_out_at),
         maybe(usage.backoff_until),
         cell(&usage.window),
     ]

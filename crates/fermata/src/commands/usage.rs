@@ -1,0 +1,243 @@
+//! `fermata usage`: the history of a quota, pool or rate bucket.
+
+use fermata_api::named_quotas::RateUsage;
+use fermata_api::problem::ErrorCode;
+use fermata_api::time::Timestamp;
+use fermata_api::usage::{
+    RatePeak, UsageCounts, UsageFigures, UsageGroup, UsageHistory, UsageQuery, UsageStep,
+};
+use fermata_client::{Client, ClientError};
+
+use crate::config::remote::RemoteArgs;
+use crate::config::time::{now_us, past};
+use crate::error::CommandError;
+use crate::output::printer::{Format, Printer, Tone, print_document};
+use crate::output::table::{Cell, cell, fields, maybe, of, table, table_of};
+use crate::process::runtime::block_on;
+
+/// Text shows a longer range by day, because its hours would not fit a screen.
+const HOURLY_TEXT_MS_MAX: i64 = 3 * 86_400_000;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The cluster keeps minutes for a day, and hours for 35 days. The range is widened to whole steps.
+
+Examples:
+  fermata usage openai
+  fermata usage openai --since yesterday --until today --by tenant
+  fermata usage event:sync --since 30d --step day --csv")]
+pub(crate) struct UsageArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    /// A quota or event, or an id such as cap:salesforce, event:sync or rate:github
+    name: String,
+    /// Start this long ago (12h, 30d), at a local midnight (yesterday, today, 2026-03-02) or at an
+    /// RFC 3339 timestamp [default: 24 hours before the end]
+    #[arg(long, value_name = "TIME", value_parser = past)]
+    since: Option<Timestamp>,
+    /// End at this time [default: now]
+    #[arg(long, value_name = "TIME", value_parser = past)]
+    until: Option<Timestamp>,
+    /// The length of a row; days are those of UTC [default: by the range]
+    #[arg(long, value_enum)]
+    step: Option<Step>,
+    /// Show the totals of each tenant instead of each period
+    #[arg(long, value_enum)]
+    by: Option<Group>,
+    /// Print the rows as CSV, whatever the output format is
+    #[arg(long)]
+    csv: bool,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Step {
+    Minute,
+    Hour,
+    Day,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Group {
+    Tenant,
+}
+
+pub(crate) fn run(args: &UsageArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    let query = query(args, printer);
+    let history = block_on(async { Ok(fetch(&client, &args.name, &query).await?) })?;
+    if args.csv {
+        return print_document(&history.to_csv().replace("\r\n", "\n"));
+    }
+    printer.show(&history, |printer| details(&history, printer))
+}
+
+fn query(args: &UsageArgs, printer: Printer) -> UsageQuery {
+    let end_ms = args.until.map_or(now_us() / 1_000, Timestamp::unix_ms);
+    let is_long = args
+        .since
+        .is_some_and(|it| end_ms - it.unix_ms() > HOURLY_TEXT_MS_MAX);
+    let lists_periods = printer.format == Format::Text && !args.csv && args.by.is_none();
+    let mut query = UsageQuery::default();
+    (query.since, query.until) = (args.since, args.until);
+    query.by = args.by.map(|Group::Tenant| UsageGroup::Tenant);
+    query.step = match args.step {
+        Some(Step::Minute) => Some(UsageStep::Minute),
+        Some(Step::Hour) => Some(UsageStep::Hour),
+        Some(Step::Day) => Some(UsageStep::Day),
+        None => (is_long && lists_periods).then_some(UsageStep::Day),
+    };
+    query
+}
+
+/// A name without the prefix of an id is a quota or capacity key, or else an event.
+async fn fetch(
+    client: &Client,
+    name: &str,
+    query: &UsageQuery,
+) -> Result<UsageHistory, ClientError> {
+    let prefix = name.split_once(':').map(|(prefix, _)| prefix);
+    if matches!(
+        prefix,
+        Some("cap" | "event" | "rate" | "job" | "node" | "quota")
+    ) {
+        return client.usage(name, query).await;
+    }
+    match client.usage(&format!("cap:{name}"), query).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownPool) => {
+            if client.get_event(name).await.is_err() {
+                return Err(error);
+            }
+            client.usage(&format!("event:{name}"), query).await
+        }
+        response => response,
+    }
+}
+
+fn details(history: &UsageHistory, printer: Printer) -> String {
+    let pool = ("pool", Some(cell(&history.pool)));
+    if history.points.is_empty() {
+        let recorded = match history.recorded_since {
+            Some(since) => format!("nothing in this range; this step is recorded since {since}"),
+            None => "nothing".to_owned(),
+        };
+        return fields(printer, [pool, ("recorded", Some(cell(recorded)))]);
+    }
+    let total = &history.total;
+    let range = [
+        ("from", Some(cell(history.since))),
+        ("to", Some(cell(history.until))),
+    ];
+    let (labels, sums) = (labels(history), sums(history, &total.counts));
+    let labels = labels.iter().map(String::as_str);
+    let levels = [
+        ("peak running", Some(cell(total.peak_running))),
+        ("peak waiting", Some(cell(total.peak_queued))),
+    ];
+    let lines = [pool].into_iter().chain(range);
+    let lines = lines
+        .chain(labels.zip(sums.into_iter().map(Some)))
+        .chain(levels);
+    let mut parts = vec![fields(printer, lines)];
+    if !total.peaks.is_empty() {
+        let rows = Vec::from_iter(total.peaks.iter().map(|it| peak_row(history, it)));
+        parts.push(table(
+            printer,
+            ["RATE", "PEAK", "SHARE", "REACHED IN"],
+            &rows,
+        ));
+    }
+    let budgets = Vec::from_iter(history.rates.iter().filter_map(budget_row));
+    if !budgets.is_empty() {
+        let heading = ["WINDOW", "USED NOW", "RUNS OUT AT", "RESETS AT"];
+        parts.push(table(printer, heading, &budgets));
+    }
+    parts.push(match history.tenants {
+        Some(_) => tenants(history, printer),
+        None => periods(history, printer),
+    });
+    parts.join("\n")
+}
+
+/// The names of [`sums`].
+fn labels(history: &UsageHistory) -> Vec<String> {
+    let units = history.total.counts.units.keys().cloned();
+    let rest = ["failures", "throttles", "backoffs", "mean wait", "max wait"];
+    let labels = ["starts".to_owned()].into_iter().chain(units);
+    labels.chain(rest.map(String::from)).collect()
+}
+
+fn sums(history: &UsageHistory, counts: &UsageCounts) -> Vec<Cell> {
+    let units = history.total.counts.units.keys();
+    let units = units.map(|unit| counts.units.get(unit).copied().unwrap_or(0));
+    let rest = [counts.failures, counts.throttles, counts.backoffs];
+    let numbers = [counts.starts].into_iter().chain(units).chain(rest);
+    let waits = [counts.wait_mean_ms, counts.wait_max_ms];
+    let waits = waits.map(|ms| cell(format!("{:.1}s", ms as f64 / 1e3)));
+    numbers.map(cell).chain(waits).collect()
+}
+
+fn heading(history: &UsageHistory, first: &str) -> Vec<String> {
+    let labels = labels(history).into_iter().map(|it| it.to_uppercase());
+    [first.to_owned()].into_iter().chain(labels).collect()
+}
+
+fn percent(peak: &RatePeak) -> Cell {
+    let percent = (u128::from(peak.used) * 100).checked_div(peak.limit.into());
+    maybe(percent.map(|it| format!("{it}%")))
+}
+
+fn peak_row(history: &UsageHistory, peak: &RatePeak) -> [Cell; 4] {
+    let mut points = history.points.iter();
+    let first = points.find(|point| point.figures.peaks.contains(peak));
+    [
+        cell(&peak.rate),
+        of(peak.used, Some(peak.limit)),
+        percent(peak),
+        maybe(first.filter(|_| peak.used > 0).map(|point| point.at)),
+    ]
+}
+
+fn budget_row(rate: &RateUsage) -> Option<[Cell; 4]> {
+    Some([
+        cell(&rate.window),
+        of(rate.used, Some(rate.limit)).with_suffix(&rate.unit),
+        Cell::new(Tone::Bad, rate.runs_out_at?.to_string()),
+        maybe(rate.resets_at),
+    ])
+}
+
+fn tenants(history: &UsageHistory, printer: Printer) -> String {
+    let named = history.tenants.iter().flatten();
+    // Quotes keep a tenant apart from the row of the rest.
+    let named = named.map(|it| match it.tenant.starts_with(['(', '"']) {
+        true => (format!("{:?}", it.tenant), &it.counts),
+        false => (it.tenant.clone(), &it.counts),
+    });
+    let other = history.other.iter().map(|it| ("(other)".to_owned(), it));
+    let rows = named.chain(other).map(|(name, counts)| {
+        Vec::from_iter([cell(name)].into_iter().chain(sums(history, counts)))
+    });
+    table_of(printer, &heading(history, "TENANT"), &Vec::from_iter(rows))
+}
+
+/// Omits the periods without activity or jobs.
+fn periods(history: &UsageHistory, printer: Printer) -> String {
+    let is_busy = |it: &UsageFigures| {
+        it.counts != UsageCounts::default() || it.peak_running + it.peak_queued > 0
+    };
+    let rates = || history.total.peaks.iter().map(|peak| &peak.rate);
+    let points = history.points.iter().filter(|it| is_busy(&it.figures));
+    let rows = points.map(|point| {
+        let figures = &point.figures;
+        let mut row = vec![cell(point.at)];
+        row.extend(sums(history, &figures.counts));
+        row.push(cell(figures.peak_queued));
+        let peaks = rates().map(|rate| figures.peaks.iter().find(|it| it.rate == *rate));
+        row.extend(peaks.map(|peak| peak.map(percent).unwrap_or_default()));
+        row
+    });
+    let mut heading = heading(history, "TIME");
+    heading.push("WAITING".to_owned());
+    heading.extend(rates().cloned());
+    table_of(printer, &heading, &Vec::from_iter(rows))
+}
