@@ -1,9 +1,11 @@
-//! Requests for incidents: what a change to a pool affects, and cancelling many jobs.
+//! Requests for incidents: what a change to a pool affects, and cancelling or rerunning many jobs.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::jobs::JobState;
+use crate::jobs::{AbortReason, JobResult, JobState};
+use crate::problem::ErrorCode;
+use crate::time::Timestamp;
 
 /// What an override or reset of a pool or bucket would affect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -33,7 +35,7 @@ pub struct ImpactView {
     pub unit: Option<String>,
 }
 
-/// One step of a bulk cancellation. It needs `pool` or `event`, and a job must match all fields.
+/// One step of a bulk cancellation. It needs `pool`, `event` or `tenant`. A job must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields, expecting = "a job filter: an object")]
 #[non_exhaustive]
@@ -50,6 +52,18 @@ pub struct CancelRequest {
     /// The cursor from the previous step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
+    /// The tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The earliest launch time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// The jobs were launched before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+    /// Only counts the jobs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// The result of one step of a bulk cancellation.
@@ -61,4 +75,110 @@ pub struct CancelProgress {
     /// The cursor for the next step; absent after the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
+}
+
+/// One step of a bulk retry (S100). A job must match all filters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields, expecting = "a job filter: an object")]
+#[non_exhaustive]
+pub struct RetryRequest {
+    /// The pool's id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// The event's id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
+    /// The tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// How the jobs ended. The default is `failed`, unless `reason` is given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result: Option<JobResult>,
+    /// Why they were aborted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<AbortReason>,
+    /// The earliest end time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// The jobs ended before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+    /// Includes reruns that were started and did not succeed either.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub again: bool,
+    /// Only counts the jobs. `retried` then includes those for which there is no room.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// The cursor from the previous step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<u64>,
+    /// The last launch number to consider, from the previous step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub through: Option<u64>,
+}
+
+/// The result of one step of a bulk retry. Each matching job is in one count.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RetryProgress {
+    /// The jobs that this step reran.
+    pub retried: u64,
+    /// The jobs that were rerun before.
+    pub already_retried: u64,
+    /// Reruns that were started and did not succeed either. They need `again`.
+    pub failed_again: u64,
+    /// The jobs for which there was no room, for example in the queue. They can be retried later.
+    pub rejected: u64,
+    /// The jobs that cannot be rerun, for example because their event is disabled.
+    pub not_retryable: u64,
+    /// Why jobs were rejected or not retryable: one example for each error code.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<RetryProblem>,
+    /// The cursor for the next step; absent after the last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<u64>,
+    /// The last launch number to consider, so that the action does not reach its own reruns.
+    pub through: u64,
+}
+
+impl RetryProgress {
+    /// Adds the counts and problems of a later step, and takes its cursor.
+    pub fn add_step(&mut self, step: Self) {
+        self.retried += step.retried;
+        self.already_retried += step.already_retried;
+        self.failed_again += step.failed_again;
+        self.rejected += step.rejected;
+        self.not_retryable += step.not_retryable;
+        (self.after, self.through) = (step.after, step.through);
+        for problem in step.problems {
+            self.add_problem(problem);
+        }
+    }
+
+    /// Lists a problem, unless one with its code is listed.
+    pub fn add_problem(&mut self, problem: RetryProblem) {
+        if self.problems.iter().all(|it| it.code != problem.code) {
+            self.problems.push(problem);
+        }
+    }
+}
+
+/// Why a job was not rerun.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RetryProblem {
+    /// The job's id.
+    pub job: String,
+    /// The error code that retrying it alone would give.
+    pub code: ErrorCode,
+    /// A human-readable message.
+    pub detail: String,
+}
+
+impl RetryProblem {
+    /// Describes why `job` was not rerun.
+    #[must_use]
+    pub fn new(job: String, code: ErrorCode, detail: String) -> Self {
+        Self { job, code, detail }
+    }
 }

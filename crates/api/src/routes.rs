@@ -16,6 +16,8 @@ pub const CATEGORIES: &str = "/v1/categories";
 pub const SETTINGS: &str = "/v1/settings";
 /// The memory budget and its use: `GET`, `PUT`.
 pub const MEMORY: &str = "/v1/settings/memory";
+/// How long failed jobs are kept: `GET`, `PUT`.
+pub const RETENTION: &str = "/v1/settings/retention";
 /// Jobs: `POST` launches one or many, `GET` lists.
 pub const JOBS: &str = "/v1/jobs";
 /// One job: `GET`.
@@ -24,6 +26,10 @@ pub const JOB: &str = "/v1/jobs/{id}";
 pub const JOB_WHY: &str = "/v1/jobs/{id}/why";
 /// `POST`: cancels an unfinished job.
 pub const JOB_CANCEL: &str = "/v1/jobs/{id}/cancel";
+/// `POST`: reruns a job that failed or was aborted.
+pub const JOB_RETRY: &str = "/v1/jobs/{id}/retry";
+/// `POST`: reruns the jobs that match a filter.
+pub const RETRY: &str = "/v1/retry";
 /// `POST`: cancels the jobs that match a filter.
 pub const CANCEL: &str = "/v1/cancel";
 /// `GET`: what an override or reset would affect.

@@ -104,6 +104,24 @@ impl MemoryBudget {
     }
 }
 
+/// The body of `GET` and `PUT /v1/settings/retention` (S98).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object with `failed_retention_s`")]
+#[non_exhaustive]
+pub struct Retention {
+    /// How long worker jobs that did not succeed are kept, in seconds, if that exceeds `retention_s`.
+    #[serde(deserialize_with = "integer::number::<_, _, 0, { bounds::DURATION_S_MAX }>")]
+    pub failed_retention_s: u64,
+}
+
+impl Retention {
+    /// Keeps failed jobs for this many seconds.
+    #[must_use]
+    pub fn new(failed_retention_s: u64) -> Self {
+        Self { failed_retention_s }
+    }
+}
+
 /// The memory budget and its use (S57).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -111,7 +129,7 @@ pub struct MemoryView {
     /// The budget. Absent while the cluster is on format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget_bytes: Option<u64>,
-    /// The size of all jobs. Above the budget, the oldest finished jobs are evicted.
+    /// The size of all jobs. Above the budget, finished jobs are evicted.
     pub used_bytes: u64,
     /// The size of unfinished jobs. At the budget, launches get `cluster_full`.
     pub unfinished_bytes: u64,

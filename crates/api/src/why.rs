@@ -88,6 +88,9 @@ pub struct Explanation {
     /// The gates in evaluation order (S12). Empty once the job has started or ended.
     #[serde(default)]
     pub gates: Vec<GateStatus>,
+    /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deduplicated: bool,
 }
 
 /// One admission check of a job.

@@ -1,17 +1,18 @@
-//! Released methods whose signatures have no room for attributes.
+//! Released methods whose signatures have no room for attributes or filters.
 
 use crate::explain::batch_dry_run::{Rehearsal, RehearsalError};
 use crate::explain::report::Why;
 use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::command::Launch;
+use crate::model::job::JobNumber;
 use crate::model::legacy::commands::launch_attributes;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
-use crate::query::JobRate;
+use crate::query::{JobFilter, JobRate, JobSelector, JobsPage};
 use crate::state::Pool;
 use alloc::vec::Vec;
 
@@ -19,7 +20,41 @@ fn attributes_of(options: &LaunchOptions) -> Vec<Attribute> {
     launch_attributes(options.clone(), None, None)
 }
 
+fn selector_of(filter: &JobFilter) -> JobSelector {
+    JobSelector {
+        state: filter.state,
+        pool: filter.pool.clone(),
+        event: filter.event.clone(),
+        server: filter.server.clone(),
+        ..JobSelector::default()
+    }
+}
+
 impl Pool {
+    /// [`Pool::select_jobs`] for a [`JobFilter`].
+    #[must_use]
+    pub fn jobs(
+        &self,
+        filter: &JobFilter,
+        after: Option<JobNumber>,
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'_> {
+        self.select_jobs(&selector_of(filter), after, jobs_max, rows_max)
+    }
+
+    /// [`Pool::select_jobs_before`] for a [`JobFilter`].
+    #[must_use]
+    pub fn jobs_before(
+        &self,
+        filter: &JobFilter,
+        before: Option<JobNumber>,
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'_> {
+        self.select_jobs_before(&selector_of(filter), before, jobs_max, rows_max)
+    }
+
     /// [`Pool::dry_run`] for a launch without attributes.
     ///
     /// # Errors

@@ -68,7 +68,7 @@ pub use explain::{batch_dry_run as rehearsal, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue,
-    quota, scope, series, server, session, time, trace, window,
+    quota, rerun, scope, series, server, session, time, trace, window,
 };
 pub use state::Pool;
 

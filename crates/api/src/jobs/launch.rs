@@ -107,6 +107,10 @@ pub struct Launch {
         deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
     )]
     pub queue_timeout_s: Option<u64>,
+    /// While a job of the same event and owner with this key is delayed or queued, the launch returns
+    /// that job instead of creating one (S101).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dedup_key: Option<String>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.
@@ -291,13 +295,20 @@ pub struct MinimalJob {
     pub id: String,
     /// The state when the request was applied.
     pub state: JobState,
+    /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deduplicated: bool,
 }
 
 impl MinimalJob {
     /// Describes a launched job.
     #[must_use]
     pub fn new(id: String, state: JobState) -> Self {
-        Self { id, state }
+        Self {
+            id,
+            state,
+            deduplicated: false,
+        }
     }
 }
 

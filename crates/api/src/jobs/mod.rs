@@ -2,6 +2,7 @@
 
 mod launch;
 mod priority;
+mod search;
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ pub use launch::{
     MinimalBatchResult, MinimalJob, ParsedLaunch,
 };
 pub use priority::Priority;
+pub use search::{JobResult, JobSearch};
 
 pub use crate::compat::jobs::*;
 pub use crate::compat::launch::*;
@@ -79,7 +81,7 @@ pub enum Wait {
     End,
 }
 
-/// The query of `GET /v1/jobs`. A job must match all filters.
+/// Part of the query of `GET /v1/jobs`. [`JobSearch`] has all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobsQuery {
@@ -336,6 +338,21 @@ pub struct Job {
     /// Whether this is a take from a quota or a charge to it; absent if not (S86).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub take: bool,
+    /// How it ended (S98).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<JobResult>,
+    /// The job that it reruns (S100).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_of: Option<String>,
+    /// Its rerun, which may no longer be retained (S100).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried_as: Option<String>,
+    /// The key by which later launches join it while it waits (S101).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dedup_key: Option<String>,
+    /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deduplicated: bool,
 }
 
 impl Job {

@@ -106,6 +106,9 @@ impl Pool {
             other => (other, &[][..]),
         };
         check_attributes(command, attributes).map_err(Refusal::Invalid)?;
+        if let Command::AuditBulk(step) = command {
+            return self.audit_bulk_step(actor, step, context.index);
+        }
         let draft = self.draft_audit_record(command, attributes);
         let outcome = self.dispatch(command, attributes, context)?;
         if let Some(draft) = draft {
@@ -213,6 +216,7 @@ impl Pool {
                 Ok(Outcome::Done)
             }
             Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
+            Command::SetFailedRetention { seconds } => self.set_failed_retention(*seconds),
             Command::SetMemoryBudget { bytes } => self.set_memory_budget(*bytes),
             Command::CreateKey(key) => self.create_key(key, attributes),
             Command::RevokeKey { key } => Ok(self.revoke_key(key)),
@@ -236,6 +240,7 @@ impl Pool {
             }
             Command::Launch(_)
             | Command::UseQuota(_)
+            | Command::AuditBulk(_)
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }

@@ -221,7 +221,7 @@ impl Pool {
 
     /// Returns whether the job exists, and fails if it is another owner's.
     fn is_own_job(&self, key: &ApiKey, field: &str, job: &str) -> Result<bool, InvalidField> {
-        match self.number_of_job(job) {
+        match self.holder_of_id(job) {
             Some(number) if !self.owns_job(key, number) => {
                 let given = format!("job \"{job}\" of another owner");
                 Err(InvalidField::new(field, given, "a job of the key's owner"))

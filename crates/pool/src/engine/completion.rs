@@ -4,6 +4,7 @@ use crate::engine::context::ApplyContext;
 use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, ScopeNumber, State};
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::Reason;
+use crate::model::retention::Tier;
 use crate::state::Pool;
 use crate::state::index::interner::InternedSpec;
 use alloc::boxed::Box;
@@ -118,10 +119,12 @@ impl Pool {
             job.lease = None;
             job.unresolved = None;
             job.log(now, Note::Ended);
-            (job.pool.take(), job.terms)
+            (job.pool.take(), job.terms, Tier::of(job, &interned.terms))
         });
         self.add_usage(number);
-        let Some((pool, terms)) = left else { return };
+        let Some((pool, terms, tier)) = left else {
+            return;
+        };
         if let Some(pool) = pool {
             self.index.members.leave(pool, terms, interned, number);
             self.scopes.change(&pool, |scope| {
@@ -131,7 +134,7 @@ impl Pool {
         }
         self.forget_past_attempts(number);
         self.index.leased.remove(&number);
-        self.index.finished.insert((now, number));
+        self.index.finished.insert(tier, (now, number));
         self.header.unfinished = self.header.unfinished.saturating_sub(1);
         let stats = &mut self.header.stats;
         match result {

@@ -40,9 +40,9 @@ impl Pool {
             None => key.is_none_or(|key| self.owns_job(key, job)),
         };
         let own_form = format!("{shared}-{:016x}", hash_of(owner));
-        let chosen = match self.number_of_job(&own_form) {
+        let chosen = match self.holder_of_id(&own_form) {
             Some(_) => own_form.as_str(),
-            None if is_own(self.number_of_job(shared)?) => shared,
+            None if is_own(self.holder_of_id(shared)?) => shared,
             None => own_form.as_str(),
         };
         (chosen != id).then(|| chosen.into())
@@ -51,7 +51,7 @@ impl Pool {
     /// Whether a job exists and was launched without an API key.
     #[must_use]
     pub fn is_anonymous_job(&self, id: &str) -> bool {
-        let job = self.number_of_job(id);
+        let job = self.holder_of_id(id);
         job.is_some_and(|job| self.owner_of_launch(job).is_none())
     }
 

@@ -1,8 +1,15 @@
 //! Tells a retried launch from a different request that reuses the job id (S40).
 
 use crate::collections::digest::hash_of;
+use crate::model::id::ID_BYTES_MAX;
+use crate::model::job::{JobNumber, State};
+use crate::model::outcome::Refusal;
+use crate::model::retention::Tier;
 use crate::model::submission::Submission;
+use crate::model::time::Instant;
+use crate::model::validation::truncate;
 use crate::state::Pool;
+use alloc::format;
 
 /// Distinguishes requests that use the same job id (S40).
 pub(crate) fn fingerprint(submission: &Submission<'_>) -> u64 {
@@ -36,9 +43,53 @@ impl Pool {
     /// Whether a different request already used this job id (S40).
     #[must_use]
     pub fn conflicts_with_job(&self, submission: &Submission<'_>) -> bool {
-        let known = self.number_of_job(&submission.launch.id);
-        known
-            .and_then(|number| self.jobs.get(&number))
-            .is_some_and(|job| job.fingerprint != fingerprint(submission))
+        let known = self.holder_of_id(&submission.launch.id);
+        known.is_some_and(|row| self.repeated_job(row, fingerprint(submission)).is_err())
+    }
+
+    /// The earlier launch or take that a request with this id would repeat or conflict with.
+    #[must_use]
+    pub fn holder_of_id(&self, id: &str) -> Option<JobNumber> {
+        self.row_with_id(id)
+            .filter(|row| self.holds_id(*row, self.now()))
+    }
+
+    /// A job that is retained beyond `retention_s` does not keep others from using its id (S98).
+    pub(crate) fn holds_id(&self, row: JobNumber, at: Instant) -> bool {
+        let Some(job) = self.job_behind(row).and(self.jobs.get(&row)) else {
+            return false;
+        };
+        let retention_s = u64::from(self.header.settings.retention_s);
+        let is_old = matches!(&job.state, State::Ended(end) if end.at.plus_s(retention_s) <= at);
+        !(is_old && self.features().retains_failures() && self.tier_of(job) != Tier::Ordinary)
+    }
+
+    /// The job to report for a launch whose id this row holds.
+    pub(crate) fn repeated_job(
+        &self,
+        row: JobNumber,
+        fingerprint: u64,
+    ) -> Result<JobNumber, Refusal> {
+        let same = self
+            .jobs
+            .get(&row)
+            .filter(|job| job.fingerprint == fingerprint);
+        same.and(self.job_behind(row)).ok_or(Refusal::IdConflict)
+    }
+
+    /// Takes an id from a row that no longer holds it. A failed job is renamed and not evicted,
+    /// because nobody may have seen it yet, and the new job may be another owner's (S98).
+    pub(super) fn free_id(&mut self, id: &str) {
+        let Some(row) = self.row_with_id(id) else {
+            return;
+        };
+        let suffix = format!(":{}", row.0);
+        let renamed = format!("{}{suffix}", truncate(id, ID_BYTES_MAX - suffix.len()));
+        if self.job_behind(row) != Some(row) || self.row_with_id(&renamed).is_some() {
+            return self.evict(row);
+        }
+        self.index.job_ids.remove(hash_of(id), row);
+        self.index.job_ids.insert(hash_of(&*renamed), row);
+        self.jobs.change(&row, |job| job.id = renamed.into());
     }
 }

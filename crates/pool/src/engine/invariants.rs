@@ -32,7 +32,7 @@ impl Pool {
             {
                 return Err(format!("{} has no job spec", job.id));
             }
-            if self.number_of_job(&job.id) != Some(number) {
+            if self.row_with_id(&job.id) != Some(number) {
                 return Err(format!("{} is not found by its id", job.id));
             }
             if let (State::Queued, Some(pool)) = (&job.state, job.pool) {
@@ -74,6 +74,7 @@ impl Pool {
             self.check_head(*number)?;
         }
         self.check_usage()?;
+        self.check_listing()?;
         self.check_history()?;
         self.check_classes()?;
         self.check_managed()?;
@@ -147,7 +148,8 @@ impl Pool {
             }
             State::Active(_) => !queued,
             State::Ended(end) => {
-                !queued && job.pool.is_none() && self.index.finished.contains(&(end.at, number))
+                let finished = self.index.finished.tier(self.tier_of(job));
+                !queued && job.pool.is_none() && finished.contains(&(end.at, number))
             }
         };
         if found {

@@ -4,7 +4,7 @@ use crate::collections::digest::hash_of;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::idempotency::fingerprint;
 use crate::engine::resolve::Definition;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::job::{
@@ -27,18 +27,35 @@ impl Pool {
         submission: &Submission<'_>,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
+        let owner = self.authorize_sender(submission)?;
+        let fingerprint = fingerprint(submission);
+        if let Some(row) = self.holder_of_id(&submission.launch.id) {
+            return self
+                .repeated_job(row, fingerprint)
+                .map(PendingOutcome::repeated);
+        }
+        if let Some(original) = find_attribute!(submission.attributes, RetryOf) {
+            return self.rerun(submission, original.number, (fingerprint, owner), context);
+        }
+        if let Some(twin) = self.waiting_twin(submission, owner.as_deref())? {
+            self.store_duplicate(submission, fingerprint, owner, twin);
+            return Ok(PendingOutcome::first(twin));
+        }
+        self.create_job(submission, fingerprint, owner, context)
+            .map(PendingOutcome::first)
+    }
+
+    /// Creates and admits the job of an authorized launch whose id is free.
+    pub(super) fn create_job(
+        &mut self,
+        submission: &Submission<'_>,
+        fingerprint: u64,
+        owner: Option<Arc<str>>,
+        context: &mut ApplyContext,
+    ) -> Result<JobNumber, Refusal> {
         let Submission {
             launch, options, ..
         } = submission;
-        let owner = self.authorize_sender(submission)?;
-        let fingerprint = fingerprint(submission);
-        if let Some(number) = self.number_of_job(&launch.id) {
-            let known = self.jobs.get(&number);
-            let is_same = known.is_some_and(|job| job.fingerprint == fingerprint);
-            return is_same
-                .then(|| PendingOutcome::repeated(number))
-                .ok_or(Refusal::IdConflict);
-        }
         let definition = self.check_launch(submission, None)?;
         self.check_sender_room(submission.attributes)?;
         if !options.costs.is_empty() {
@@ -105,7 +122,7 @@ impl Pool {
             // A job without a pool resolves its limits when it is due.
             (delay_s, _) => self.delay(number, delay_s, context),
         }
-        Ok(PendingOutcome::first(number))
+        Ok(number)
     }
 
     /// The cached spec for a launch that inherits everything. Definition changes clear the cache.
@@ -199,6 +216,7 @@ impl Pool {
         mut job: Job,
         interned: &InternedSpec,
     ) -> Option<ScopeNumber> {
+        self.free_id(&job.id);
         if job.lease.is_some() {
             self.index.leased.insert(number);
         }

@@ -3,8 +3,8 @@
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::within;
 use crate::model::memory::{
-    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, GRACE_S,
-    MemoryUsage, attributes_bytes, job_bytes, options_bytes,
+    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, MemoryUsage,
+    attributes_bytes, job_bytes, options_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::state::Pool;
@@ -62,7 +62,7 @@ impl Pool {
             .is_some_and(|budget| self.index.usage.unfinished.bytes >= budget)
     }
 
-    /// Whether the budget requires evicting the oldest finished job.
+    /// Whether the budget requires evicting a finished job.
     pub(crate) fn must_free_memory(&self) -> bool {
         let Usage {
             all, unfinished, ..
@@ -71,23 +71,27 @@ impl Pool {
         if self.is_partial || self.budget_bytes().is_none_or(|budget| all.bytes <= budget) {
             return false;
         }
-        self.index.finished.first().is_some_and(|(ended, _)| {
-            ended.plus_s(GRACE_S) <= self.now() || all.bytes > unfinished.bytes + GRACE_BYTES_MAX
+        self.next_victim().is_some_and(|victim| {
+            self.is_past_grace(victim) || all.bytes > unfinished.bytes + GRACE_BYTES_MAX
         })
     }
 
-    /// Counts a job. Call after creating it or changing its size.
+    /// Counts and indexes a job. Call after creating it, or changing its size, pool or result.
     pub(super) fn add_usage(&mut self, number: JobNumber) {
         if let Some(footprint) = self.footprint(number) {
             self.index.usage.add(&footprint);
         }
+        self.list_job(number);
+        self.track_dedup_key(number, true);
     }
 
-    /// Stops counting a job. Call before removing it or changing its size.
+    /// Undoes [`Pool::add_usage`]. Call before removing a job or making such a change.
     pub(super) fn subtract_usage(&mut self, number: JobNumber) {
         if let Some(footprint) = self.footprint(number) {
             self.index.usage.remove(&footprint);
         }
+        self.unlist_job(number);
+        self.track_dedup_key(number, false);
     }
 
     /// Computes the usage from the tables.

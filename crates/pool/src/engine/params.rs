@@ -65,7 +65,10 @@ impl Pool {
                 .params
                 .as_deref()
         };
-        let params = match self.number_of_job(&launch.id) {
+        let params = match self
+            .holder_of_id(&launch.id)
+            .and_then(|it| self.job_behind(it))
+        {
             Some(number) => self.params_of(number),
             None => launch.params.as_deref().or_else(inherited),
         };

@@ -199,6 +199,9 @@ impl Pool {
             let wrong = InvalidField::new("lease_s", format!("{lease_s}"), allowed);
             return Err(Refusal::Invalid(wrong));
         }
+        submission
+            .check_shareable(is_callers)
+            .map_err(Refusal::Invalid)?;
         let has_action = definition
             .event
             .is_some_and(|event| event.on_start.is_some());

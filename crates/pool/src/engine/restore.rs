@@ -10,6 +10,7 @@ use crate::model::format::FORMAT_FIRST;
 use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
 use crate::model::queue::ManagedQueue;
 use crate::model::queue_order::order_of;
+use crate::model::retention::Tier;
 use crate::model::scope::{Head, Scope, Waits};
 use crate::state::Pool;
 use crate::state::tables::Row;
@@ -105,12 +106,14 @@ impl Restore {
             return Err(RestoreError::Inconsistent("a job spec is unused"));
         }
         self.pool.index.usage = self.pool.recount_usage();
+        self.pool.restore_listing();
         self.pool.restore_waiting();
         Ok(self.pool)
     }
 
     /// Finishes a partial copy for a dry run, without verification.
     pub(crate) fn finish_partial(mut self) -> Pool {
+        self.pool.restore_listing();
         self.pool.restore_waiting();
         self.pool.is_partial = true;
         self.pool
@@ -199,7 +202,8 @@ impl Pool {
                 by_deadline.extend(attempt.deadline.map(|deadline| (deadline, number)));
             }
             State::Ended(end) => {
-                self.index.finished.insert((end.at, number));
+                let tier = Tier::of(job, &interned.terms);
+                self.index.finished.insert(tier, (end.at, number));
             }
         }
         Ok(())

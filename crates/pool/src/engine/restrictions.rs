@@ -95,7 +95,7 @@ impl Pool {
         pending: Option<&PendingSpecs>,
     ) -> Result<(), InvalidField> {
         let (launch, restrictions) = (submission.launch, self.restrictions(key));
-        if (restrictions.is_none() && !key.limits) || self.number_of_job(&launch.id).is_some() {
+        if (restrictions.is_none() && !key.limits) || self.holder_of_id(&launch.id).is_some() {
             return Ok(());
         }
         let Ok(definition) = self.definition_of(launch, pending) else {

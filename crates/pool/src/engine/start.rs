@@ -142,6 +142,7 @@ impl Pool {
     /// Adds a job to, or removes it from, the index of starting and active jobs.
     pub(crate) fn track_running(&mut self, pool: ScopeNumber, number: JobNumber, runs: bool) {
         self.track_tenant(pool, number, runs);
+        self.track_dedup_key(number, !runs);
         let Some(known) = self.index.scopes.get_mut(&pool) else {
             return;
         };

@@ -13,6 +13,7 @@ use crate::engine::params::params_key;
 use crate::engine::resolve::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::{Restore, RestoreError};
 use crate::explain::report::Why;
+use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
@@ -84,6 +85,8 @@ struct WorkingSet {
     jobs: BTreeSet<JobNumber>,
     terms: BTreeSet<TermsNumber>,
     events: BTreeSet<Box<str>>,
+    /// The owner of the sender's key.
+    owner: Option<Box<str>>,
 }
 
 impl Pool {
@@ -125,7 +128,11 @@ impl Pool {
             if let Some(parent) = parent.and_then(|parent| self.number_of_job(parent)) {
                 touched.jobs.insert(parent);
             }
-            if let Some(known) = self.number_of_job(&launch.id) {
+            touched.owner = self.owner_of_sender(submission.attributes).map(Box::from);
+            let twin = self.waiting_twin(submission, touched.owner.as_deref());
+            let row = self.row_with_id(&launch.id);
+            let earlier = [row, self.number_of_job(&launch.id), twin.ok().flatten()];
+            for known in earlier.into_iter().flatten() {
                 touched.jobs.insert(known);
                 let pool = self.jobs.get(&known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
@@ -389,6 +396,11 @@ impl Pool {
             rows.extend(accounts.map(|(key, it)| Row::ShareAccount(key.clone(), *it)));
         }
         for &job in &touched.jobs {
+            // The sender has no owner in the copy, and must join no job of another (S101).
+            if self.job_owner(job) != touched.owner.as_deref() {
+                let owner = Some("".into());
+                rows.push(Row::JobOrigin(job, JobOrigin { owner, trace: None }));
+            }
             let options = self.options_of(job).cloned();
             rows.extend(options.map(|options| Row::JobOptions(job, options)));
             let attributes = self.job_attributes.get(&job).cloned();

@@ -16,7 +16,7 @@ use crate::state::applicant::Applicant;
 
 impl Pool {
     /// Predicts the result of a launch at `at`. For a duplicate launch, returns [`Pool::why`] of
-    /// the existing job (S40).
+    /// the existing job (S40, S101).
     ///
     /// # Errors
     /// Returns the rejection that the launch would get.
@@ -28,11 +28,16 @@ impl Pool {
     ) -> Result<Why<'_>, Refusal> {
         let launch = submission.launch;
         let at = at.max(self.now());
-        if let Some(known) = self.job(&launch.id) {
-            return match self.why(&known.job.id, at, calendar) {
-                Some(why) if known.job.fingerprint == fingerprint(submission) => Ok(why),
-                _ => Err(Refusal::IdConflict),
-            };
+        let owner = self.owner_of_sender(submission.attributes);
+        let holder = self
+            .row_with_id(&launch.id)
+            .filter(|row| self.holds_id(*row, at));
+        let existing = match holder {
+            Some(row) => Some(self.repeated_job(row, fingerprint(submission))?),
+            None => self.waiting_twin(submission, owner)?,
+        };
+        if let Some(job) = existing.and_then(|number| self.jobs.get(&number)) {
+            return self.why(&job.id, at, calendar).ok_or(Refusal::IdConflict);
         }
         let resolved = self.resolve_launch(submission, None)?;
         let name = &*resolved.pool_name;

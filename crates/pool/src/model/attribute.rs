@@ -5,10 +5,12 @@
 
 use crate::model::command::Command;
 use crate::model::format::{
-    ATTRIBUTES, NAMED_QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
+    ATTRIBUTES, FAILED_JOBS, NAMED_QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
 };
+use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::{Cost, Report, Throttle};
+use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -53,6 +55,14 @@ pub enum Attribute {
     Restrictions(Arc<Restrictions>),
     /// The longest backoff that a throttle of the launched job can cause, in seconds (S106).
     BackoffMax(u64),
+    /// A launch joins a waiting job of its event and owner that has this key (S101).
+    DedupKey(Arc<str>),
+    /// The job that a launch joined. Only the row that such a launch leaves has it.
+    DuplicateOf(JobNumber),
+    /// The job that a launch reruns (S100).
+    RetryOf(JobLink),
+    /// The rerun of a job. Only stored jobs have it.
+    RetriedAs(JobLink),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -99,6 +109,10 @@ impl Attribute {
             Self::DerivedId => ("idempotency key", SEPARATE_SENDERS, &[Launch, QuotaUse]),
             Self::Restrictions(_) => ("restrictions", SHARED_CLUSTERS, &[NewKey]),
             Self::BackoffMax(_) => ("backoff_max_s", SHARED_CLUSTERS, &[Launch]),
+            Self::DedupKey(_) => ("dedup_key", FAILED_JOBS, &[Launch]),
+            Self::DuplicateOf(_) => ("duplicate", FAILED_JOBS, &[]),
+            Self::RetryOf(_) => ("retry_of", FAILED_JOBS, &[Launch]),
+            Self::RetriedAs(_) => ("retried_as", FAILED_JOBS, &[]),
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
         }
     }

@@ -65,6 +65,8 @@ pub enum Action {
     ClearBackoff,
     PutQuota,
     DeleteQuota,
+    RetryJobs,
+    CancelJobs,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -149,6 +151,9 @@ pub enum Field {
     Tenants,
     PriorityMax,
     BackoffMax,
+    FailedRetention,
+    Filter,
+    Jobs,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

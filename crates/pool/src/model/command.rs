@@ -13,6 +13,7 @@ use crate::model::definitions::{Category, Event, Override, ServerDefinition, Set
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
+use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
@@ -331,6 +332,13 @@ pub enum Command {
         /// When the session would expire.
         ends_at: Instant,
     },
+    /// Sets how long worker jobs that did not succeed are kept (S98). Since format 3.
+    SetFailedRetention {
+        /// The duration.
+        seconds: u64,
+    },
+    /// Adds a step of a bulk action to the audit log (S100). Since format 3.
+    AuditBulk(Box<BulkStep>),
 }
 
 /// A change of membership or leadership.

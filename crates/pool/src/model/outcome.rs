@@ -292,6 +292,11 @@ pub enum Refusal {
         /// The limit.
         most: u64,
     },
+    /// Admission would abort the rerun, so none was created (S100). Since format 3.
+    NotAdmitted {
+        /// The reason for which it would be aborted.
+        reason: Reason,
+    },
 }
 
 impl Refusal {
@@ -322,6 +327,7 @@ impl Refusal {
             Refusal::UnknownCategory { .. } => "unknown_category",
             Refusal::RevisionConflict { .. } => "revision_conflict",
             Refusal::InUse { .. } => "in_use",
+            Refusal::NotAdmitted { reason } => reason.code(),
             Refusal::RateLimited => "rate_limited",
             Refusal::OwnerFull { .. } => "queue_full",
             Refusal::UnknownQuota { .. } => "unknown_quota",

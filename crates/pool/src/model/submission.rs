@@ -1,7 +1,8 @@
 //! A launch with its attributes: the only form of a launch that the engine knows.
 
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::Launch;
+use crate::model::command::{Executor, Launch};
+use crate::model::id::check_key;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::LaunchOptions;
 
@@ -52,6 +53,27 @@ impl<'a> Submission<'a> {
             0,
             DURATION_S_MAX,
         )?;
+        if let Some(key) = find_attribute!(self.attributes, DedupKey) {
+            self.check_dedup_key(key)?;
+        }
         self.options.check()
+    }
+
+    fn check_dedup_key(&self, key: &str) -> Result<(), InvalidField> {
+        check_key("dedup_key", key)?;
+        if self.launch.event.is_none() {
+            let allowed = "no value unless the launch names an event";
+            return Err(InvalidField::new("dedup_key", "a key", allowed));
+        }
+        self.check_shareable(self.launch.executor == Some(Executor::Caller))
+    }
+
+    /// Two callers that joined one job would both execute it (S101).
+    pub(crate) fn check_shareable(&self, is_callers: bool) -> Result<(), InvalidField> {
+        if is_callers && find_attribute!(self.attributes, DedupKey).is_some() {
+            let allowed = "no value for a job that its caller executes";
+            return Err(InvalidField::new("dedup_key", "a key", allowed));
+        }
+        Ok(())
     }
 }

@@ -10,7 +10,6 @@ use crate::state::Pool;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 /// A job with its related rows.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +26,7 @@ pub struct JobView<'a> {
     pub server: Option<&'a str>,
 }
 
-/// Selects the jobs that match all given fields.
+/// The filter of [`Pool::jobs`]. [`JobSelector`](super::JobSelector) has more fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobFilter {
     /// `delayed`, `queued`, `starting`, `active`, `complete` or `aborted`.
@@ -156,78 +155,6 @@ impl Pool {
         let queue = self.tenant_queue_of(view.number);
         let queue = queue.unwrap_or(QueueKey::without_tenant(job.pool?));
         Some(self.jobs_in(&queue)?.rank(order_of(view.number, job)) as u64)
-    }
-
-    /// Lists up to `jobs_max` jobs after the cursor in launch order, scanning at most `rows_max`
-    /// rows.
-    #[must_use]
-    pub fn jobs(
-        &self,
-        filter: &JobFilter,
-        after: Option<JobNumber>,
-        jobs_max: usize,
-        rows_max: usize,
-    ) -> JobsPage<'_> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rows = self.jobs.range((from, Bound::Unbounded));
-        self.jobs_page(rows.map(|(number, _)| number), filter, jobs_max, rows_max)
-    }
-
-    /// Like [`Pool::jobs`], newest first.
-    #[must_use]
-    pub fn jobs_before(
-        &self,
-        filter: &JobFilter,
-        before: Option<JobNumber>,
-        jobs_max: usize,
-        rows_max: usize,
-    ) -> JobsPage<'_> {
-        let until = before.map_or(Bound::Unbounded, Bound::Excluded);
-        let rows = self.jobs.range((Bound::Unbounded, until)).rev();
-        self.jobs_page(rows.map(|(number, _)| number), filter, jobs_max, rows_max)
-    }
-
-    fn jobs_page(
-        &self,
-        numbers: impl Iterator<Item = JobNumber>,
-        filter: &JobFilter,
-        jobs_max: usize,
-        rows_max: usize,
-    ) -> JobsPage<'_> {
-        let mut page = JobsPage {
-            jobs: Vec::new(),
-            next: None,
-        };
-        for (looked_at, number) in numbers.enumerate() {
-            if page.jobs.len() == jobs_max || looked_at == rows_max {
-                return page;
-            }
-            page.next = Some(number);
-            page.jobs.extend(
-                self.view_of(number)
-                    .filter(|view| self.passes(view, filter)),
-            );
-        }
-        page.next = None;
-        page
-    }
-
-    fn passes(&self, view: &JobView<'_>, filter: &JobFilter) -> bool {
-        let last_server = match &view.job.state {
-            State::Ended(end) => end.last.as_ref().and_then(|last| last.server.as_deref()),
-            _ => view.server,
-        };
-        let asked = |asked: &Option<Box<str>>, is: Option<&str>| {
-            asked.as_deref().is_none_or(|asked| Some(asked) == is)
-        };
-        // Finished takes are kept only for their idempotency (S86).
-        (view.job.pool.is_some() || !self.is_take(view))
-            && filter
-                .state
-                .is_none_or(|state| state == StateKind::of(&view.job.state))
-            && asked(&filter.event, view.terms.event.as_deref())
-            && asked(&filter.server, last_server)
-            && (filter.pool.is_none() || asked(&filter.pool, self.pool_name(view).as_deref()))
     }
 
     /// The attempts that a server holds, `starting` and `active`, in launch order.

@@ -1,6 +1,7 @@
 //! Row lookups shared by the higher layers.
 
 use crate::collections::digest::hash_of;
+use crate::model::attribute::find_attribute;
 use crate::model::definitions::Override;
 use crate::model::job::{Job, JobNumber, KindNumber, ScopeNumber, ServerNumber, State};
 use crate::model::outcome::{Refusal, Standing};
@@ -20,7 +21,20 @@ impl Pool {
         self.header.stamp.at
     }
 
+    /// The job with this id, or the one that the launch with this id joined (S101).
     pub(crate) fn number_of_job(&self, id: &str) -> Option<JobNumber> {
+        self.job_behind(self.row_with_id(id)?)
+    }
+
+    /// The job that a row stands for, if it is retained.
+    pub(crate) fn job_behind(&self, row: JobNumber) -> Option<JobNumber> {
+        match find_attribute!(self.job_attributes(row), DuplicateOf) {
+            Some(joined) => self.jobs.get(joined).map(|_| *joined),
+            None => Some(row),
+        }
+    }
+
+    pub(crate) fn row_with_id(&self, id: &str) -> Option<JobNumber> {
         let predicate = |number| self.jobs.get(&number).is_some_and(|job| &*job.id == id);
         self.index.job_ids.find(hash_of(id), predicate)
     }

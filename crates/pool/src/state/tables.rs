@@ -9,9 +9,9 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, Features, MEMORY_BUDGET,
-    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY,
-    WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, Features,
+    MEMORY_BUDGET, NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
+    USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
@@ -315,6 +315,12 @@ tables! {
     in series_tenants: Table<(SeriesNumber, Step, Arc<str>), TrackedTenant>,
         write |key, it| (key.clone(), Cow::Borrowed(it)),
         read (key, tenant.into_owned());
+
+    /// How long failed jobs are kept, in seconds. Without this row, the default applies (S98).
+    FailedRetention(seconds: u64) since FAILED_JOBS
+    in failed_retention: Table<(), u64>,
+        write |(), seconds| (*seconds),
+        read ((), seconds);
 }
 
 impl Pool {

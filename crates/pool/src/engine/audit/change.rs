@@ -2,6 +2,7 @@
 
 use crate::model::access::{ApiKey, Restrictions};
 use crate::model::attribute::Attribute;
+use crate::model::audit::Field;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::named_quota::Quota;
@@ -19,7 +20,7 @@ pub(super) enum Change<'a> {
     Quota(Option<&'a Quota>, Option<&'a Quota>),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
-    MemoryBudget(u64, u64),
+    Setting(Field, u64, u64),
     Key(Option<KeyVersion<'a>>, Option<KeyVersion<'a>>),
     KeysRequired(bool, bool),
     /// With the full count of each version.

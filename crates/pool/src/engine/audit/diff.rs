@@ -70,10 +70,7 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
             until.and_then(|until| one(Field::ExpiresAt, Value::Instant(until))),
             None,
         ),
-        Change::MemoryBudget(old, new) => (
-            one(Field::MemoryBudget, number(old)),
-            one(Field::MemoryBudget, number(new)),
-        ),
+        Change::Setting(field, old, new) => (one(field, number(old)), one(field, number(new))),
         Change::Key(old, new) => (old.map(api_key), new.map(api_key)),
         Change::KeysRequired(old, new) => (
             one(Field::KeysRequired, Value::Bool(old)),

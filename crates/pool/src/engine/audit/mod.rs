@@ -5,6 +5,7 @@
 //!
 //! Redefining a server without a change leaves no record, because workers do that at every start.
 
+mod bulk;
 mod change;
 mod diff;
 mod legacy;
@@ -12,7 +13,9 @@ mod retention;
 
 use crate::engine::context::PendingOutcome;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::audit::{ACTOR_BYTES_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX};
+use crate::model::audit::{
+    ACTOR_BYTES_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX, Field,
+};
 use crate::model::command::{Command, MemberChange};
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::Quota;
@@ -111,9 +114,8 @@ impl Pool {
                 let change = Change::Settings(&self.header.settings, settings);
                 (Action::PutSettings, "".into(), change)
             }
-            Command::SetMemoryBudget { bytes } => {
-                let change = Change::MemoryBudget(self.budget_bytes()?, *bytes);
-                (Action::PutSettings, "memory".into(), change)
+            Command::SetMemoryBudget { .. } | Command::SetFailedRetention { .. } => {
+                self.setting_change(command)?
             }
             Command::PutServer { server, .. } => {
                 let old = server_of(&server.id);
@@ -151,6 +153,7 @@ impl Pool {
             | Command::Take(_)
             | Command::UseQuota(_)
             | Command::SetCalendar(_)
+            | Command::AuditBulk(_)
             | Command::EndSession { .. }
             | Command::ClaimServer { .. }
             | Command::Started { .. }
@@ -170,6 +173,27 @@ impl Pool {
             | Command::With { .. }
             | legacy_command!() => return None,
         })
+    }
+
+    /// What a command changes that sets one number outside the settings.
+    fn setting_change(&self, command: &Command) -> Option<Audited<'_>> {
+        let (target, field, old, new) = match *command {
+            Command::SetMemoryBudget { bytes } => {
+                ("memory", Field::MemoryBudget, self.budget_bytes(), bytes)
+            }
+            Command::SetFailedRetention { seconds } => (
+                "retention",
+                Field::FailedRetention,
+                self.failed_retention_s(),
+                seconds,
+            ),
+            _ => return None,
+        };
+        Some((
+            Action::PutSettings,
+            target.into(),
+            Change::Setting(field, old?, new),
+        ))
     }
 
     /// What a command about API keys changes, if anything.

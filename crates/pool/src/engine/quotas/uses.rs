@@ -61,7 +61,7 @@ impl Pool {
             timeout_s: 0,
             ..request.clone()
         });
-        let earlier = request.id.as_ref().and_then(|id| self.number_of_job(id));
+        let earlier = request.id.as_ref().and_then(|id| self.holder_of_id(id));
         if let Some((number, job)) = earlier.and_then(|it| Some((it, self.jobs.get(&it)?))) {
             if job.fingerprint != fingerprint {
                 return Err(Refusal::IdConflict);

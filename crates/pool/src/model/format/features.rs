@@ -1,9 +1,9 @@
 //! Every rule that differs by format, as a named predicate (S52).
 
 use super::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START,
-    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE,
-    TRACE_CONTEXT, USAGE_HISTORY, WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET,
+    MISSED_START, NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
+    STOPPED_EXIT_CODE, TRACE_CONTEXT, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -111,6 +111,18 @@ impl Features {
     #[must_use]
     pub fn expires_servers(self) -> bool {
         self.format >= WORKER_CHURN
+    }
+
+    /// Worker jobs that did not succeed are kept longer than others, and evicted last (S98).
+    #[must_use]
+    pub fn retains_failures(self) -> bool {
+        self.format >= FAILED_JOBS
+    }
+
+    /// Bulk actions leave an audit record (S100).
+    #[must_use]
+    pub fn audits_bulk_actions(self) -> bool {
+        self.format >= FAILED_JOBS
     }
 
     /// Audit records hold before and after values instead of text (S53).

@@ -72,6 +72,10 @@ pub const SHARED_CLUSTERS: u32 = 3;
 /// From this format on, the state holds a usage history (S102–S104).
 pub const USAGE_HISTORY: u32 = 3;
 
+/// From this format on, failed jobs are kept longer and can be rerun, launches can be deduplicated,
+/// and bulk actions are audited (S98, S100, S101).
+pub const FAILED_JOBS: u32 = 3;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -122,6 +126,7 @@ impl Command {
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }
             | Command::ServerTold { .. } => FORMAT_FIRST,
+            Command::SetFailedRetention { .. } | Command::AuditBulk(_) => FAILED_JOBS,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

@@ -1,12 +1,15 @@
 //! Indexes derived from the tables. Snapshots omit them, and a restore rebuilds them.
 
 pub(crate) mod demand;
+pub(crate) mod finished;
 pub(crate) mod fleet;
 pub(crate) mod interner;
 pub(crate) mod job_ids;
 pub(crate) mod lines;
+pub(crate) mod listing;
 pub(crate) mod managed;
 pub(crate) mod members;
+pub(crate) mod postings;
 pub(crate) mod queue_ages;
 pub(crate) mod resource;
 pub(crate) mod series;
@@ -20,9 +23,11 @@ use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::queue::QueueKey;
 use crate::model::time::Instant;
 use crate::state::index::demand::DemandIndex;
+use crate::state::index::finished::Finished;
 use crate::state::index::fleet::Fleet;
 use crate::state::index::interner::Interner;
 use crate::state::index::job_ids::JobIds;
+use crate::state::index::listing::{Listing, OpenFailures};
 use crate::state::index::managed::ManagedHeads;
 use crate::state::index::members::Members;
 use crate::state::index::queue_ages::QueueAges;
@@ -69,8 +74,11 @@ pub(crate) struct Index {
     pub(crate) starting: SortedSet<(Instant, JobNumber)>,
     /// Active jobs by the end of their time limit (S50).
     pub(crate) time_limits: SortedSet<(Instant, JobNumber)>,
-    /// Finished jobs by end time.
-    pub(crate) finished: SortedSet<(Instant, JobNumber)>,
+    pub(crate) finished: Finished,
+    pub(crate) listing: Listing,
+    pub(crate) open_failures: OpenFailures,
+    /// Waiting jobs by the hash of their owner, event and `dedup_key` (S101).
+    pub(crate) dedup_keys: SortedSet<(u64, JobNumber)>,
     /// Unfinished jobs with a caller lease.
     pub(crate) leased: SortedSet<JobNumber>,
     /// Open windows by expiry time.

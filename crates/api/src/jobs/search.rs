@@ -1,0 +1,92 @@
+//! The query of `GET /v1/jobs`.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{AbortReason, JobState, JobsQuery};
+use crate::query::Consistency;
+use crate::time::Timestamp;
+use crate::{bounds, integer};
+
+/// How a job ended (S98).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum JobResult {
+    /// It completed with code 0.
+    Succeeded,
+    /// It completed with another code, or was aborted after it was admitted.
+    Failed,
+    /// It was cancelled.
+    Cancelled,
+    /// Admission aborted it, so it never queued or started.
+    Rejected,
+}
+
+/// The query of `GET /v1/jobs`. A job must match all filters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct JobSearch {
+    /// Jobs in this state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<JobState>,
+    /// Jobs of this pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// Jobs of this event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
+    /// Jobs whose current or last attempt is on this server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
+    /// Jobs of this tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// Jobs that ended like this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result: Option<JobResult>,
+    /// Jobs that were aborted for this reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<AbortReason>,
+    /// Jobs that were rerun, or were not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retried: Option<bool>,
+    /// Jobs that ended at this time or later. For an unfinished job, its launch counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// Likewise, jobs before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+    /// The page size, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 1, { bounds::PAGE_ITEMS_MAX as u64 }>"
+    )]
+    pub limit: Option<u32>,
+    /// Pagination cursor from the previous page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The read consistency.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
+
+impl From<JobsQuery> for JobSearch {
+    fn from(query: JobsQuery) -> Self {
+        Self {
+            state: query.state,
+            pool: query.pool,
+            event: query.event,
+            server: query.server,
+            limit: query.limit,
+            after: query.after,
+            consistency: query.consistency,
+            redirect: query.redirect,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The results of finished jobs, and how long each is kept (S98).
+
+use crate::model::command::Executor;
+use crate::model::job::{Job, Note, State};
+use crate::model::job_spec::Terms;
+use crate::model::outcome::Reason;
+
+/// How long failed jobs are kept until an operator sets it: 7 days.
+pub const FAILED_RETENTION_S_DEFAULT: u64 = 7 * 86_400;
+
+/// A failure counts as recent for this long.
+pub const RECENT_FAILURES_S: u64 = 86_400;
+
+/// How a job ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobResult {
+    /// It completed with code 0.
+    Succeeded,
+    /// It completed with another code, or was aborted after it was admitted.
+    Failed,
+    /// It was cancelled.
+    Cancelled,
+    /// Admission aborted it, so it never queued or started.
+    Rejected,
+}
+
+impl JobResult {
+    /// The result of a job, unless it is unfinished.
+    #[must_use]
+    pub fn of(job: &Job) -> Option<JobResult> {
+        let State::Ended(end) = &job.state else {
+            return None;
+        };
+        let is_queued = |note: &Note| matches!(note, Note::Queued(_) | Note::QueuedBehind);
+        let was_admitted = || job.attempt > 0 || job.retries > 0 || has_note(job, is_queued);
+        Some(match end.result {
+            Ok(0) => Self::Succeeded,
+            Err(Reason::Cancelled) => Self::Cancelled,
+            Err(Reason::RateLimited | Reason::ConcurrencyLimited | Reason::QueueFull)
+                if !was_admitted() =>
+            {
+                Self::Rejected
+            }
+            // Nobody is told when a delayed job finds no server.
+            Err(Reason::NoServer)
+                if !was_admitted() && !has_note(job, |it| *it == Note::Delayed) =>
+            {
+                Self::Rejected
+            }
+            _ => Self::Failed,
+        })
+    }
+}
+
+fn has_note(job: &Job, predicate: impl Fn(&Note) -> bool) -> bool {
+    job.meta.iter().any(|line| predicate(&line.note))
+}
+
+/// Decides how long a finished job is kept, and when it is evicted to make room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tier {
+    /// Successes and the jobs of callers, which are kept for `retention_s`.
+    Ordinary,
+    /// Worker jobs that were cancelled, rejected or skipped. They can come in floods.
+    Dropped,
+    /// The other worker jobs that did not succeed.
+    Failure,
+}
+
+impl Tier {
+    pub(crate) const ALL: [Tier; 3] = [Tier::Ordinary, Tier::Dropped, Tier::Failure];
+
+    pub(crate) fn of(job: &Job, terms: &Terms) -> Tier {
+        let is_skipped = || {
+            matches!(&job.state, State::Ended(end) if end.result == Err(Reason::RateLimited))
+                && job.attempt == 0
+                && !has_note(job, |it| matches!(it, Note::QueueTimeout { .. }))
+        };
+        match JobResult::of(job).filter(|_| terms.executor == Executor::Server) {
+            None | Some(JobResult::Succeeded) => Tier::Ordinary,
+            Some(JobResult::Failed) if !is_skipped() => Tier::Failure,
+            Some(_) => Tier::Dropped,
+        }
+    }
+}

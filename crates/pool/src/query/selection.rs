@@ -1,0 +1,260 @@
+//! Pages of filtered jobs, and the counts of recent failures (S99).
+
+use super::jobs::{JobView, JobsPage, StateKind};
+use crate::engine::listing::listed_time;
+use crate::model::attribute::find_attribute;
+use crate::model::job::{JobNumber, State};
+use crate::model::outcome::Reason;
+use crate::model::retention::{JobResult, RECENT_FAILURES_S};
+use crate::model::time::{INSTANT_US_MAX, Instant, SECOND_US};
+use crate::state::Pool;
+use crate::state::index::listing::{ABORTED, COMPLETE, Class, Labels, failures_since, reason_bit};
+use crate::state::index::postings::{Direction, Postings, Summary};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+/// Selects the jobs that match all given fields. All are indexed, except the server and which
+/// unfinished state a job is in.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobSelector {
+    /// The state.
+    pub state: Option<StateKind>,
+    /// The name of the pool.
+    pub pool: Option<Box<str>>,
+    /// The event.
+    pub event: Option<Box<str>>,
+    /// The server of the current or last attempt.
+    pub server: Option<Box<str>>,
+    /// The tenant.
+    pub tenant: Option<Box<str>>,
+    /// The owner of the launching key.
+    pub owner: Option<Box<str>>,
+    /// How the job ended.
+    pub result: Option<JobResult>,
+    /// Why it was aborted.
+    pub reason: Option<Reason>,
+    /// Whether it was rerun.
+    pub retried: Option<bool>,
+    /// The earliest end, or the earliest launch of an unfinished job.
+    pub since: Option<Instant>,
+    /// That time must be before this one.
+    pub until: Option<Instant>,
+}
+
+impl JobSelector {
+    fn wants(&self, class: Class) -> bool {
+        let is_final = |state| matches!(state, StateKind::Complete | StateKind::Aborted);
+        self.result.is_none_or(|it| class.result == Some(it))
+            && self.retried.is_none_or(|it| class.is_retried == it)
+            && self
+                .state
+                .is_none_or(|it| is_final(it) == class.result.is_some())
+    }
+
+    fn summary(&self, labels: &Labels) -> Summary {
+        let state = match self.state {
+            Some(StateKind::Complete) => COMPLETE,
+            Some(StateKind::Aborted) => ABORTED,
+            _ => 0,
+        };
+        let never = Instant::from_us(INSTANT_US_MAX);
+        Summary {
+            earliest: self.since.unwrap_or(Instant::EPOCH),
+            latest: self.until.map_or(never, |until| until.plus_us(-1)),
+            bits: labels.bits(state | self.reason.map_or(0, reason_bit)),
+        }
+    }
+}
+
+/// Merges lists into one sequence of jobs that may match.
+struct Candidates<'a> {
+    /// Each list with its next number.
+    lists: Vec<(&'a Postings, Option<u64>)>,
+    direction: Direction,
+    wanted: Summary,
+}
+
+/// The number next to a cursor.
+fn beyond(cursor: u64, direction: Direction) -> Option<u64> {
+    match direction {
+        Direction::Ascending => cursor.checked_add(1),
+        Direction::Descending => cursor.checked_sub(1),
+    }
+}
+
+impl Iterator for Candidates<'_> {
+    type Item = JobNumber;
+
+    fn next(&mut self) -> Option<JobNumber> {
+        let lists = self.lists.iter_mut().filter(|(_, next)| next.is_some());
+        let (list, next) = match self.direction {
+            Direction::Ascending => lists.min_by_key(|(_, next)| *next)?,
+            Direction::Descending => lists.max_by_key(|(_, next)| *next)?,
+        };
+        let number = (*next)?;
+        let from = beyond(number, self.direction);
+        *next = from.and_then(|from| list.seek(from, self.direction, &self.wanted));
+        Some(JobNumber(number))
+    }
+}
+
+fn recent_since(at: Instant) -> Instant {
+    at.plus_us(-(RECENT_FAILURES_S as i64) * SECOND_US)
+}
+
+impl Pool {
+    /// Lists up to `jobs_max` jobs after the cursor in launch order, reading at most `rows_max`.
+    #[must_use]
+    pub fn select_jobs(
+        &self,
+        selector: &JobSelector,
+        after: Option<JobNumber>,
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'_> {
+        let cursor = after.map_or(0, |it| it.0);
+        self.select(selector, cursor, Direction::Ascending, (jobs_max, rows_max))
+    }
+
+    /// Like [`Pool::select_jobs`], newest first.
+    #[must_use]
+    pub fn select_jobs_before(
+        &self,
+        selector: &JobSelector,
+        before: Option<JobNumber>,
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'_> {
+        let cursor = before.map_or(u64::MAX, |it| it.0);
+        self.select(
+            selector,
+            cursor,
+            Direction::Descending,
+            (jobs_max, rows_max),
+        )
+    }
+
+    /// The number of the latest launch.
+    #[must_use]
+    pub fn last_job_number(&self) -> JobNumber {
+        JobNumber(self.header.last.job)
+    }
+
+    fn select(
+        &self,
+        selector: &JobSelector,
+        cursor: u64,
+        direction: Direction,
+        (jobs_max, rows_max): (usize, usize),
+    ) -> JobsPage<'_> {
+        let mut page = JobsPage {
+            jobs: Vec::new(),
+            next: None,
+        };
+        let view = |number| self.view_of(number).filter(|it| self.matches(it, selector));
+        let Some(from) = beyond(cursor, direction) else {
+            return page;
+        };
+        // Such a pool has one job, and so no list.
+        if let Some(id) = selector
+            .pool
+            .as_deref()
+            .and_then(|it| it.strip_prefix("job:"))
+        {
+            let is_ahead = |number: &JobNumber| match direction {
+                Direction::Ascending => number.0 >= from,
+                Direction::Descending => number.0 <= from,
+            };
+            page.jobs
+                .extend(self.number_of_job(id).filter(is_ahead).and_then(view));
+            return page;
+        }
+        let names = [
+            &selector.event,
+            &selector.pool,
+            &selector.tenant,
+            &selector.owner,
+        ];
+        let labels = Labels::new(names.map(|it| it.as_deref()));
+        let wanted = selector.summary(&labels);
+        let lists = self
+            .index
+            .listing
+            .narrowest(&labels, |it| selector.wants(it));
+        let lists = lists
+            .into_iter()
+            .map(|it| (it, it.seek(from, direction, &wanted)));
+        let candidates = Candidates {
+            lists: lists.collect(),
+            direction,
+            wanted,
+        };
+        for (looked_at, number) in candidates.enumerate() {
+            if page.jobs.len() == jobs_max || looked_at == rows_max {
+                return page;
+            }
+            page.next = Some(number);
+            page.jobs.extend(view(number));
+        }
+        page.next = None;
+        page
+    }
+
+    fn matches(&self, view: &JobView<'_>, selector: &JobSelector) -> bool {
+        let (server, reason) = match &view.job.state {
+            State::Ended(end) => {
+                let server = end.last.as_ref().and_then(|last| last.server.as_deref());
+                (server, end.result.err())
+            }
+            _ => (view.server, None),
+        };
+        let asked = |asked: &Option<Box<str>>, is: Option<&str>| {
+            asked.as_deref().is_none_or(|asked| Some(asked) == is)
+        };
+        let class = Class {
+            result: JobResult::of(view.job),
+            is_retried: find_attribute!(self.job_attributes(view.number), RetriedAs).is_some(),
+        };
+        let at = listed_time(view.job);
+        selector.wants(class)
+            && selector
+                .state
+                .is_none_or(|it| it == StateKind::of(&view.job.state))
+            && selector.reason.is_none_or(|it| Some(it) == reason)
+            && selector.since.is_none_or(|since| since <= at)
+            && selector.until.is_none_or(|until| at < until)
+            && asked(&selector.event, view.terms.event.as_deref())
+            && asked(&selector.server, server)
+            && asked(
+                &selector.tenant,
+                self.launch_options(view.number).tenant.as_deref(),
+            )
+            && (selector.owner.is_none() || asked(&selector.owner, self.job_owner(view.number)))
+            && (selector.pool.is_none() || asked(&selector.pool, self.pool_name(view).as_deref()))
+    }
+
+    /// How many of a shared pool's worker jobs failed in the day before `at`, and were not rerun.
+    #[must_use]
+    pub fn recent_failures(&self, pool: &str, at: Instant) -> u64 {
+        let failures = self.index.open_failures.pools.get(pool);
+        failures.map_or(0, |it| failures_since(it, recent_since(at)))
+    }
+
+    /// The shared pools after the cursor that have [recent failures](Pool::recent_failures), by name.
+    pub fn pools_with_recent_failures(
+        &self,
+        after: &str,
+        at: Instant,
+    ) -> impl Iterator<Item = (&str, u64)> + use<'_> {
+        let pools = self.index.open_failures.pools_after(after);
+        let counts = pools.map(move |(pool, it)| (pool, failures_since(it, recent_since(at))));
+        counts.filter(|(_, count)| *count > 0)
+    }
+
+    /// The recent failures of all pools, including those of a single job.
+    #[must_use]
+    pub fn recent_failures_total(&self, at: Instant) -> u64 {
+        failures_since(&self.index.open_failures.all, recent_since(at))
+    }
+}

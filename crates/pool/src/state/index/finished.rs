@@ -1,0 +1,37 @@
+//! Finished jobs by tier and end time (S47, S98).
+
+use crate::collections::sorted::SortedSet;
+use crate::model::job::JobNumber;
+use crate::model::retention::Tier;
+use crate::model::time::Instant;
+
+/// A job's end time and number.
+pub(crate) type Ending = (Instant, JobNumber);
+
+#[derive(Debug, Default)]
+pub(crate) struct Finished([SortedSet<Ending>; Tier::ALL.len()]);
+
+impl Finished {
+    pub(crate) fn len(&self) -> usize {
+        self.0.iter().map(SortedSet::len).sum()
+    }
+
+    pub(crate) fn tier(&self, tier: Tier) -> &SortedSet<Ending> {
+        &self.0[tier as usize]
+    }
+
+    /// The job of these tiers that ended first.
+    pub(crate) fn oldest(&self, tiers: &[Tier]) -> Option<Ending> {
+        let sets = tiers.iter().map(|tier| self.tier(*tier));
+        let used = sets.filter(|set| !set.is_empty());
+        used.filter_map(SortedSet::first).min().copied()
+    }
+
+    pub(crate) fn insert(&mut self, tier: Tier, job: Ending) {
+        self.0[tier as usize].insert(job);
+    }
+
+    pub(crate) fn remove(&mut self, tier: Tier, job: Ending) {
+        self.0[tier as usize].remove(&job);
+    }
+}
