@@ -247,6 +247,19 @@ impl Node {
         Self::configured_binary(node, start, options, DEFAULT_BINARY).await
     }
 
+    /// Like [`Self::configured`], with other resource limits.
+    pub(crate) async fn limited(
+        node: NodeId,
+        start: Start,
+        config: Config,
+        options: Options,
+    ) -> Self {
+        let runtime = Handle::current();
+        let node = Self::start_with(runtime, node, start, config, options, DEFAULT_BINARY).await;
+        node.until_ready().await;
+        node
+    }
+
     pub(crate) async fn configured_binary(
         node: NodeId,
         start: Start,

@@ -4,6 +4,7 @@ mod bindings;
 mod browsers;
 mod groups;
 mod idempotency;
+mod isolation;
 mod keys;
 mod ownership;
 mod quotas;
