@@ -64,7 +64,7 @@ pub mod state;
 
 pub use collections::steps;
 pub use engine::context::MOVES_PER_ENTRY_MAX;
-pub use explain::{batch_dry_run as rehearsal, report as why};
+pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue,

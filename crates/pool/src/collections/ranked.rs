@@ -2,7 +2,7 @@
 //!
 //! Leaves are short sorted lists, and inner nodes store the size of each subtree. Finding a rank
 //! among a million values visits three nodes. Values mostly arrive in ascending order, so appending
-//! to a full node leaves it full.
+//! to a full node leaves it full. Each value may have a weight, which inner nodes sum like the sizes.
 //!
 //! Underfull nodes are not merged, only removed when empty. The tree gets shallower only when the
 //! root has a single branch.
@@ -14,44 +14,89 @@ const LEAF_MAX: usize = 256;
 
 const BRANCHES_MAX: usize = 64;
 
+/// What a value carries. `()` takes no space.
+pub(crate) trait Weight: Copy + Default {
+    fn plus(self, other: Self) -> Self;
+    fn minus(self, other: Self) -> Self;
+}
+
+impl Weight for () {
+    fn plus(self, (): ()) {}
+    fn minus(self, (): ()) {}
+}
+
+impl Weight for u64 {
+    fn plus(self, other: u64) -> u64 {
+        self.wrapping_add(other)
+    }
+
+    fn minus(self, other: u64) -> u64 {
+        self.wrapping_sub(other)
+    }
+}
+
+fn sum<W: Weight>(weights: impl Iterator<Item = W>) -> W {
+    weights.fold(W::default(), W::plus)
+}
+
 /// A sorted set with lookup by rank.
 #[derive(Debug, Default)]
-pub(crate) struct Ranked {
-    root: Node,
+pub(crate) struct Ranked<W = ()> {
+    root: Node<W>,
     len: usize,
 }
 
 #[derive(Debug)]
-enum Node {
-    Leaf(Vec<u64>),
-    Inner(Vec<Branch>),
+enum Node<W> {
+    Leaf(Vec<(u64, W)>),
+    Inner(Vec<Branch<W>>),
 }
 
 #[derive(Debug)]
-struct Branch {
+struct Branch<W> {
     /// A lower bound on the subtree's values.
     first: u64,
     /// The number of values in the subtree.
     len: usize,
-    node: Node,
+    /// The sum of their weights.
+    weight: W,
+    node: Node<W>,
 }
 
-enum Inserted {
+impl<W: Weight> Branch<W> {
+    fn new(first: u64, node: Node<W>) -> Self {
+        let (len, weight) = match &node {
+            Node::Leaf(numbers) => (numbers.len(), sum(numbers.iter().map(|it| it.1))),
+            Node::Inner(branches) => (
+                branches.iter().map(|it| it.len).sum(),
+                sum(branches.iter().map(|it| it.weight)),
+            ),
+        };
+        Branch {
+            first,
+            len,
+            weight,
+            node,
+        }
+    }
+}
+
+enum Inserted<W> {
     /// The value was already present.
     Known,
     Done,
     /// The node split, and this is its new right sibling.
-    Split(Branch),
+    Split(Branch<W>),
 }
 
-impl Default for Node {
+impl<W> Default for Node<W> {
     fn default() -> Self {
         Node::Leaf(Vec::new())
     }
 }
 
 /// The branch that covers `number`. `branches` must not be empty.
-fn branch_of(branches: &[Branch], number: u64) -> usize {
+fn branch_of<W>(branches: &[Branch<W>], number: u64) -> usize {
     // Most values are appended.
     if branches.last().is_some_and(|last| last.first <= number) {
         return branches.len() - 1;
@@ -60,103 +105,93 @@ fn branch_of(branches: &[Branch], number: u64) -> usize {
     later.saturating_sub(1)
 }
 
-impl Node {
+impl<W: Weight> Node<W> {
     fn first(&self) -> Option<u64> {
         let mut node = self;
         loop {
             count(1);
             match node {
-                Node::Leaf(numbers) => return numbers.first().copied(),
+                Node::Leaf(numbers) => return numbers.first().map(|it| it.0),
                 Node::Inner(branches) => node = &branches.first()?.node,
             }
         }
     }
 
-    fn len(&self) -> usize {
-        match self {
-            Node::Leaf(numbers) => numbers.len(),
-            Node::Inner(branches) => branches.iter().map(|branch| branch.len).sum(),
-        }
-    }
-
-    fn insert(&mut self, number: u64) -> Inserted {
+    fn insert(&mut self, number: u64, weight: W) -> Inserted<W> {
         count(1);
         match self {
-            Node::Leaf(numbers) => insert_into_leaf(numbers, number),
-            Node::Inner(branches) => insert_under(branches, number),
+            Node::Leaf(numbers) => insert_into_leaf(numbers, number, weight),
+            Node::Inner(branches) => insert_under(branches, number, weight),
         }
     }
 
-    fn remove(&mut self, number: u64) -> bool {
+    fn remove(&mut self, number: u64) -> Option<W> {
         count(1);
         match self {
             Node::Leaf(numbers) => {
-                let place = numbers.binary_search(&number);
-                place.map(|place| numbers.remove(place)).is_ok()
+                let place = numbers.binary_search_by_key(&number, |it| it.0).ok()?;
+                Some(numbers.remove(place).1)
             }
             Node::Inner(branches) => {
                 let at = branch_of(branches, number);
-                let Some(branch) = branches.get_mut(at) else {
-                    return false;
-                };
-                let removed = branch.node.remove(number);
-                branch.len -= usize::from(removed);
+                let branch = branches.get_mut(at)?;
+                let weight = branch.node.remove(number)?;
+                branch.len -= 1;
+                branch.weight = branch.weight.minus(weight);
                 if branch.len == 0 {
                     branches.remove(at);
                 }
-                removed
+                Some(weight)
             }
         }
     }
 }
 
-fn insert_into_leaf(numbers: &mut Vec<u64>, number: u64) -> Inserted {
+fn insert_into_leaf<W: Weight>(numbers: &mut Vec<(u64, W)>, number: u64, weight: W) -> Inserted<W> {
     let found = match numbers.last() {
-        Some(last) if *last < number => Err(numbers.len()),
-        _ => numbers.binary_search(&number),
+        Some((last, _)) if *last < number => Err(numbers.len()),
+        _ => numbers.binary_search_by_key(&number, |it| it.0),
     };
     let Err(place) = found else {
         return Inserted::Known;
     };
     if numbers.len() < LEAF_MAX {
-        numbers.insert(place, number);
+        numbers.insert(place, (number, weight));
         return Inserted::Done;
     }
     let mut rest = Vec::new();
     if place == numbers.len() {
         // Appending is the common case, so keep the old leaf full.
-        rest.push(number);
+        rest.push((number, weight));
     } else {
         rest = numbers.split_off(LEAF_MAX / 2);
         let (half, place) = match place.checked_sub(numbers.len()) {
             Some(place) => (&mut rest, place),
             None => (numbers, place),
         };
-        half.insert(place, number);
+        half.insert(place, (number, weight));
     }
-    Inserted::Split(Branch {
-        first: rest[0],
-        len: rest.len(),
-        node: Node::Leaf(rest),
-    })
+    Inserted::Split(Branch::new(rest[0].0, Node::Leaf(rest)))
 }
 
-fn insert_under(branches: &mut Vec<Branch>, number: u64) -> Inserted {
+fn insert_under<W: Weight>(branches: &mut Vec<Branch<W>>, number: u64, weight: W) -> Inserted<W> {
     let at = branch_of(branches, number);
     let Some(branch) = branches.get_mut(at) else {
         return Inserted::Known;
     };
-    let split = match branch.node.insert(number) {
+    let split = match branch.node.insert(number, weight) {
         Inserted::Known => return Inserted::Known,
         Inserted::Done => None,
         Inserted::Split(after) => Some(after),
     };
     branch.first = branch.first.min(number);
     branch.len += 1;
+    branch.weight = branch.weight.plus(weight);
     let Some(after) = split else {
         return Inserted::Done;
     };
     branch.len -= after.len;
+    branch.weight = branch.weight.minus(after.weight);
     branches.insert(at + 1, after);
     if branches.len() <= BRANCHES_MAX {
         return Inserted::Done;
@@ -168,16 +203,23 @@ fn insert_under(branches: &mut Vec<Branch>, number: u64) -> Inserted {
         BRANCHES_MAX / 2
     };
     let rest = branches.split_off(kept);
-    let first = rest[0].first;
-    let node = Node::Inner(rest);
-    Inserted::Split(Branch {
-        first,
-        len: node.len(),
-        node,
-    })
+    Inserted::Split(Branch::new(rest[0].first, Node::Inner(rest)))
 }
 
 impl Ranked {
+    /// Returns whether the value was new.
+    pub(crate) fn insert(&mut self, number: u64) -> bool {
+        self.insert_weighted(number, ())
+    }
+
+    pub(crate) fn iter(&self) -> Iter<'_> {
+        let mut iter = Iter::default();
+        iter.enter(&self.root);
+        iter
+    }
+}
+
+impl<W: Weight> Ranked<W> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -199,9 +241,9 @@ impl Ranked {
             count(1);
             match node {
                 Node::Leaf(numbers) => {
-                    let place = numbers.partition_point(|it| *it < number);
+                    let place = numbers.partition_point(|it| it.0 < number);
                     let after = || next.and_then(Node::first);
-                    return numbers.get(place).copied().or_else(after);
+                    return numbers.get(place).map(|it| it.0).or_else(after);
                 }
                 Node::Inner(branches) => {
                     let at = branch_of(branches, number);
@@ -212,24 +254,13 @@ impl Ranked {
         }
     }
 
-    pub(crate) fn iter(&self) -> Iter<'_> {
-        let mut iter = Iter::default();
-        iter.enter(&self.root);
-        iter
-    }
-
-    /// Returns whether the value was new.
-    pub(crate) fn insert(&mut self, number: u64) -> bool {
-        match self.root.insert(number) {
+    /// Returns whether the value was new. A known value keeps its weight.
+    pub(crate) fn insert_weighted(&mut self, number: u64, weight: W) -> bool {
+        match self.root.insert(number, weight) {
             Inserted::Known => return false,
             Inserted::Done => {}
             Inserted::Split(after) => {
-                let before = core::mem::take(&mut self.root);
-                let before = Branch {
-                    first: 0,
-                    len: before.len(),
-                    node: before,
-                };
+                let before = Branch::new(0, core::mem::take(&mut self.root));
                 self.root = Node::Inner(Vec::from([before, after]));
             }
         }
@@ -239,7 +270,7 @@ impl Ranked {
 
     /// Returns whether the value was present.
     pub(crate) fn remove(&mut self, number: u64) -> bool {
-        let removed = self.root.remove(number);
+        let removed = self.root.remove(number).is_some();
         self.len -= usize::from(removed);
         while let Node::Inner(branches) = &mut self.root
             && branches.len() <= 1
@@ -251,18 +282,27 @@ impl Ranked {
 
     /// Counts the values below `number`.
     pub(crate) fn rank(&self, number: u64) -> usize {
-        let (mut node, mut before) = (&self.root, 0);
+        self.below(number).0
+    }
+
+    /// Counts the values below `number`, and sums their weights.
+    pub(crate) fn below(&self, number: u64) -> (usize, W) {
+        let (mut node, mut len, mut weight) = (&self.root, 0, W::default());
         loop {
             count(1);
             match node {
                 Node::Leaf(numbers) => {
-                    return before + numbers.partition_point(|it| *it < number);
+                    let place = numbers.partition_point(|it| it.0 < number);
+                    let here = sum(numbers.iter().take(place).map(|it| it.1));
+                    return (len + place, weight.plus(here));
                 }
                 Node::Inner(branches) => {
                     let at = branch_of(branches, number);
-                    before += branches.iter().take(at).map(|it| it.len).sum::<usize>();
+                    for before in branches.iter().take(at) {
+                        (len, weight) = (len + before.len, weight.plus(before.weight));
+                    }
                     let Some(branch) = branches.get(at) else {
-                        return before;
+                        return (len, weight);
                     };
                     node = &branch.node;
                 }
@@ -276,7 +316,7 @@ impl Ranked {
         loop {
             count(1);
             match node {
-                Node::Leaf(numbers) => return numbers.get(left).copied(),
+                Node::Leaf(numbers) => return numbers.get(left).map(|it| it.0),
                 Node::Inner(branches) => {
                     let branch = branches.iter().find(|branch| {
                         let is_here = left < branch.len;
@@ -292,13 +332,13 @@ impl Ranked {
 
 #[derive(Debug, Default)]
 pub(crate) struct Iter<'a> {
-    leaf: core::slice::Iter<'a, u64>,
+    leaf: core::slice::Iter<'a, (u64, ())>,
     /// The remaining branches of each ancestor, root first.
-    above: Vec<core::slice::Iter<'a, Branch>>,
+    above: Vec<core::slice::Iter<'a, Branch<()>>>,
 }
 
 impl<'a> Iter<'a> {
-    fn enter(&mut self, node: &'a Node) {
+    fn enter(&mut self, node: &'a Node<()>) {
         count(1);
         match node {
             Node::Leaf(numbers) => self.leaf = numbers.iter(),
@@ -312,7 +352,7 @@ impl Iterator for Iter<'_> {
 
     fn next(&mut self) -> Option<u64> {
         loop {
-            if let Some(number) = self.leaf.next() {
+            if let Some((number, ())) = self.leaf.next() {
                 count(1);
                 return Some(*number);
             }
@@ -332,7 +372,7 @@ mod tests {
 
     #[test]
     fn keeps_order_and_rank_through_any_insertion() {
-        let mut set = Ranked::default();
+        let mut set: Ranked = Ranked::default();
         let count = 50_000_u64;
         // A permutation: 19,991 has no factor in common with 50,000.
         for step in 0..count {
@@ -375,8 +415,22 @@ mod tests {
     }
 
     #[test]
+    fn sums_the_weights_below_a_value() {
+        let mut set = Ranked::<u64>::default();
+        for number in (0..50_000).map(|step| step * 19_991 % 50_000) {
+            set.insert_weighted(number, number);
+        }
+        for odd in (1..50_000).step_by(2) {
+            set.remove(odd);
+        }
+        for even in (1..=25_000).step_by(97) {
+            assert_eq!(set.below(2 * even), (even as usize, even * (even - 1)));
+        }
+    }
+
+    #[test]
     fn sequential_inserts_fill_nodes() {
-        let mut set = Ranked::default();
+        let mut set: Ranked = Ranked::default();
         (0..200_000).for_each(|number| {
             set.insert(number);
         });

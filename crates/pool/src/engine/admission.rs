@@ -97,7 +97,9 @@ impl Pool {
 
     pub(crate) fn consider_now(&mut self, it: &Applicant, context: &mut ApplyContext) {
         self.claim_take_windows(it);
-        match self.decide_now(it, context) {
+        let decision = self.decide_now(it, context);
+        self.count_arrival(it, decision);
+        match decision {
             Decision::Start(server) => {
                 self.account_for_start(it);
                 self.start(it, server, context);

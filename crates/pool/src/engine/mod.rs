@@ -44,3 +44,4 @@ mod start;
 mod takeover;
 mod takes;
 mod timers;
+pub(crate) mod traffic;

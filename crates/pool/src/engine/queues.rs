@@ -42,6 +42,7 @@ impl Pool {
         }
         let first = jobs.first();
         self.index.demand.update(waits, &interned, (order, pool));
+        self.index_costs(number, (order, pool), tenant_queue.as_ref(), waits);
         self.track_queue_deadline(number, waits);
         self.touch_history(pool);
         let first = match tenant_queue {
@@ -58,6 +59,22 @@ impl Pool {
         };
         self.refresh_head(pool);
         first == Some(order)
+    }
+
+    /// Adds the costs of a queued job to the sums of its queue, or removes them (S105).
+    pub(super) fn index_costs(
+        &mut self,
+        number: JobNumber,
+        (order, pool): (u64, ScopeNumber),
+        tenant_queue: Option<&QueueKey>,
+        waits: bool,
+    ) {
+        let options = self.options_of(number).filter(|it| !it.costs.is_empty());
+        if let Some(options) = options.cloned() {
+            let without_tenant = QueueKey::without_tenant(pool);
+            let queue = tenant_queue.unwrap_or(&without_tenant);
+            self.index.costs.update(waits, queue, order, &options.costs);
+        }
     }
 
     /// The queue of a take, or of a job that has a tenant and a pool.

@@ -216,9 +216,14 @@ impl Pool {
             return;
         };
         let (pool, order) = (job.pool.unwrap_or_default(), order_of(number, job));
-        if job.current().is_some() {
+        let (is_running, is_queued) = (job.current().is_some(), job.state == State::Queued);
+        let tenant_queue = self.tenant_queue_of(number);
+        if is_queued {
+            self.index_costs(number, (order, pool), tenant_queue.as_ref(), true);
+        }
+        if is_running {
             self.track_tenant(pool, number, true);
-        } else if let Some(queue) = self.tenant_queue_of(number)
+        } else if let Some(queue) = tenant_queue
             && let Some(known) = self.index.scopes.get_mut(&pool)
             && known.queue.remove(order)
         {

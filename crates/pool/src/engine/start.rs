@@ -74,6 +74,7 @@ impl Pool {
     ) {
         let (number, pool, interned) = (it.number(), it.pool, &*it.interned);
         let rules = &interned.rules;
+        self.count_start(pool);
         let server =
             server.map(|usual| self.server_for_retry(it, context.place()).unwrap_or(usual));
         // Counted first, because the charge rechecks the tenant's gates.

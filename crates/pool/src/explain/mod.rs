@@ -1,12 +1,18 @@
 //! Read-only predictions: why a job waits, when it will start, and dry runs.
 
+mod backlog;
 pub mod batch_dry_run;
 mod contention;
 mod dry_run;
+mod estimate;
 mod forecast;
 mod gate_views;
 mod openings;
+pub mod outlook;
 mod prediction;
 pub mod report;
 mod retry_after;
+mod stall;
+mod supply;
 mod why;
+mod workload;

@@ -2,8 +2,8 @@
 //!
 //! The time is exact if no queued or delayed job can go first or take what this job needs.
 //! Otherwise it is a lower bound, and the job may instead be aborted by a contended `skip` bucket.
-//! There is no time if something else must happen first. All jobs behind a head get the same bound,
-//! whatever their position.
+//! There is no time if something else must happen first. For a job behind the head,
+//! [`super::backlog`] raises the bound by the costs ahead.
 //!
 //! Predictions assume that only time passes. A launch, completion, requeue, lease expiry, reset or
 //! override can move them in either direction.
@@ -73,6 +73,9 @@ impl Pool {
         let forecast = self.forecast(&it.job, 0, it.at, it.calendar);
         why.gates = self.gate_views(it, &forecast);
         self.fill_times(why, it, &forecast);
+        if why.earliest.is_some() && why.position.is_some_and(|ahead| ahead > 0) {
+            why.earliest = why.earliest.max(self.earliest_after_backlog(it));
+        }
         let Some(deadline) = it.deadline.map(|deadline| deadline.max(it.at)) else {
             return;
         };

@@ -2,13 +2,17 @@
 
 use super::jobs::JobView;
 use super::pools::{PoolView, beyond};
-use crate::model::job::{Difference, JobNumber, ScopeNumber};
+use crate::model::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
 use crate::model::limits::Style;
 use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::state::Pool;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+
+/// The job specs of a pool that are read to find its events.
+const SPECS_MAX: usize = 256;
 
 /// A pool or bucket.
 #[derive(Clone, Debug)]
@@ -48,6 +52,24 @@ impl Pool {
     pub fn scope_views(&self, after: &str, at: Instant) -> impl Iterator<Item = ScopeView<'_>> {
         let names = self.index.scope_names.range::<str, _>(beyond(after));
         names.filter_map(move |(_, number)| self.view_of_scope(*number, at))
+    }
+
+    /// Up to `events_max` events of a pool's unfinished jobs by name, and whether there may be more.
+    #[must_use]
+    pub fn events_in(&self, pool: &str, events_max: usize) -> (Vec<&str>, bool) {
+        let pool = self
+            .index
+            .scope_names
+            .get(pool)
+            .copied()
+            .unwrap_or_default();
+        let groups = self.index.members.groups((pool, TermsNumber(0)));
+        let mut groups = groups.take_while(|((of, _), _)| *of == pool);
+        let specs = groups.by_ref().take(SPECS_MAX);
+        let specs = specs.filter_map(|((_, terms), _)| self.index.interner.get(terms));
+        let events: BTreeSet<&str> = specs.filter_map(|it| it.terms.event.as_deref()).collect();
+        let has_more = events.len() > events_max || groups.next().is_some();
+        (events.into_iter().take(events_max).collect(), has_more)
     }
 
     /// The starting and active jobs of a pool, in launch order.

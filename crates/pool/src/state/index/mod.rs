@@ -1,5 +1,6 @@
 //! Indexes derived from the tables. Snapshots omit them, and a restore rebuilds them.
 
+pub(crate) mod costs;
 pub(crate) mod demand;
 pub(crate) mod finished;
 pub(crate) mod fleet;
@@ -13,6 +14,7 @@ pub(crate) mod postings;
 pub(crate) mod queue_ages;
 pub(crate) mod resource;
 pub(crate) mod series;
+pub(crate) mod traffic;
 pub(crate) mod usage;
 pub(crate) mod waiter_classes;
 
@@ -22,6 +24,7 @@ use crate::model::access::{ApiKey, KeyHash};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::queue::QueueKey;
 use crate::model::time::Instant;
+use crate::state::index::costs::QueuedCosts;
 use crate::state::index::demand::DemandIndex;
 use crate::state::index::finished::Finished;
 use crate::state::index::fleet::Fleet;
@@ -32,6 +35,7 @@ use crate::state::index::managed::ManagedHeads;
 use crate::state::index::members::Members;
 use crate::state::index::queue_ages::QueueAges;
 use crate::state::index::series::{SeriesIndex, Touched};
+use crate::state::index::traffic::TrafficRecord;
 use crate::state::index::usage::Usage;
 use crate::state::index::waiter_classes::WaiterClasses;
 use alloc::boxed::Box;
@@ -110,6 +114,7 @@ pub(crate) struct Index {
     pub(crate) managed: ManagedHeads,
     pub(crate) queue_ages: QueueAges,
     pub(crate) demand: DemandIndex,
+    pub(crate) costs: QueuedCosts,
     pub(crate) classes: WaiterClasses,
     /// The number of heads evaluated and segments moved.
     pub(crate) visited: u64,
@@ -135,4 +140,6 @@ pub(crate) struct ScopeIndex {
     pub(crate) delayed: u64,
     pub(crate) expiry: Option<Instant>,
     pub(crate) opening: Option<Instant>,
+    /// Not derived from the tables, so a restore starts it afresh.
+    pub(crate) traffic: TrafficRecord,
 }

@@ -1,0 +1,135 @@
+//! Bounds a job's start by the costs that are ahead in its queue (S105).
+//!
+//! The bound holds only while those jobs must start first, and pay the same rates. So a rate counts
+//! if every job of the pool has it, and the bound ends where one of them could leave without starting.
+
+use crate::explain::prediction::Subject;
+use crate::explain::supply::Supply;
+use crate::model::job::{ScopeNumber, TermsNumber};
+use crate::model::limits::Mode;
+use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::index::interner::InternedSpec;
+use crate::state::quotas::JobWindow;
+use alloc::vec::Vec;
+
+/// Bounds each scan of specs, pools, deadlines or delayed jobs.
+pub(super) const SCANNED_MAX: usize = 64;
+
+/// What some jobs of a queue take from one rate.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Units {
+    pub(super) at_least: u64,
+    pub(super) expected: f64,
+}
+
+impl InternedSpec {
+    /// Whether its jobs in `pool` pay this window, with the same settings.
+    pub(super) fn pays(&self, window: &JobWindow, pool: &str) -> bool {
+        let is_it = |(name, rate)| window.name == name && window.rate == rate;
+        window.unit.is_some()
+            || self.pool_rate.is_some_and(|rate| is_it((pool, rate)))
+            || self.buckets().any(is_it)
+    }
+
+    fn may_be_skipped(&self) -> bool {
+        self.rules.skips() || self.rules.mode == Some(Mode::Skip)
+    }
+}
+
+impl Pool {
+    /// The specs of a pool's unfinished jobs, and the number of jobs of each.
+    pub(super) fn specs_in(
+        &self,
+        pool: ScopeNumber,
+    ) -> impl Iterator<Item = (&InternedSpec, usize)> {
+        let groups = self.index.members.groups((pool, TermsNumber(0)));
+        let groups = groups.take_while(move |((of, _), _)| *of == pool);
+        groups.filter_map(|((_, terms), jobs)| Some((&**self.index.interner.get(terms)?, jobs)))
+    }
+
+    /// What the jobs before `order` in a queue take from a window (S62, S81).
+    pub(super) fn units_before(&self, queue: &QueueKey, window: &JobWindow, order: u64) -> Units {
+        let jobs = self.jobs_in(queue).map_or(0, |it| it.rank(order) as u64);
+        let named = |name: &str| self.index.costs.before(queue, name, order);
+        let (by_window, units) = named(&window.name);
+        let (by_unit, unit_units) = window.unit.as_deref().map_or((0, 0), named);
+        let rest = jobs.saturating_sub(by_window);
+        let certain = units.saturating_add(rest.saturating_sub(by_unit));
+        // A cost for the window replaces one for its unit, and it is not known which jobs have both.
+        let share = rest.min(by_unit) as f64 / by_unit.max(1) as f64;
+        Units {
+            at_least: certain.saturating_add(if by_window == 0 { unit_units } else { 0 }),
+            expected: certain as f64 + unit_units as f64 * share,
+        }
+    }
+
+    /// A lower bound for a queued job, if the jobs ahead give one.
+    pub(super) fn earliest_after_backlog(&self, it: &Subject<'_>) -> Option<Instant> {
+        let job = &it.job;
+        let shares_pool = !matches!(job.queue.owner, QueueOwner::Spec(_));
+        let ahead = self.specs_in(job.pool).map(|(spec, _)| spec);
+        let mut specs: Vec<&InternedSpec> = ahead.take(SCANNED_MAX + 1).collect();
+        let is_known = specs.len() <= SCANNED_MAX;
+        specs.push(&job.interned);
+        let may_leave = |spec: &&InternedSpec| spec.may_be_skipped() || self.event_is_missing(spec);
+        if !is_known || specs.iter().any(may_leave) {
+            return None;
+        }
+        let windows = self.windows_of(job, it.name);
+        let common = windows.iter().filter(|window| {
+            (shares_pool || window.name != it.name)
+                && specs.iter().all(|spec| spec.pays(window, it.name))
+        });
+        let bounds = common.filter_map(|window| self.earliest_at_window(it, window));
+        Some(self.before_timeouts(job, bounds.max()?))
+    }
+
+    fn earliest_at_window(&self, it: &Subject<'_>, window: &JobWindow) -> Option<Instant> {
+        let ahead = self.units_before(&it.job.queue, window, it.job.order);
+        let units = ahead.at_least.saturating_add(window.cost);
+        let from = self.backoff_until(&window.name, it.at).unwrap_or(it.at);
+        let supply = Supply::new(self, window, from, it.calendar);
+        // Jobs that start as an override expires can change the window (S26, S33).
+        let ends = self.override_of(&window.name).and_then(|it| it.expires_at);
+        let ends = ends.filter(|_| self.named_rate_override(&window.name).is_set());
+        if units == 0 || !supply.is_as_declared() || self.may_be_resized(window, it.name) {
+            return None;
+        }
+        let bound = supply.earliest(units)?;
+        Some(ends.map_or(bound, |ends| bound.min(ends)))
+    }
+
+    /// Whether a job of another pool, or an unresolved one, may give the window other settings (S26).
+    fn may_be_resized(&self, window: &JobWindow, pool: &str) -> bool {
+        if window.unit.is_some() {
+            return false;
+        }
+        let differs = |spec: &InternedSpec| {
+            let mut buckets = spec.buckets();
+            buckets.any(|(name, rate)| window.name == name && window.rate != rate)
+        };
+        let demand = self.index.demand.buckets.get(&*window.name);
+        let pools = demand.into_iter().flat_map(|it| it.pools.0.iter());
+        let specs = pools.flat_map(|(pool, _)| self.specs_in(*pool));
+        let delayed = self.index.delayed.iter().take(SCANNED_MAX);
+        let mut delayed = delayed.filter_map(|(_, number)| self.jobs.get(number));
+        specs.take(SCANNED_MAX).any(|(spec, _)| differs(spec))
+            || delayed.any(|job| {
+                job.pool.is_none() || (window.name != pool && differs(&self.interned(job)))
+            })
+    }
+
+    /// Lowers a bound to the first time at which a job ahead may time out (S88).
+    fn before_timeouts(&self, it: &Applicant, bound: Instant) -> Instant {
+        let deadlines = self.index.queue_deadlines.iter();
+        let mut deadlines = deadlines.take_while(|(at, _)| *at < bound).enumerate();
+        let first = deadlines.find(|(seen, (_, number))| {
+            let is_ahead = |other: Applicant| other.queue == it.queue && other.order < it.order;
+            *seen >= SCANNED_MAX || self.applicant(*number).is_some_and(is_ahead)
+        });
+        first.map_or(bound, |(_, (at, _))| *at)
+    }
+}

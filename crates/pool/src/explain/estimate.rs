@@ -1,0 +1,198 @@
+//! Estimates when a workload will have started (S105).
+//!
+//! What a rate will supply is known, so that estimate needs no history. How long jobs keep their slots
+//! and servers is not, so there the pace of recent starts is extrapolated.
+
+use crate::explain::backlog::SCANNED_MAX;
+use crate::explain::outlook::Drain;
+use crate::explain::supply::{Supply, Unused};
+use crate::explain::workload::{Load, Workload};
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::model::time::{Calendar, Instant, SECOND_US};
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use alloc::vec::Vec;
+
+/// An inflow of this share of the outflow is too close to tell from a backlog that stays.
+const BUSY_MAX: f64 = 0.97;
+
+/// How often the jobs that arrive meanwhile are added, before the rest is extrapolated.
+const ROUNDS_MAX: usize = 6;
+
+/// The result for a workload.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Estimate {
+    pub(super) drain: Drain,
+    pub(super) starts_per_s: f64,
+}
+
+fn plus_seconds(time: Instant, seconds: f64) -> Instant {
+    time.plus_us((seconds * SECOND_US as f64) as i64)
+}
+
+fn seconds(from: Instant, to: Instant) -> f64 {
+    to.since_us(from) as f64 / SECOND_US as f64
+}
+
+impl Pool {
+    /// `head` is the first job of the queue for which the workload was summed.
+    pub(super) fn estimate(
+        &self,
+        head: &Applicant,
+        work: &Workload,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Estimate {
+        let Some(from) = self.resumes_at(head, at, calendar) else {
+            return Estimate {
+                drain: Drain::Never,
+                starts_per_s: 0.0,
+            };
+        };
+        let traffic = self.traffic_of(head.pool);
+        let pace = traffic.and_then(|it| it.starts.pace_per_s(it.backlog_since, at));
+        let (by_rates, binding) = self.estimate_by_rates(head, work, (at, from), calendar);
+        let allowed = binding.filter(|(load, _)| pace.is_none() || !load.is_tenants);
+        let allowed = allowed.map(|(load, units_per_s)| units_per_s * work.jobs / load.units);
+        let starts_per_s = pace.into_iter().chain(allowed).reduce(f64::min);
+        let is_paused = self.slots_in_pool(head, head.priority()) == Some(0);
+        let gate = self.gate_of_head(head);
+        let needs_pace = work.loads.is_empty()
+            || (!is_paused && matches!(gate, Gate::Slot | Gate::TenantSlot | Gate::Server));
+        let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
+        let drain = match (by_rates, pace) {
+            (None, _) => Drain::Never,
+            (Some(_), None) if needs_pace => Drain::Unknown,
+            (Some(_), Some(pace)) if needs_pace && is_outrun(pace) => Drain::Never,
+            (Some(time), Some(pace)) if needs_pace => {
+                let jobs = work.jobs + work.inflow_per_s * seconds(at, from);
+                let mut length = jobs / (pace - work.inflow_per_s);
+                if gate == Gate::TenantSlot {
+                    length = length.max(work.own_jobs / (pace * self.share_of_slots(head)));
+                }
+                Drain::At(time.max(plus_seconds(from, length)))
+            }
+            // Arrivals are not recorded by tenant, so those of the pool stand in.
+            (Some(_), Some(pace))
+                if binding.is_some_and(|it| it.0.is_tenants) && is_outrun(pace) =>
+            {
+                Drain::Never
+            }
+            (Some(time), _) => Drain::At(time),
+        };
+        Estimate {
+            drain,
+            starts_per_s: starts_per_s.filter(|_| !is_paused).unwrap_or(0.0),
+        }
+    }
+
+    fn gate_of_head(&self, head: &Applicant) -> Gate {
+        let managed = &self.index.managed;
+        match managed.get(head.number()) {
+            Some(head) => managed.awaited_gate(head),
+            None => match self.head_of(&head.queue) {
+                Some((job, gate)) if job == head.number() => gate,
+                // A dry run's job waits for the first gate that is closed.
+                _ => self
+                    .check_gates(head, 0, self.now())
+                    .map_or_else(|blocked| blocked.gate, |_| Gate::Due),
+            },
+        }
+    }
+
+    /// The part of a pool's running jobs that belongs to the job's tenant.
+    fn share_of_slots(&self, it: &Applicant) -> f64 {
+        let tenant = it.queue.tenant.as_ref();
+        let own = tenant.map_or(0, |tenant| self.running_of(it.pool, tenant));
+        own.max(1) as f64 / f64::from(self.running_in(it).max(1))
+    }
+
+    /// When no rate, backoff or pause blocks a head any more. `None` if waiting does not help.
+    fn resumes_at(&self, head: &Applicant, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
+        if self.server_shortage(head).is_some() {
+            return None;
+        }
+        let mut from = at;
+        if self.slots_in_pool(head, head.priority()) == Some(0) {
+            let sizes = self.scopes.get(&head.pool)?.sizes.as_ref()?;
+            from = from.max(sizes.expires_at?);
+        }
+        for (blocked, opens) in self.forecast(head, 0, at, calendar).gates {
+            if matches!(blocked.gate, Gate::Rate(_)) {
+                from = opens.next(from)?;
+            }
+        }
+        Some(from)
+    }
+
+    /// When the rates will have supplied the workload, and the slowest with its units per second.
+    fn estimate_by_rates<'w>(
+        &self,
+        head: &Applicant,
+        work: &'w Workload,
+        (at, from): (Instant, Instant),
+        calendar: Calendar<'_>,
+    ) -> (Option<Instant>, Option<(&'w Load, f64)>) {
+        let loads = work.loads.iter().filter(|load| load.units > 0.0);
+        let rates = Vec::from_iter(loads.map(|load| {
+            let supply = Supply::new(self, &load.window, from, calendar);
+            let unused = self.unused_by(head, load, supply.rate.count);
+            (load, supply, unused)
+        }));
+        let (mut time, mut before, mut binding) = (from, from, None);
+        for _ in 0..ROUNDS_MAX {
+            before = time;
+            for (load, supply, unused) in &rates {
+                let units = load.units + load.inflow_per_s * seconds(at, before);
+                let Some(supplied) = supply.expected(units as u64, *unused) else {
+                    return (None, None);
+                };
+                let blocks_head = binding.is_none() && from > at && self.blocks(head, load);
+                if supplied > time || blocks_head {
+                    time = time.max(supplied);
+                    binding = Some((*load, supply.units_per_s(*unused)));
+                }
+            }
+            if binding.is_some_and(|(load, supply)| load.inflow_per_s >= supply * BUSY_MAX) {
+                return (None, binding);
+            }
+            if time == before || rates.iter().all(|(load, ..)| load.inflow_per_s <= 0.0) {
+                return (Some(time), binding);
+            }
+        }
+        let busy = binding.map_or(0.0, |(load, supply)| load.inflow_per_s / supply);
+        let time = plus_seconds(before, seconds(before, time) / (1.0 - busy));
+        (Some(time), binding)
+    }
+
+    fn blocks(&self, head: &Applicant, load: &Load) -> bool {
+        matches!(self.gate_of_head(head), Gate::Rate(scope) if self.scope_name(scope) == Some(&*load.window.name))
+    }
+
+    /// Packs the next jobs of a queue into windows of `count` units, to see what stays unused.
+    fn unused_by(&self, head: &Applicant, load: &Load, count: u64) -> Unused {
+        let window = &load.window;
+        let reserve = window.reserve;
+        let size = count.saturating_sub(reserve);
+        let queue = self.jobs_in(&head.queue).into_iter();
+        let costs = queue.flat_map(|jobs| jobs.iter()).map(|order| {
+            let options = self.launch_options(job_of(order));
+            options.cost_of_rate(&window.name, window.unit.as_deref().unwrap_or_default())
+        });
+        // A short queue is repeated, since other queues and new jobs fill the windows too.
+        let costs = Vec::from_iter(costs.take(SCANNED_MAX));
+        let (mut left, mut windows, mut unused) = (size, 0, 0);
+        for cost in costs.iter().cycle().take(4 * SCANNED_MAX) {
+            if *cost > left {
+                (windows, unused, left) = (windows + 1, unused + left, size);
+            }
+            left = left.saturating_sub(*cost);
+        }
+        let remainder = unused / windows.max(1);
+        Unused {
+            reserve,
+            remainder: remainder.min(size / 2),
+        }
+    }
+}

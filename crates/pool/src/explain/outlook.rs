@@ -1,0 +1,241 @@
+//! How a pool or job is likely to fare: rates, the time to drain, and an estimated start (S105).
+//!
+//! Unlike a prediction, an estimate may be wrong in either direction, and may differ between nodes.
+
+use crate::explain::workload::POOLS_MAX;
+use crate::model::id::is_bucket_name;
+use crate::model::job::ScopeNumber;
+use crate::model::named_quota::TenantLimits;
+use crate::model::queue_order::job_of;
+use crate::model::submission::Submission;
+use crate::model::time::{Calendar, Instant};
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::quotas::queues_of;
+use alloc::boxed::Box;
+use alloc::string::String;
+
+/// What holds up a pool or bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stall {
+    /// An override allows no starts (S33).
+    Paused {
+        /// The pool or bucket that has the override.
+        by: String,
+    },
+    /// A backoff has not ended (S66).
+    BackingOff {
+        /// The pool or bucket that backs off.
+        by: String,
+    },
+    /// The next job waits for a rate, for ever if `cost` exceeds `capacity`.
+    Rate {
+        /// The window's ID.
+        window: String,
+        /// What it counts, if it is a quota's.
+        unit: Option<Box<str>>,
+        /// The units that the job needs.
+        cost: u64,
+        /// The units that the job may use now.
+        left: u64,
+        /// The units that the job may use of an unused window.
+        capacity: u64,
+    },
+    /// All slots of the pool are taken.
+    Slot,
+    /// All slots of the next job's tenant are taken (S84).
+    TenantSlot,
+    /// The servers that could run the next job are full.
+    BusyServers,
+    /// No server that could run the next job is available.
+    NoServer,
+    /// The next job's weight exceeds the capacity of every server that it targets.
+    TooHeavy {
+        /// The weight.
+        weight: u32,
+    },
+}
+
+/// When a backlog will be gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Drain {
+    /// At about this time.
+    At(Instant),
+    /// Not while jobs arrive as fast as they do, or the pool stays blocked.
+    Never,
+    /// It depends on how long jobs run, and none has started since the backlog formed.
+    Unknown,
+}
+
+/// The jobs that enter and leave a pool's queues, or those of the pools that wait for a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Flow {
+    /// The arrivals that can be expected to continue. A single burst does not count.
+    pub arrivals_per_s: f64,
+    /// The recent starts. While jobs wait for a rate, at most what it allows in the long run.
+    pub starts_per_s: f64,
+    /// `None` if nothing waits.
+    pub drain: Option<Drain>,
+}
+
+/// What [`Pool::why`] does not say about a queued job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobOutlook<'a> {
+    /// The likely start.
+    pub starts_at: Option<Instant>,
+    /// The ID and tenant of the head of another queue of the pool, if that goes first (S69, S95).
+    pub turn: Option<(&'a str, Option<&'a str>)>,
+    /// Whether its weight exceeds the capacity of every server that it targets.
+    pub is_too_heavy: bool,
+}
+
+impl Pool {
+    /// The flow of a pool, or of a bucket while jobs wait for it.
+    #[must_use]
+    pub fn flow(&self, name: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
+        let at = at.max(self.now());
+        let number = *self.index.scope_names.get(name)?;
+        if is_bucket_name(name) {
+            return self.flow_of_bucket(number, name, at, calendar);
+        }
+        let Some(head) = self.slowest_head(number) else {
+            let traffic = self.traffic_of(number)?;
+            return Some(Flow {
+                arrivals_per_s: traffic.arrivals.sustained_per_s(at),
+                starts_per_s: traffic.starts.sustained_per_s(at),
+                drain: None,
+            });
+        };
+        let known = self.index.scopes.get(&number)?;
+        let lasts = [&known.queue, &known.tenant_jobs].map(|it| it.nth(it.len().checked_sub(1)?));
+        let last = lasts.into_iter().flatten().max()?;
+        self.flow_behind(&head, last, at, calendar)
+    }
+
+    fn flow_behind(
+        &self,
+        head: &Applicant,
+        until: u64,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Flow> {
+        let work = self.workload_of_pool(head, self.scope_name(head.pool)?, until, at);
+        let estimate = self.estimate(head, &work, at, calendar);
+        Some(Flow {
+            arrivals_per_s: work.inflow_per_s,
+            starts_per_s: estimate.starts_per_s,
+            drain: Some(estimate.drain),
+        })
+    }
+
+    fn flow_of_bucket(
+        &self,
+        number: ScopeNumber,
+        name: &str,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Flow> {
+        let head = self.applicant(self.first_waiter_at(number)?)?;
+        let mut flow = self.flow_behind(&head, u64::MAX, at, calendar)?;
+        // A quota's window has no demand, since only its pool uses it.
+        if let Some(demand) = self.index.demand.buckets.get(name) {
+            let others = demand
+                .pools
+                .0
+                .iter()
+                .filter(|(pool, _)| **pool != head.pool);
+            for (pool, _) in others.take(POOLS_MAX) {
+                let traffic = self.traffic_of(*pool);
+                let pace = traffic.and_then(|it| it.starts.pace_per_s(it.backlog_since, at));
+                flow.arrivals_per_s += self.arrivals_per_s(*pool, at);
+                flow.starts_per_s += pace.unwrap_or(0.0);
+            }
+        }
+        Some(flow)
+    }
+
+    /// The head of the queue that empties last if tenants have limits, or else the first head.
+    fn slowest_head(&self, pool: ScopeNumber) -> Option<Applicant> {
+        let limits = self.quota_at(pool).map(|it| &it.quota.per_tenant);
+        let is_limited = |it: &TenantLimits| it.max.is_some() || !it.rates.is_empty();
+        let largest = self.largest_backlogs(pool, None).next();
+        let largest = largest.filter(|_| limits.is_some_and(is_limited));
+        let queues = largest.map(|(tenant, _)| queues_of(pool, Some(tenant)));
+        let head = queues.iter().flatten().find_map(|it| self.head_of(it));
+        self.applicant(head.or_else(|| self.first_head(pool))?.0)
+    }
+
+    /// When time alone lets the first head of a pool start, at the earliest.
+    #[must_use]
+    pub fn next_start(&self, pool: &str, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
+        let at = at.max(self.now());
+        let (head, _) = self.first_head(*self.index.scope_names.get(pool)?)?;
+        let forecast = self.forecast(&self.applicant(head)?, 0, at, calendar);
+        forecast.all_open(at)
+    }
+
+    /// The outlook of a queued job.
+    #[must_use]
+    pub fn job_outlook(
+        &self,
+        id: &str,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<JobOutlook<'_>> {
+        let job = self.applicant(self.number_of_job(id)?)?;
+        let pool = self.scope_name(job.pool)?;
+        Some(self.outlook_of(&job, pool, at.max(self.now()), calendar))
+    }
+
+    /// The outlook of the job that a launch would queue.
+    #[must_use]
+    pub fn launch_outlook(
+        &self,
+        submission: &Submission<'_>,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<JobOutlook<'_>> {
+        let resolved = self.resolve_launch(submission, None).ok()?;
+        let job = self.applicant_for(submission, &resolved);
+        Some(self.outlook_of(&job, &resolved.pool_name, at.max(self.now()), calendar))
+    }
+
+    fn outlook_of(
+        &self,
+        it: &Applicant,
+        pool: &str,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> JobOutlook<'_> {
+        let head = self.first_ahead(it);
+        let head = head.and_then(|order| self.applicant(job_of(order)));
+        let head = head.as_ref().unwrap_or(it);
+        let shortage = self.server_shortage(it);
+        let work = self.workload_before(it, pool, at);
+        let mut drain = self.estimate(head, &work, at, calendar).drain;
+        if drain == Drain::Never {
+            // However many jobs arrive, the queue keeps its turn.
+            drain = self
+                .estimate(head, &work.without_inflow(), at, calendar)
+                .drain;
+        }
+        let first = self.index.managed.first_in(it.pool);
+        let first =
+            first.filter(|first| first.job.queue != it.queue && first.rank < self.rank_of(head));
+        JobOutlook {
+            starts_at: match drain {
+                Drain::At(time) if shortage.is_none() => Some(time),
+                _ => None,
+            },
+            turn: first.and_then(|first| {
+                let id = &*self.jobs.get(&first.rank.job)?.id;
+                Some((id, first.job.queue.tenant.as_deref()))
+            }),
+            is_too_heavy: matches!(shortage, Some(Stall::TooHeavy { .. })),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Names what holds up a pool or bucket (S105).
+
+use crate::explain::outlook::Stall;
+use crate::model::command::Executor;
+use crate::model::id::is_bucket_name;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+
+/// With more matching servers than this, one of them is assumed to be usable.
+const SERVERS_MAX: usize = 256;
+
+impl Pool {
+    /// What holds up a pool's first head, or the first job that waits for a bucket. A pause or backoff
+    /// counts even while nothing waits.
+    #[must_use]
+    pub fn stall(&self, name: &str, at: Instant) -> Option<Stall> {
+        let at = at.max(self.now());
+        let number = *self.index.scope_names.get(name)?;
+        if let Some(stall) = self.suspension(number, at) {
+            return Some(stall);
+        }
+        let (head, gate) = match is_bucket_name(name) {
+            true => (self.first_waiter_at(number)?, Gate::Rate(number)),
+            false => self.first_head(number)?,
+        };
+        let head = self.applicant(head)?;
+        match gate {
+            Gate::Due => None,
+            Gate::Slot => Some(Stall::Slot),
+            Gate::TenantSlot => Some(Stall::TenantSlot),
+            Gate::Server => self.server_shortage(&head).or(Some(Stall::BusyServers)),
+            Gate::Rate(scope) => self
+                .suspension(scope, at)
+                .or_else(|| self.rate_stall(&head, scope, at)),
+        }
+    }
+
+    pub(super) fn first_waiter_at(&self, scope: ScopeNumber) -> Option<JobNumber> {
+        let plain = || Some(job_of(self.first_rate_waiter(scope)?.0));
+        self.index.managed.rate_waiters(scope).next().or_else(plain)
+    }
+
+    /// The pause or backoff of a scope.
+    fn suspension(&self, number: ScopeNumber, at: Instant) -> Option<Stall> {
+        let scope = self.scopes.get(&number)?;
+        let name = &*scope.name;
+        let is_paused = scope.sizes.as_ref().is_some_and(|sizes| {
+            let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
+            sizes.amount == Some(0) || (self.override_count(name) == Some(0) && has_rate())
+        });
+        match is_paused {
+            true => Some(Stall::Paused { by: name.into() }),
+            false => self
+                .backoff_of(number, at)
+                .map(|_| Stall::BackingOff { by: name.into() }),
+        }
+    }
+
+    fn rate_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Stall> {
+        let name = self.scope_name(scope)?;
+        let windows = self.windows_of(head, self.scope_name(head.pool)?);
+        let capacity = |window: &str, rate| self.rate_under_override(window, rate).capacity();
+        // A tenant's rate that is too small may have no gate of its own.
+        let oversized = windows.iter().find(|it| {
+            let capacity = capacity(&it.name, it.rate);
+            capacity > 0 && it.cost + it.reserve > capacity
+        });
+        let window = oversized.or_else(|| windows.iter().find(|it| it.name == name));
+        let Some(window) = window else {
+            return Some(Stall::Slot);
+        };
+        let capacity = capacity(&window.name, window.rate);
+        let usage = self.window_usage(&window.name, at);
+        Some(Stall::Rate {
+            window: window.name.clone(),
+            unit: window.unit.clone(),
+            cost: window.cost,
+            left: usage
+                .map_or(capacity, |it| it.remaining)
+                .saturating_sub(window.reserve),
+            capacity: capacity.saturating_sub(window.reserve),
+        })
+    }
+
+    /// Why no server would take a job even if all were idle.
+    pub(super) fn server_shortage(&self, it: &Applicant) -> Option<Stall> {
+        if it.interned.terms.executor != Executor::Server {
+            return None;
+        }
+        let weight = it.interned.rules.weight;
+        let (mut is_matched, mut fits) = (false, false);
+        let targeted = self.index.fleet.targeted(&it.interned.terms.targets);
+        for (seen, number) in targeted.enumerate() {
+            let server = self.servers.get(&number)?;
+            let is_large = server.definition.max_jobs.is_none_or(|max| weight <= max);
+            if seen >= SERVERS_MAX || (is_large && server.is_available()) {
+                return None;
+            }
+            (is_matched, fits) = (true, fits || is_large);
+        }
+        Some(match is_matched && !fits {
+            true => Stall::TooHeavy { weight },
+            false => Stall::NoServer,
+        })
+    }
+}

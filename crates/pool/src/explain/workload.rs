@@ -1,0 +1,252 @@
+//! Sums the work that precedes a job, or that a pool must do to be empty (S105).
+//!
+//! Only the largest tenants and the first pools of a bucket are read. The rest are assumed to be like
+//! them, so the cost does not depend on the backlog.
+
+use crate::engine::traffic::OVERTAKING_RATIO;
+use crate::explain::backlog::SCANNED_MAX;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue_order::{job_of, order};
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::index::traffic::Traffic;
+use crate::state::quotas::{JobWindow, queues_of};
+use alloc::vec::Vec;
+
+/// The pools of a bucket that are read.
+pub(super) const POOLS_MAX: usize = 16;
+
+/// The jobs that must start, and those that keep coming.
+#[derive(Debug)]
+pub(super) struct Workload {
+    /// The jobs of the pool.
+    pub(super) jobs: f64,
+    /// Those of them that are in the subject's own queue.
+    pub(super) own_jobs: f64,
+    pub(super) inflow_per_s: f64,
+    pub(super) loads: Vec<Load>,
+}
+
+/// What a workload takes from one rate.
+#[derive(Debug)]
+pub(super) struct Load {
+    pub(super) window: JobWindow,
+    /// Whether only the subject's tenant pays it (S84).
+    pub(super) is_tenants: bool,
+    pub(super) units: f64,
+    pub(super) inflow_per_s: f64,
+}
+
+impl Pool {
+    pub(super) fn traffic_of(&self, pool: ScopeNumber) -> Option<&Traffic> {
+        self.index.scopes.get(&pool)?.traffic.get()
+    }
+
+    pub(super) fn arrivals_per_s(&self, pool: ScopeNumber, at: Instant) -> f64 {
+        let traffic = self.traffic_of(pool);
+        traffic.map_or(0.0, |it| it.arrivals.sustained_per_s(at))
+    }
+
+    /// The work up to and including a job. Other queues of its pool take turns with its own.
+    pub(super) fn workload_before(&self, it: &Applicant, pool: &str, at: Instant) -> Workload {
+        let has_own_pool = matches!(it.queue.owner, QueueOwner::Spec(_));
+        // Jobs with pools of their own meet only at buckets.
+        let before = if has_own_pool { 0 } else { it.order };
+        let mut work = self.own_workload(it, pool, before, true);
+        let priority = it.priority();
+        let rank = |queue: &QueueKey, order| self.jobs_in(queue).map_or(0, |it| it.rank(order));
+        let higher = |queue: &QueueKey| rank(queue, order(priority, JobNumber(0))) as f64;
+        let turns = (work.own_jobs - higher(&it.queue)).max(1.0);
+        let own_share = work.share(|load| load.units / work.own_jobs);
+        self.add_other_queues(it, &mut work, |queue, share| {
+            let through = rank(queue, order(priority.saturating_sub(1), JobNumber(0))) as f64;
+            // In a quota, each tenant gets the same supply instead of as many turns (S95).
+            let by_cost = it.quota.is_some() && share > 0.0 && own_share > 0.0;
+            let turns = if by_cost {
+                turns * own_share / share
+            } else {
+                turns
+            };
+            through.min(higher(queue) + turns)
+        });
+        let queued = self.jobs_in(&it.queue).map_or(0, |jobs| jobs.len());
+        if queued * OVERTAKING_RATIO >= self.waiting_in(it.pool)
+            && let Some(traffic) = self.traffic_of(it.pool)
+        {
+            work.add_inflow(traffic.overtaking.sustained_per_s(at));
+        }
+        self.add_other_pools(it, &mut work, it.order, None);
+        work
+    }
+
+    /// All work of the pool of a queued job. At a bucket, the jobs of other pools count if they
+    /// precede `until`.
+    pub(super) fn workload_of_pool(
+        &self,
+        it: &Applicant,
+        pool: &str,
+        until: u64,
+        at: Instant,
+    ) -> Workload {
+        let mut work = match it.queue.owner {
+            QueueOwner::Spec(_) => self.own_workload(it, pool, 0, true),
+            QueueOwner::Pool(_) | QueueOwner::Takes(_) => {
+                self.own_workload(it, pool, u64::MAX, false)
+            }
+        };
+        self.add_other_queues(it, &mut work, |queue, _| {
+            self.jobs_in(queue).map_or(0.0, |jobs| jobs.len() as f64)
+        });
+        work.add_inflow(self.arrivals_per_s(it.pool, at));
+        // What other pools launch later delays only what this one launches later.
+        let inflow_at = (work.inflow_per_s > 0.0 || until == u64::MAX).then_some(at);
+        self.add_other_pools(it, &mut work, until, inflow_at);
+        work
+    }
+
+    /// The jobs before `order` in the job's queue, and perhaps the job itself.
+    fn own_workload(&self, it: &Applicant, pool: &str, order: u64, with_job: bool) -> Workload {
+        let ahead = self.jobs_in(&it.queue).map_or(0, |jobs| jobs.rank(order));
+        let jobs = (ahead + usize::from(with_job)).max(1) as f64;
+        let specs = Vec::from_iter(self.specs_in(it.pool).take(SCANNED_MAX));
+        let members: usize = specs.iter().map(|(_, jobs)| jobs).sum();
+        let of_tenant = self.tenant_needs_of(it).count();
+        let load = |(position, window): (usize, JobWindow)| {
+            let exempt = specs.iter().filter(|(spec, _)| {
+                let is_pools = window.name == pool && spec.pool_rate.is_some();
+                let mut buckets = spec.buckets();
+                window.unit.is_none() && !is_pools && !buckets.any(|(name, _)| window.name == name)
+            });
+            let exempt: usize = exempt.map(|(_, jobs)| jobs).sum();
+            let paying = 1.0 - exempt as f64 / members.max(1) as f64;
+            let ahead = self.units_before(&it.queue, &window, order).expected;
+            Load {
+                is_tenants: position < of_tenant,
+                units: ahead * paying + if with_job { window.cost as f64 } else { 0.0 },
+                inflow_per_s: 0.0,
+                window,
+            }
+        };
+        let windows = self.windows_of(it, pool).into_iter();
+        Workload {
+            jobs,
+            own_jobs: jobs,
+            inflow_per_s: 0.0,
+            loads: windows.enumerate().map(load).collect(),
+        }
+    }
+
+    fn mean_cost(&self, queue: &QueueKey, window: &JobWindow) -> f64 {
+        let jobs = self.jobs_in(queue).map_or(0, |jobs| jobs.len());
+        self.units_before(queue, window, u64::MAX).expected / jobs.max(1) as f64
+    }
+
+    /// Adds jobs of the pool's other queues. `count` says how many, given the share of one job.
+    fn add_other_queues(
+        &self,
+        it: &Applicant,
+        work: &mut Workload,
+        count: impl Fn(&QueueKey, f64) -> f64,
+    ) {
+        if matches!(it.queue.owner, QueueOwner::Spec(_)) {
+            return;
+        }
+        let len = |queue: &QueueKey| self.jobs_in(queue).map_or(0, |jobs| jobs.len());
+        let tenants = self.largest_backlogs(it.pool, None).take(SCANNED_MAX);
+        let tenants = core::iter::once(None).chain(tenants.map(|(tenant, _)| Some(tenant)));
+        let queues = tenants.flat_map(|tenant| queues_of(it.pool, tenant));
+        let queues = Vec::from_iter(queues.filter(|queue| *queue != it.queue && len(queue) > 0));
+        let read = len(&it.queue) + queues.iter().map(len).sum::<usize>();
+        let unread = self.waiting_in(it.pool).saturating_sub(read) as f64;
+        let tenants = self.index.scopes.get(&it.pool).map_or(0, |it| it.tenants);
+        let unread_queues = tenants.saturating_sub(SCANNED_MAX as u64).max(1) as f64;
+        for (position, queue) in queues.iter().enumerate() {
+            let share = work.share(|load| self.mean_cost(queue, &load.window));
+            let mut jobs = count(queue, share);
+            if position + 1 == queues.len() && jobs > 0.0 {
+                jobs += unread.min(jobs * unread_queues);
+            }
+            work.jobs += jobs;
+            for load in work.loads.iter_mut().filter(|load| !load.is_tenants) {
+                load.units += jobs * self.mean_cost(queue, &load.window);
+            }
+        }
+    }
+
+    /// Adds what other pools take from the job's buckets before `until`, and their inflow at a time.
+    fn add_other_pools(
+        &self,
+        it: &Applicant,
+        work: &mut Workload,
+        until: u64,
+        inflow_at: Option<Instant>,
+    ) {
+        for load in &mut work.loads {
+            let Some(demand) = self.index.demand.buckets.get(&*load.window.name) else {
+                continue;
+            };
+            let own = demand.pools.0.get(&it.pool).copied().unwrap_or(0);
+            let mut unread = (demand.orders.len() as u64).saturating_sub(own);
+            let (mut cost, mut last_read) = (load.window.cost as f64, 0);
+            let pools = demand.pools.0.iter().filter(|(pool, _)| **pool != it.pool);
+            for (pool, jobs) in pools.take(POOLS_MAX) {
+                unread = unread.saturating_sub(*jobs);
+                let Some((head, known)) = self.head_at_rate(*pool).zip(self.index.scopes.get(pool))
+                else {
+                    continue;
+                };
+                (cost, last_read) = (self.mean_cost(&head.queue, &load.window), head.order);
+                let before = known.queue.rank(until) + known.tenant_jobs.rank(until);
+                load.units += cost * (before as u64).min(*jobs) as f64;
+                load.inflow_per_s +=
+                    inflow_at.map_or(0.0, |at| cost * self.arrivals_per_s(*pool, at));
+            }
+            // Pools are numbered as they are created, so the unread ones have later jobs.
+            let number = |order: u64| job_of(order).0 as f64;
+            let last = demand.orders.last().map_or(0, |(order, _)| *order);
+            let length = (number(last) - number(last_read)).max(1.0);
+            let share = ((number(until) - number(last_read)) / length).clamp(0.0, 1.0);
+            load.units += cost * unread as f64 * share;
+        }
+    }
+
+    /// The first head of a pool, unless it waits for a slot or server and so uses little of a rate.
+    fn head_at_rate(&self, pool: ScopeNumber) -> Option<Applicant> {
+        let (head, Gate::Rate(_) | Gate::Due) = self.first_head(pool)? else {
+            return None;
+        };
+        self.applicant(head)
+    }
+}
+
+impl Workload {
+    /// The seconds that the quota needs to supply a job with these costs (S95).
+    fn share(&self, cost: impl Fn(&Load) -> f64) -> f64 {
+        let loads = self.loads.iter();
+        let shared = loads.filter(|load| load.window.unit.is_some() && !load.is_tenants);
+        let seconds = shared.map(|load| {
+            let rate = load.window.rate;
+            cost(load) * f64::from(rate.window_s) / rate.count.max(1) as f64
+        });
+        seconds.fold(0.0, f64::max)
+    }
+
+    /// Adds arrivals that cost as much as the average job so far.
+    fn add_inflow(&mut self, jobs_per_s: f64) {
+        self.inflow_per_s += jobs_per_s;
+        for load in self.loads.iter_mut().filter(|load| !load.is_tenants) {
+            load.inflow_per_s += jobs_per_s * load.units / self.jobs;
+        }
+    }
+
+    pub(super) fn without_inflow(mut self) -> Workload {
+        self.inflow_per_s = 0.0;
+        for load in &mut self.loads {
+            load.inflow_per_s = 0.0;
+        }
+        self
+    }
+}
