@@ -143,7 +143,7 @@ pub struct UsageCounts {
     /// Their costs by unit, with actual costs in place of estimates. Without a quota, the only
     /// unit is `units`.
     pub units: BTreeMap<String, u64>,
-    /// Jobs that ended with a non-zero code or were aborted, except by a cancellation.
+    /// Jobs that ended with the result `failed`.
     pub failures: u64,
     /// Jobs that a rate queued or aborted on arrival, and takes that it queued.
     pub throttles: u64,

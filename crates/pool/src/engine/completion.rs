@@ -96,7 +96,6 @@ impl Pool {
     ) {
         let now = self.now();
         let server = attempt.as_ref().and_then(|attempt| attempt.server);
-        self.record_end(number, result);
         let last = attempt.map(|attempt| LastAttempt {
             at: attempt.at,
             index: attempt.index,
@@ -126,6 +125,7 @@ impl Pool {
             return;
         };
         if let Some(pool) = pool {
+            self.record_end(number, pool, interned);
             self.index.members.leave(pool, terms, interned, number);
             self.scopes.change(&pool, |scope| {
                 scope.members = scope.members.saturating_sub(1);

@@ -109,7 +109,7 @@ pub(crate) struct Activity<'a> {
 pub struct Counts {
     /// Confirmed attempts, takes and charges.
     pub starts: u64,
-    /// Jobs that failed or were aborted, except by a cancellation.
+    /// Jobs whose result is `failed`.
     pub failures: u64,
     /// Arrivals that a rate queued or aborted.
     pub throttles: u64,

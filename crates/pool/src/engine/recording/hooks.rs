@@ -2,13 +2,14 @@
 
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::named_quota::{RATES_MAX, UNIT_DEFAULT};
-use crate::model::outcome::Reason;
 use crate::model::quota::{Cost, LaunchOptions, Report, Take};
+use crate::model::retention::JobResult;
 use crate::model::scope::Gate;
 use crate::model::series::{Activity, UNIT_UNNAMED};
 use crate::model::time::Instant;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
+use crate::state::index::interner::InternedSpec;
 use crate::state::index::queue_ages::queued_at;
 use crate::state::quotas::StoredQuota;
 use alloc::sync::Arc;
@@ -97,17 +98,17 @@ impl Pool {
         }
     }
 
-    /// Counts a job that is about to finish, if it has failed.
-    pub(crate) fn record_end(&mut self, number: JobNumber, result: Result<i32, Reason>) {
-        if !matches!(result, Ok(0) | Err(Reason::Cancelled))
-            && self.records_history()
-            && let Some(it) = self.applicant(number).filter(|it| !it.is_take())
+    /// Counts a job of this pool that has just finished, if it failed.
+    pub(crate) fn record_end(&mut self, number: JobNumber, pool: ScopeNumber, spec: &InternedSpec) {
+        if !spec.is_take
+            && self.jobs.get(&number).and_then(JobResult::of) == Some(JobResult::Failed)
         {
             let activity = Activity {
                 failures: 1,
                 ..Activity::default()
             };
-            self.record(it.pool, (self.now(), it.queue.tenant.as_ref()), &activity);
+            let tenant = self.launch_options(number).tenant.clone();
+            self.record(pool, (self.now(), tenant.as_ref()), &activity);
         }
     }
 
