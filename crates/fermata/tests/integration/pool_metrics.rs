@@ -19,7 +19,9 @@ fn pool_series(node: &Node) -> Vec<String> {
     let series = text
         .lines()
         .filter_map(|line| line.strip_prefix("fermata_pool_"));
-    series.map(str::to_owned).collect()
+    // Counters depend on when the worker confirms its jobs.
+    let gauges = series.filter(|line| !line.contains("_total{"));
+    gauges.map(str::to_owned).collect()
 }
 
 #[test]

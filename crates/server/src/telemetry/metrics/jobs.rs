@@ -33,6 +33,11 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
         "Pools and rate buckets that are backing off.",
         backoffs as f64,
     );
+    scrape.gauge(
+        "recent_failures",
+        "Worker jobs that failed in the last day and were not rerun.",
+        replica.read(|pool| pool.recent_failures_total(now)) as f64,
+    );
     totals(&replica.read(|pool| pool.stats().clone()), scrape);
     memory(replica.read(Pool::memory), scrape);
 }

@@ -5,6 +5,7 @@ mod node;
 mod pools;
 mod recorder;
 mod scrape;
+mod usage;
 
 use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};

@@ -7,6 +7,7 @@ use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 
 use super::scrape::Scrape;
+use super::usage;
 use crate::convert::named_quotas::further_windows;
 use crate::convert::rates;
 
@@ -58,6 +59,8 @@ pub(super) fn collect(replica: &Replica, pools_max: usize, scrape: &Scrape) {
         "1 if there are more pools than --metrics-pools allows.",
         is_truncated.into(),
     );
+    let names = Vec::from_iter(pools.iter().map(|pool| pool.name.as_str()));
+    usage::collect(replica, &names, pools_max, scrape);
     let gauges = |name, help, value: fn(&Usage) -> Option<f64>| {
         let series = pools
             .iter()

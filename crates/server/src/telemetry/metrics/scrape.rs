@@ -40,9 +40,22 @@ impl Scrape {
         label: &str,
         series: impl IntoIterator<Item = (L, f64)>,
     ) {
-        let gauges = register(&self.0, GaugeVec::new(options(name, help), &[label]));
-        for (label, value) in series {
-            gauges.with_label_values(&[label.as_ref()]).set(value);
+        let series = series.into_iter().map(|(label, value)| ([label], value));
+        self.labelled_gauges(name, help, [label], series);
+    }
+
+    /// Like [`Self::gauges`], with several labels.
+    pub(super) fn labelled_gauges<L: AsRef<str>, const N: usize>(
+        &self,
+        name: &str,
+        help: &str,
+        labels: [&str; N],
+        series: impl IntoIterator<Item = ([L; N], f64)>,
+    ) {
+        let gauges = register(&self.0, GaugeVec::new(options(name, help), &labels));
+        for (labels, value) in series {
+            let labels: [&str; N] = labels.each_ref().map(AsRef::as_ref);
+            gauges.with_label_values(&labels).set(value);
         }
     }
 
@@ -54,9 +67,21 @@ impl Scrape {
         label: &str,
         series: impl IntoIterator<Item = (&'static str, u64)>,
     ) {
-        let counters = register(&self.0, IntCounterVec::new(options(name, help), &[label]));
-        for (label, value) in series {
-            counters.with_label_values(&[label]).inc_by(value);
+        let series = series.into_iter().map(|(label, value)| ([label], value));
+        self.labelled_counters(name, help, [label], series);
+    }
+
+    /// Like [`Self::counters`], with several labels.
+    pub(super) fn labelled_counters<'a, const N: usize>(
+        &self,
+        name: &str,
+        help: &str,
+        labels: [&str; N],
+        series: impl IntoIterator<Item = ([&'a str; N], u64)>,
+    ) {
+        let counters = register(&self.0, IntCounterVec::new(options(name, help), &labels));
+        for (labels, value) in series {
+            counters.with_label_values(&labels).inc_by(value);
         }
     }
 
