@@ -35,5 +35,6 @@ mod shutdown;
 mod terminal;
 mod timers;
 mod traces;
+mod usage;
 mod why;
 mod workers;

@@ -18,6 +18,7 @@ mod replay;
 mod scenario;
 mod senders;
 mod server_expiry;
+mod usage_history;
 mod waiter_classes;
 
 use std::process::Command;

@@ -13,6 +13,7 @@ mod format_3;
 mod format_3_keys;
 mod format_3_quotas;
 mod format_3_senders;
+mod format_3_usage;
 mod format_3_workers;
 mod fsync;
 mod full_disk;

@@ -4,6 +4,7 @@ mod definitions;
 mod fairness;
 mod jobs;
 mod takes;
+mod usage;
 mod views;
 
 use http::Method;
