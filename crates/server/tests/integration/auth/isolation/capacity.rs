@@ -20,7 +20,7 @@ const SLOTS_OF_ONE_OWNER: usize = 58;
 async fn create_team(node: &Node, team: &str) -> [String; 2] {
     let submitter = json!({
         "role": "submitter", "owner": team, "read": "own", "capacity_keys": ["shared"],
-        "tenants": [team], "targets": [team], "unfinished_max": 200,
+        "tenants": [team], "targets": [team], "unfinished_max": 1000,
     });
     let worker = json!({"role": "worker", "owner": team, "read": "own", "groups": [team]});
     [
@@ -97,7 +97,7 @@ fn flood(
     tasks.spawn(async move {
         loop {
             let reply = sender.send_once(request, &body).await;
-            let is_rejected = ["cluster_full", "rate_limited"]
+            let is_rejected = ["queue_full", "rate_limited"]
                 .iter()
                 .any(|it| reply.body.contains(it));
             count.fetch_add(is_rejected.into(), Ordering::Relaxed);
@@ -117,7 +117,7 @@ async fn a_teams_jobs_start_while_another_floods_the_cluster() {
     let peers = vec![leader.replica.peer_address().to_string()];
     let follower = Node::limited(2, Start::Join { peers }, config, required()).await;
     let rate = json!({"count": 10, "per_seconds": 1, "style": "token_bucket"});
-    let quota = json!({"queue": 1000, "rates": [rate]});
+    let quota = json!({"queue": 2000, "rates": [rate]});
     leader
         .expect(200, ROOT, "PUT /v1/quotas/shared", quota)
         .await;
