@@ -5,7 +5,40 @@ use utoipa::ToSchema;
 
 use crate::jobs::{AbortReason, JobResult, JobState};
 use crate::problem::ErrorCode;
+use crate::query::Consistency;
 use crate::time::Timestamp;
+use crate::{bounds, integer};
+
+/// The query of `GET /v1/pools/{id}/impact`: the numbers of an override to check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ImpactQuery {
+    /// The override's `count`.
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 0, { bounds::COUNT_MAX }>"
+    )]
+    pub count: Option<u64>,
+    /// The override's `window_s`.
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 1, { bounds::WINDOW_S_MAX }>"
+    )]
+    pub window_s: Option<u64>,
+    /// The override's `amount`.
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 0, { bounds::AMOUNT_MAX }>"
+    )]
+    pub amount: Option<u64>,
+    /// The read consistency.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
 
 /// What an override or reset of a pool or bucket would affect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -33,6 +66,15 @@ pub struct ImpactView {
     /// What `used` counts, if it belongs to a quota. Otherwise that is starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
+    /// The events whose definitions use it, by id; at most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
+    /// Whether `events` is incomplete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub more_events: bool,
+    /// Why the id looks wrong, or the override in the query cannot help, for humans.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One step of a bulk cancellation. It needs `pool`, `event` or `tenant`. A job must match all filters.

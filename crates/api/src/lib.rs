@@ -40,6 +40,7 @@ pub mod decode;
 pub mod events;
 pub mod excerpt;
 pub mod extended;
+pub mod flow;
 pub mod headers;
 pub mod incidents;
 mod integer;

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use crate::bounds::{
     self, AMOUNT_MAX, COUNT_MAX, QUOTA_RATES_MAX, RESERVE_PERCENT_MAX, WAIT_S_MAX, WINDOW_S_MAX,
 };
+use crate::flow::{Flow, PoolStatus};
 use crate::jobs::Priority;
 use crate::limits::Style;
 use crate::quotas::costs;
@@ -256,6 +257,18 @@ pub struct QuotaUsage {
     pub queued: u64,
     /// One entry per rate, in the order of the definition.
     pub rates: Vec<RateUsage>,
+    /// The status of its pool (S105). This and the following fields are absent from a receipt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<PoolStatus>,
+    /// The reason for a status other than `ok`, for humans.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status_detail: Option<String>,
+    /// The arrivals, starts and time to drain of its pool. Absent while that is quiet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flow: Option<Flow>,
+    /// Its worker jobs that failed in the last 24 hours and were not rerun.
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub recent_failures: u64,
 }
 
 /// The current usage of one rate.

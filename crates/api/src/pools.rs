@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::flow::{Flow, PoolStatus};
 use crate::limits::{Align, Style};
 use crate::named_quotas::Period;
 use crate::time::Timestamp;
@@ -58,6 +59,30 @@ pub struct Pool {
     /// Whether the head waits for its tenant's own `max`, which `waits_for` shows as `slot` (S84).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_tenant_slot: bool,
+    /// Its state in one word (S105). Absent only from older servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<PoolStatus>,
+    /// The reason for a status other than `ok`, for humans.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status_detail: Option<String>,
+    /// Its arrivals, starts and time to drain. Absent while it is quiet, and for a `job:` pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flow: Option<Flow>,
+    /// Its worker jobs that failed in the last 24 hours and were not rerun.
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub recent_failures: u64,
+    /// The events of its unfinished jobs, by id; at most 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
+    /// Whether `events` may be incomplete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub more_events: bool,
+    /// The earliest start of the head. Absent if time alone cannot unblock it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_start_at: Option<Timestamp>,
+    /// The first queued job that has no tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub head_without_tenant: Option<String>,
 }
 
 /// A pool's effective limits, including overrides.
@@ -131,8 +156,8 @@ pub struct Window {
     pub expires_at: Option<Timestamp>,
     /// Milliseconds until `expires_at`.
     pub expires_in_ms: Option<u64>,
-    /// When the next start is allowed, taking override expiry into account. A past time means now;
-    /// null means never under the current limits.
+    /// When the next start of cost 1 is allowed, taking override expiry into account. A past time
+    /// means now; null means never under the current limits.
     pub next_at: Option<Timestamp>,
     /// The override, or null.
     pub r#override: Option<Override>,
@@ -153,6 +178,9 @@ pub struct Window {
     /// The tenant, if it is a per-tenant rate (S84).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// The status of its pool or bucket (S105). Absent inside a pool or gate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<PoolStatus>,
 }
 
 /// An override of a pool or `rate:KEY` (S33): the body of `PUT /v1/overrides/{id}`.

@@ -62,7 +62,7 @@ pub struct Explanation {
     /// Whether the job waits only for time, and so starts at `earliest_at`. Absent without that
     /// field.
     ///
-    /// Otherwise the time is a lower bound, shared by all jobs behind the same head, and the job
+    /// Otherwise the time is a lower bound that counts the costs ahead in the job's queue, and the job
     /// may still be aborted. That is the case if:
     ///
     /// - other jobs are ahead in its queue (`behind`);
@@ -72,6 +72,13 @@ pub struct Explanation {
     /// - its limits are not resolved yet (S8).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earliest_is_exact: Option<bool>,
+    /// The likely start of a queued job, given the other tenants and pools and the pace of recent
+    /// starts (S105). Never before `earliest_at`. Absent if there is no basis for an estimate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub estimated_at: Option<Timestamp>,
+    /// The head of another queue of the pool, if that goes first (S69, S95).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn: Option<Turn>,
     /// When the job is predicted to be aborted with `reason`, because it will hit an exhausted rate
     /// limit in `skip` mode or cannot queue (S16, S20).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -91,6 +98,17 @@ pub struct Explanation {
     /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+}
+
+/// The queue whose turn it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Turn {
+    /// Its head.
+    pub job: String,
+    /// Its tenant; absent for the jobs without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 /// One admission check of a job.
@@ -133,7 +151,8 @@ pub struct GateStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserve: Option<u64>,
     /// Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-    /// under the current limits (S62, S81).
+    /// under the current limits (S62, S81). For the server gate, whether the weight exceeds the
+    /// capacity of every matching server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oversized: bool,
 }
