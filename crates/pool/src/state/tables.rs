@@ -44,6 +44,8 @@ tables! {
         records_rate_checks: bool,
         /// Set on the partial copy of a dry run, for which the invariants do not hold.
         is_partial: bool,
+        /// Set only by a benchmark.
+        skips_usage: bool,
     }
 
     /// An event.

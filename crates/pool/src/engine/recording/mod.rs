@@ -26,8 +26,14 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Pool {
+    /// Stops recording, so that a benchmark can measure its cost. A replica would diverge.
+    #[doc(hidden)]
+    pub fn skip_usage_history(&mut self) {
+        self.skips_usage = true;
+    }
+
     fn records_history(&self) -> bool {
-        self.features().records_usage() && !self.is_partial
+        self.features().records_usage() && !self.is_partial && !self.skips_usage
     }
 
     /// Notes a change to a pool or bucket. Returns its series, if it is recorded.
