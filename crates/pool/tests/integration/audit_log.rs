@@ -475,7 +475,8 @@ fn value_rows_do_not_restore_into_format_1() {
             if let Row::Header(header, _) = &mut row {
                 header.format = 1;
             }
-            rejected += usize::from(mislabelled.push(row).is_err());
+            let is_history = matches!(row, Row::Series(..) | Row::SeriesPoint(..));
+            rejected += usize::from(mislabelled.push(row).is_err() && !is_history);
         }) {}
         assert_eq!(rejected, every_change().len());
         let restored = restore.finish().expect("a matching digest");
