@@ -355,3 +355,55 @@ tests:
             exp_annotations:
               summary: Half or more of the nodes are down.
               runbook: docs/runbook.md#a-majority-is-lost
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x120
+      - series: fermata_pool_budget_runs_out_seconds{job="fermata",instance="a",pool="cap:llm",unit="tokens",period="month"}
+        values: 90000x10 stale _x9 90000x90
+      - series: fermata_pool_budget_runs_out_seconds{job="fermata",instance="b",pool="cap:lagging",unit="tokens",period="day"}
+        values: 0x120
+    alert_rule_test:
+      - {alertname: FermataBudgetRunningOut, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataBudgetRunningOut
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", pool: "cap:llm", unit: "tokens", period: "month"}
+            exp_annotations:
+              summary: At its current pace, cap:llm uses up its tokens before the month ends.
+              runbook: docs/runbook.md#a-budget-is-running-out
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x120
+      - series: fermata_pool_recent_failures{job="fermata",instance="a",pool="event:sync"}
+        values: 9x20 500x90
+      - series: fermata_recent_failures{job="fermata",instance="a"}
+        values: 9x20 500x90
+    alert_rule_test:
+      - {alertname: FermataJobsFailing, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataJobsFailing
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", pool: "event:sync"}
+            exp_annotations:
+              summary: Ten or more jobs of event:sync failed within a day and were not rerun.
+              runbook: docs/runbook.md#jobs-are-failing
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x120
+      - series: fermata_recent_failures{job="fermata",instance="a"}
+        values: 9x20 10x90
+    alert_rule_test:
+      - {alertname: FermataJobsFailing, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataJobsFailing
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: Ten or more jobs failed within a day and were not rerun.
+              runbook: docs/runbook.md#jobs-are-failing

@@ -183,3 +183,28 @@ groups:
         annotations:
           summary: "Unfinished jobs use over 80% of the memory budget."
           runbook: docs/runbook.md#the-cluster-is-full
+
+      - alert: FermataBudgetRunningOut
+        # Needs --metrics-pools. The series exists only while the rate runs out before it resets.
+        expr: |
+          min by (job, pool, unit, period) (
+            fermata_pool_budget_runs_out_seconds and on (job, instance) fermata_raft_is_leader == 1
+          )
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "At its current pace, {{ $labels.pool }} uses up its {{ $labels.unit }} before the {{ $labels.period }} ends."
+          runbook: docs/runbook.md#a-budget-is-running-out
+
+      - alert: FermataJobsFailing
+        # The cluster's total stands in while no pool is named, as without --metrics-pools.
+        expr: |
+          max by (job, pool) (fermata_pool_recent_failures and on (job, instance) fermata_raft_is_leader == 1) >= 10
+          or on (job) max by (job) (fermata_recent_failures and fermata_raft_is_leader == 1) >= 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ten or more jobs{{ with $labels.pool }} of {{ . }}{{ end }} failed within a day and were not rerun."
+          runbook: docs/runbook.md#jobs-are-failing
