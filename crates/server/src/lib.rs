@@ -75,8 +75,9 @@ pub use waiting::serve_waiting;
 pub mod normalize {
     pub use crate::compat::{category, event, settings};
     pub use crate::convert::normalize::{
-        BUDGET_BYTES_DEFAULT, HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, category_definition,
-        cluster_settings, event_definition, large_count, quota_definition,
+        BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT, HTTPS_START_ACTIONS, NAMED_QUOTAS,
+        QUOTAS, category_definition, cluster_settings, event_definition, large_count,
+        quota_definition,
     };
 }
 

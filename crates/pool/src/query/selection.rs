@@ -34,6 +34,8 @@ pub struct JobSelector {
     pub result: Option<JobResult>,
     /// Why it was aborted.
     pub reason: Option<Reason>,
+    /// Excludes finished jobs.
+    pub is_unfinished: bool,
     /// Whether it was rerun.
     pub retried: Option<bool>,
     /// The earliest end, or the earliest launch of an unfinished job.
@@ -45,7 +47,8 @@ pub struct JobSelector {
 impl JobSelector {
     fn wants(&self, class: Class) -> bool {
         let is_final = |state| matches!(state, StateKind::Complete | StateKind::Aborted);
-        self.result.is_none_or(|it| class.result == Some(it))
+        !(self.is_unfinished && class.result.is_some())
+            && self.result.is_none_or(|it| class.result == Some(it))
             && self.retried.is_none_or(|it| class.is_retried == it)
             && self
                 .state

@@ -43,14 +43,19 @@ pub(crate) fn record(
             Action::RemoveMember => AuditAction::RemoveMember,
             Action::Transfer => AuditAction::Transfer,
             // Released clients cannot parse a new action.
-            Action::CreateKey | Action::RevokeKey | Action::PutQuota | Action::DeleteQuota => {
-                AuditAction::PutSettings
-            }
+            Action::CreateKey
+            | Action::RevokeKey
+            | Action::PutQuota
+            | Action::DeleteQuota
+            | Action::RetryJobs
+            | Action::CancelJobs => AuditAction::PutSettings,
             Action::ClearBackoff => AuditAction::DeleteOverride,
         },
         target: match record.action {
             Action::CreateKey | Action::RevokeKey => Some(format!("key:{}", record.target)),
             Action::PutQuota | Action::DeleteQuota => Some(format!("quota:{}", record.target)),
+            Action::RetryJobs => Some("jobs:retry".to_owned()),
+            Action::CancelJobs => Some("jobs:cancel".to_owned()),
             _ => text(&record.target),
         },
         revision: record.revision,
@@ -78,6 +83,8 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::CreateKey => Some("create_key".to_owned()),
         Action::RevokeKey => Some("revoke_key".to_owned()),
         Action::ClearBackoff => Some("clear_backoff".to_owned()),
+        Action::RetryJobs => Some("retry_jobs".to_owned()),
+        Action::CancelJobs => Some("cancel_jobs".to_owned()),
         Action::PutQuota => Some("put_quota".to_owned()),
         Action::DeleteQuota => Some("delete_quota".to_owned()),
         _ => None,
@@ -98,6 +105,10 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
         ) => edit_summary(action, values),
         (Action::CreateKey, Some((_, Value::Role(role)))) => {
             format!("key created: {}", keys::role(*role))
+        }
+        (Action::RetryJobs | Action::CancelJobs, Some((_, Value::Json(filter)))) => {
+            let jobs = json(&values.fields.last()?.after)?;
+            format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
         (Action::DeleteQuota, _) => "quota deleted".to_owned(),
         (Action::RevokeKey, _) => "key revoked".to_owned(),
@@ -193,6 +204,9 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
 fn name(field: Field) -> &'static str {
     match field {
         Field::Title => "title",
+        Field::FailedRetention => "failed_retention_s",
+        Field::Filter => "filter",
+        Field::Jobs => "jobs",
         Field::Kind => "type",
         Field::Enabled => "enabled",
         Field::Category => "category",

@@ -13,6 +13,7 @@ pub(crate) mod quotas;
 pub(crate) mod rates;
 mod redact;
 pub(crate) mod rejections;
+pub(crate) mod selector;
 pub(crate) mod submission;
 pub(crate) mod to_api;
 pub(crate) mod usage;

@@ -51,6 +51,10 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::RevisionConflict { .. } => ErrorCode::RevisionConflict,
         Refusal::InUse { .. } => ErrorCode::InUse,
         Refusal::RateLimited => ErrorCode::RateLimited,
+        Refusal::NotAdmitted { reason: why } => {
+            let code = reason(*why).refuses_launch();
+            code.unwrap_or(ErrorCode::ConcurrencyLimited)
+        }
         // Released clients cannot parse a new code, and a quota is a pool.
         Refusal::UnknownQuota { .. } => ErrorCode::UnknownPool,
     }
@@ -109,6 +113,13 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             let mut problem = ProblemDetails::new(code, detail);
             problem.retry_after_ms = Some(OWNER_FULL_RETRY_MS);
             return problem;
+        }
+        Refusal::NotAdmitted { .. } => {
+            let cause = code.title().to_lowercase();
+            (
+                None,
+                format!("{cause}, so no rerun was launched; retry the job later"),
+            )
         }
         Refusal::InUse { by } => (None, format!("still in use by {by}")),
         Refusal::TooMany { most } => (None, format!("at most {most} are allowed")),

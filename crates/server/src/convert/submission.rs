@@ -4,8 +4,11 @@ use std::mem;
 
 use fermata_api::jobs;
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::attribute::Attribute;
+use fermata_pool::Pool;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Launch, Submission};
+use fermata_pool::job::JobNumber;
+use fermata_pool::outcome::Refusal;
 
 use super::from_api::{self, invalid};
 use super::quotas::costs;
@@ -29,6 +32,18 @@ impl NewJob {
         };
         job.submission().check_attributes().map_err(invalid)?;
         Ok(job)
+    }
+
+    /// The launch that reruns a job (S100).
+    pub(crate) fn rerun(pool: &Pool, original: JobNumber, id: &str) -> Result<Self, Refusal> {
+        let (launch, attributes) = pool.rerun_of(original, id)?;
+        let launch = Box::new(launch);
+        Ok(Self { launch, attributes })
+    }
+
+    /// The id of a launch that may join another job (S101).
+    pub(crate) fn dedup_id(&self) -> Option<Box<str>> {
+        find_attribute!(self.attributes, DedupKey).map(|_| self.launch.id.clone())
     }
 
     /// Lets the pool replace the id if a command in flight takes it (S111).
@@ -66,6 +81,12 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
     if request.confirm == Some(true) {
         attributes.push(Attribute::Confirm);
     }
+    attributes.extend(
+        request
+            .dedup_key
+            .take()
+            .map(|key| Attribute::DedupKey(key.into())),
+    );
     attributes.extend(request.queue_timeout_s.map(Attribute::QueueTimeout));
     attributes
 }

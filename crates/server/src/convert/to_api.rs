@@ -72,6 +72,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
         shown.inherit_rates = options.drops_inherited_rates.then_some(false);
     }
     show_quota(pool, view, &mut shown);
+    show_links(pool, view, &mut shown);
     if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
         let is_visible = |job: &str| visibility.sees_job_id(pool, job);
@@ -88,6 +89,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
         State::Ended(end) => {
             shown.ended_at = Some(time(end.at));
             shown.code = job.exit_code();
+            shown.result = super::selector::result_of(job);
             shown.reason = end.result.err().map(reason);
             shown.description = text(&end.description);
             if let Some(last) = &end.last {
@@ -110,6 +112,17 @@ fn show_quota(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
     let attributes = pool.job_attributes(view.number);
     shown.confirm = attributes.contains(&Attribute::Confirm);
     shown.queue_timeout_s = queue_timeout_s(attributes);
+}
+
+fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
+    for attribute in pool.job_attributes(view.number) {
+        match attribute {
+            Attribute::DedupKey(key) => shown.dedup_key = Some(String::from(&**key)),
+            Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
+            Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
+            _ => {}
+        }
+    }
 }
 
 pub(super) fn queue_timeout_s(attributes: &[Attribute]) -> Option<u64> {

@@ -48,8 +48,12 @@ pub(crate) fn of_dry_run(
     seen: (Instant, Calendar<'_>),
 ) -> Explanation {
     let launch = job.launch;
-    if let Some(known) = pool.job(&launch.id) {
-        return of_job(pool, &known, why, seen);
+    let twin = pool.duplicate_of(job);
+    let repeated = || pool.holder_of_id(&launch.id).map(|_| &*launch.id);
+    if let Some(known) = twin.or_else(repeated).and_then(|id| pool.job(id)) {
+        let mut view = of_job(pool, &known, why, seen);
+        view.deduplicated = twin.is_some();
+        return view;
     }
     let event = launch
         .event

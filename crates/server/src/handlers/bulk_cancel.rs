@@ -7,41 +7,37 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::incidents::{CancelProgress, CancelRequest};
-use fermata_api::jobs::JobState;
+use fermata_api::jobs::{JobSearch, JobState};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
 use fermata_pool::command::Command;
-use fermata_pool::id::is_bucket_name;
 use fermata_pool::job::JobNumber;
-use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::Outcome;
-use fermata_pool::query::{JobFilter, JobView, StateKind};
+use fermata_pool::query::{JobSelector, JobView, StateKind};
+use fermata_pool::rerun::BulkKind;
 use http::StatusCode;
 
-use crate::convert::from_api;
+use super::bulk::{self, JOBS_MAX, ROWS_MAX, invalid};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Query};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
-const JOBS_MAX: usize = 1_000;
-const ROWS_MAX: usize = 10_000;
-
 pub(crate) async fn step(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<CancelRequest>,
+    Json(mut body): Json<CancelRequest>,
 ) -> Result<Response, ApiError> {
-    let before = body.before.map(JobNumber);
-    let filter = filter(body)?;
+    let before = body.before.take().map(JobNumber);
+    let filter = filter(&body)?;
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
     let mut progress = CancelProgress::default();
-    let commands = app.replica.read(|pool| {
-        let page = pool.jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
+    let commands: Vec<Command> = app.replica.read(|pool| {
+        let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
         let jobs = page
             .jobs
@@ -52,7 +48,15 @@ pub(crate) async fn step(
         })
         .collect()
     });
-    for outcome in app.propose_all(deadline, commands).await? {
+    if body.dry_run {
+        progress.cancelled = commands.len() as u64;
+        return Ok(json(StatusCode::OK, &progress));
+    }
+    let step = bulk::step(BulkKind::Cancel, &body, before.is_some());
+    for outcome in app
+        .propose_step(actor.clone(), deadline, step, commands)
+        .await?
+    {
         progress.cancelled += u64::from(matches!(outcome, Outcome::Job(_)));
     }
     if progress.cancelled > 0 {
@@ -69,32 +73,20 @@ fn is_waiting(view: &JobView<'_>) -> bool {
     )
 }
 
-fn filter(body: CancelRequest) -> Result<JobFilter, ProblemDetails> {
-    let invalid =
-        |field, given, allowed| from_api::invalid(InvalidField::new(field, given, allowed));
-    if body.pool.is_none() && body.event.is_none() {
-        return Err(invalid("pool", "no value", "a pool or an event"));
+fn filter(body: &CancelRequest) -> Result<JobSelector, ProblemDetails> {
+    if body.pool.is_none() && body.event.is_none() && body.tenant.is_none() {
+        return Err(invalid("pool", "no value", "a pool, an event or a tenant"));
     }
-    if body.pool.as_deref().is_some_and(is_bucket_name) {
-        return Err(invalid("pool", "a rate bucket", "a pool"));
+    if body.state.is_some_and(JobState::is_final) {
+        let allowed = "delayed, queued, starting or active";
+        return Err(invalid("state", "a final state", allowed));
     }
-    if matches!(body.state, Some(JobState::Complete | JobState::Aborted)) {
-        return Err(invalid(
-            "state",
-            "a final state",
-            "delayed, queued, starting or active",
-        ));
-    }
-    Ok(JobFilter {
-        state: body.state.map(from_api::state),
-        pool: body
-            .pool
-            .map(|it| from_api::scope("pool", &it))
-            .transpose()?,
-        event: body
-            .event
-            .map(|it| from_api::id("event", &it))
-            .transpose()?,
-        server: None,
-    })
+    let mut search = JobSearch::default();
+    search.pool.clone_from(&body.pool);
+    search.event.clone_from(&body.event);
+    search.tenant.clone_from(&body.tenant);
+    (search.state, search.since, search.until) = (body.state, body.since, body.until);
+    let mut selector = bulk::filter(&search)?;
+    selector.is_unfinished = true;
+    Ok(selector)
 }

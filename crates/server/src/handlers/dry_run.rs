@@ -8,6 +8,8 @@ use axum::response::Response;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::why::DryRunResponse;
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Submission;
 use fermata_pool::outcome::Refusal;
 use http::StatusCode;
 
@@ -22,14 +24,17 @@ impl AppState {
     pub(crate) async fn dry_run_one(
         &self,
         principal: &Principal,
-        job: &NewJob,
+        mut job: NewJob,
     ) -> Result<Response, ApiError> {
-        self.require_format(format_of(job)).await?;
+        self.require_format(format_of(&job)).await?;
+        self.name_sender(principal, vec![&mut job]);
         let at = self.replica.now();
         let (job, visibility) = (&job.submission(), &principal.visibility());
         let found = self.replica.read(|pool| {
             let calendar = self.calendar();
-            check_owner_room(pool, principal, &job.launch.id, 0)?;
+            if creates_job(pool, job) {
+                check_owner_room(pool, principal, 0)?;
+            }
             pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, (at, &calendar)))
                 .map(|view| visibility.redact_why(pool, view))
@@ -44,11 +49,12 @@ impl AppState {
     pub(crate) async fn dry_run_all(
         &self,
         principal: &Principal,
-        jobs: Vec<Result<NewJob, ProblemDetails>>,
+        mut jobs: Vec<Result<NewJob, ProblemDetails>>,
     ) -> Result<Response, ApiError> {
         if let Some(format) = jobs.iter().flatten().map(format_of).max() {
             self.require_format(format).await?;
         }
+        self.name_sender(principal, jobs.iter_mut().flatten().collect());
         let at = self.replica.now();
         let calendar = self.calendar();
         let wanted = Vec::from_iter(jobs.iter().flatten().map(NewJob::submission));
@@ -65,8 +71,8 @@ impl AppState {
         let results = jobs.into_iter().enumerate().map(|(place, job)| {
             let job = job?;
             let job = job.submission();
-            let is_new = rehearsal.pool().job(&job.launch.id).is_none();
-            let room = |pool: &Pool| check_owner_room(pool, principal, &job.launch.id, added);
+            let is_new = creates_job(rehearsal.pool(), &job);
+            let room = |pool: &Pool| check_owner_room(pool, principal, added);
             let room = if is_new {
                 self.replica.read(room)
             } else {
@@ -84,19 +90,26 @@ impl AppState {
         });
         Ok(json(StatusCode::OK, &DryRunResponse::from_iter(results)))
     }
+
+    /// Which job a launch would join depends on its owner (S101).
+    fn name_sender(&self, principal: &Principal, jobs: Vec<&mut NewJob>) {
+        if jobs.iter().any(|job| job.dedup_id().is_some()) {
+            let key = self.owning_key(principal).map(Attribute::Key);
+            for job in jobs {
+                job.parts_mut().1.extend(key.clone());
+            }
+        }
+    }
+}
+
+fn creates_job(pool: &Pool, job: &Submission<'_>) -> bool {
+    pool.holder_of_id(&job.launch.id).is_none() && pool.duplicate_of(job).is_none()
 }
 
 /// Checks the key's `unfinished_max`, after `added` earlier jobs of the same batch.
-fn check_owner_room(
-    pool: &Pool,
-    principal: &Principal,
-    job: &str,
-    added: u64,
-) -> Result<(), Refusal> {
-    match principal.restricted_key() {
-        Some(key) if pool.job(job).is_none() => pool.check_owner_room(key, added),
-        _ => Ok(()),
-    }
+fn check_owner_room(pool: &Pool, principal: &Principal, added: u64) -> Result<(), Refusal> {
+    let key = principal.restricted_key();
+    key.map_or(Ok(()), |key| pool.check_owner_room(key, added))
 }
 
 /// The oldest format that can express the launch.

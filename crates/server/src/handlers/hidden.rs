@@ -78,7 +78,7 @@ fn hidden(
 ) -> Option<Refusal> {
     let key = visibility.key()?;
     // A retry must succeed even if its event has changed or its workflow has ended.
-    if visibility.sees_job_id(pool, &launch.id) {
+    if pool.holder_of_id(&launch.id).is_some() && visibility.sees_job_id(pool, &launch.id) {
         return None;
     }
     if let Some(parent) = &launch.parent

@@ -2,14 +2,13 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::jobs::{JobQuery, JobsQuery};
+use fermata_api::jobs::{JobQuery, JobSearch};
 use fermata_api::query::Page;
 use fermata_pool::job::JobNumber;
-use fermata_pool::query::JobFilter;
 use http::StatusCode;
 
-use crate::convert::from_api;
 use crate::convert::rejections::unknown_job;
+use crate::convert::selector::selector;
 use crate::convert::to_api::{self, Detail};
 use crate::convert::visibility::Visibility;
 use crate::handlers::pagination;
@@ -17,7 +16,7 @@ use crate::protocol::extract::{Id, Query};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
-/// Maximum rows scanned per page. A selective filter returns a short page instead of blocking the
+/// Maximum rows read per page. A filter without an index returns a short page instead of blocking the
 /// state machine.
 const ROWS_MAX: usize = 10_000;
 
@@ -29,29 +28,24 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let job = app.replica.read(|pool| {
         let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it))?;
-        Some(to_api::job(pool, &view, Detail::Full(&visibility)))
+        let mut job = to_api::job(pool, &view, Detail::Full(&visibility));
+        job.deduplicated = *job.id != *id;
+        Some(job)
     });
     Ok(json(StatusCode::OK, &job.ok_or_else(|| unknown_job(&id))?))
 }
 
 pub(crate) async fn list(
     State(app): State<AppState>,
-    Query(query): Query<JobsQuery>,
+    visibility: Visibility,
+    Query(query): Query<JobSearch>,
 ) -> Result<Response, ApiError> {
     let items_max = pagination::items_max(query.limit);
     let after = pagination::after(query.after.as_deref())?.map(JobNumber);
-    let id = |field, id: Option<String>| id.map(|id| from_api::id(field, &id)).transpose();
-    let filter = JobFilter {
-        state: query.state.map(from_api::state),
-        pool: query
-            .pool
-            .map(|name| from_api::scope("pool", &name))
-            .transpose()?,
-        event: id("event", query.event)?,
-        server: id("server", query.server)?,
-    };
+    let mut filter = selector(&query)?;
+    filter.owner = visibility.owner().map(|owner| Box::from(&**owner));
     let page = app.replica.read(|pool| {
-        let page = pool.jobs(&filter, after, items_max, ROWS_MAX);
+        let page = pool.select_jobs(&filter, after, items_max, ROWS_MAX);
         Page {
             items: page
                 .jobs

@@ -120,7 +120,11 @@ impl AppState {
             key.authorize_quota(&request.quota)
                 .and_then(|()| principal.restrictions().authorize_work(tenant, priority))
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
-            let earlier = request.id.as_deref().and_then(|id| pool.job(id));
+            let held = request
+                .id
+                .as_deref()
+                .filter(|id| pool.holder_of_id(id).is_some());
+            let earlier = held.and_then(|id| pool.job(id));
             earlier.map_or(Ok(()), |it| {
                 require(
                     pool.owns_job(key, it.number),
@@ -133,6 +137,7 @@ impl AppState {
         self.authorize(principal, deadline, check).await
     }
 
+    /// Checks that the sender may cancel or rerun a job.
     pub(crate) async fn authorize_cancel(
         &self,
         principal: &Principal,

@@ -250,7 +250,9 @@ impl AppState {
                         .filter(is_same)
                         .map(|view| to_api::job(pool, &view, Detail::Full(visibility)))
                 });
-                let view = view.unwrap_or(known);
+                let deduplicated = known.deduplicated;
+                let mut view = view.unwrap_or(known);
+                view.deduplicated = deduplicated;
                 return match has_come {
                     true => WaitOutcome::Reached(view),
                     false => WaitOutcome::TimedOut(view),

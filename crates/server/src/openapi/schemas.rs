@@ -57,6 +57,7 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ("TakeRequest", "cost", 1, bounds::COUNT_MAX),
     ("TakeRequest", "count", 1, bounds::COUNT_MAX),
     ("TakeRequest", "per_seconds", 1, bounds::WINDOW_S_MAX),
+    ("Retention", "failed_retention_s", 0, bounds::DURATION_S_MAX),
     ("ServerBody", "max_jobs", 1, bounds::WEIGHT_MAX),
     (
         "MemoryBudget",

@@ -3,11 +3,11 @@
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
-use fermata_api::settings::{MemoryBudget, MemoryView, Settings};
-use fermata_pool::format::MEMORY_BUDGET;
+use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
+use fermata_pool::format::{FAILED_JOBS, MEMORY_BUDGET};
 
 use super::route::{Route, delete, get, put};
-use crate::handlers::{definitions, memory};
+use crate::handlers::{definitions, memory, retention};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{inline, of, page};
 
@@ -92,6 +92,18 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("put_memory", "Set the memory budget", |it| {
                 it.body(&[of::<MemoryBudget>], r#"{"budget_bytes": 4294967296}"#)
                     .ok(&[of::<MemoryView>])
+            }),
+        get(routes::RETENTION, Viewer, retention::get)
+            .unfiltered()
+            .needs_format(FAILED_JOBS)
+            .describe("get_retention", "Get how long failed jobs are kept", |it| {
+                it.ok(&[of::<Retention>])
+            }),
+        put(routes::RETENTION, Admin, retention::put)
+            .needs_format(FAILED_JOBS)
+            .describe("put_retention", "Set how long failed jobs are kept", |it| {
+                it.body(&[of::<Retention>], r#"{"failed_retention_s": 259200}"#)
+                    .ok(&[of::<Retention>])
             }),
     ]
 }

@@ -2,17 +2,18 @@
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
-use fermata_api::incidents::{CancelProgress, CancelRequest};
+use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, RetryRequest};
 use fermata_api::jobs::{
     AttemptAnswer, Batch, BatchResponse, CompletionReport, HeartbeatRequest, Job, JobQuery,
-    JobsQuery, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, StartedRequest,
+    JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, StartedRequest,
 };
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
+use fermata_pool::format::FAILED_JOBS;
 use futures_util::FutureExt;
 
 use super::route::{Route, get, post};
-use crate::handlers::{attempts, bulk_cancel, jobs, launch, why};
+use crate::handlers::{attempts, bulk_cancel, jobs, launch, retry, why};
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
 use crate::middleware::launch_ids;
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
@@ -58,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
         get(routes::JOBS, Viewer, jobs::list)
             .filtered()
             .describe("list_jobs", "List jobs", |it| {
-                it.query(inline::<JobsQuery>).ok(&[page::<Job>])
+                it.query(inline::<JobSearch>).ok(&[page::<Job>])
             }),
         get(routes::JOB, Viewer, jobs::get)
             .filtered()
@@ -98,6 +99,37 @@ pub(super) fn routes() -> Vec<Route> {
             "Explain why a job waits",
             |it| it.ok(&[of::<Explanation>]),
         ),
+    ]
+}
+
+/// Routes that rerun jobs, or cancel many.
+pub(super) fn incident_routes() -> Vec<Route> {
+    vec![
+        post(routes::JOB_RETRY, Submitter, retry::one)
+            .filtered()
+            .needs_format(FAILED_JOBS)
+            .describe(
+                "retry_job",
+                "Rerun a job that failed or was aborted",
+                |it| {
+                    it.response(
+                        200,
+                        "The job was rerun before. The body has that rerun.",
+                        &[of::<Job>],
+                    )
+                    .response(201, "The rerun.", &[of::<Job>])
+                    .errors(&[429])
+                },
+            ),
+        post(routes::RETRY, Admin, retry::step)
+            .needs_format(FAILED_JOBS)
+            .describe("retry_jobs", "Rerun matching jobs", |it| {
+                it.body(
+                    &[of::<RetryRequest>],
+                    r#"{"event": "sync", "result": "failed"}"#,
+                )
+                .ok(&[of::<RetryProgress>])
+            }),
         post(routes::CANCEL, Admin, bulk_cancel::step).describe(
             "cancel_jobs",
             "Cancel matching jobs",

@@ -43,6 +43,7 @@ use crate::state::AppState;
 static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let resources = [
         jobs::routes(),
+        jobs::incident_routes(),
         servers::routes(),
         named_quotas::routes(),
         quotas::routes(),

@@ -108,6 +108,12 @@ fn stream_query(_: &mut Schemas) -> Value {
         "state": text("Filters jobs by state."),
         "event": text("Filters jobs by event."),
         "server": text("Filters jobs by server."),
+        "tenant": text("Filters jobs by tenant."),
+        "result": text("Filters jobs by result, such as `failed`."),
+        "reason": text("Filters jobs by abort reason."),
+        "retried": text("Filters jobs by whether they were rerun: `true` or `false`."),
+        "since": text("Filters jobs by their earliest end, or launch if unfinished (RFC 3339)."),
+        "until": text("Filters jobs by the time before which they ended, or were launched."),
         "before": text("The cursor of the `jobs` topic."),
     }})
 }

@@ -2,7 +2,7 @@
 
 use fermata_api::jobs::Job;
 use fermata_pool::job::JobNumber;
-use fermata_pool::query::JobFilter;
+use fermata_pool::query::JobSelector;
 use fermata_replica::Replica;
 use serde::Serialize;
 use tokio::task::yield_now;
@@ -15,7 +15,7 @@ const STEPS_MAX: usize = 20;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct JobSelection {
-    pub(super) filter: JobFilter,
+    pub(super) filter: JobSelector,
     pub(super) before: Option<JobNumber>,
     pub(super) limit: usize,
 }
@@ -39,7 +39,7 @@ pub(super) async fn read(
     for _ in 0..STEPS_MAX {
         let missing = selection.limit - items.len();
         before = replica.read(|pool| {
-            let page = pool.jobs_before(&filter, before, missing, JOBS_PER_STEP);
+            let page = pool.select_jobs_before(&filter, before, missing, JOBS_PER_STEP);
             let jobs = page.jobs.iter();
             items.extend(jobs.map(|job| to_api::job(pool, job, Detail::Brief)));
             page.next

@@ -5,16 +5,17 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::jobs::JobState;
+use fermata_api::jobs::{AbortReason, JobResult, JobSearch, JobState};
 use fermata_api::problem::ProblemDetails;
+use fermata_api::time::Timestamp;
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::query::JobFilter;
 use serde::Deserialize;
 
 use super::jobs::JobSelection;
 use super::table::{Order, ROWS_MAX, Selection, Sort};
 use crate::convert::from_api;
+use crate::convert::selector::selector;
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 500;
@@ -41,6 +42,12 @@ pub(crate) struct StreamQuery {
     state: Option<JobState>,
     event: Option<String>,
     server: Option<String>,
+    tenant: Option<String>,
+    result: Option<JobResult>,
+    reason: Option<AbortReason>,
+    retried: Option<bool>,
+    since: Option<Timestamp>,
+    until: Option<Timestamp>,
     before: Option<String>,
 }
 
@@ -58,15 +65,14 @@ impl StreamQuery {
             offset: integer("offset", self.offset, &(0..=ROWS_MAX))?.unwrap_or(0),
             limit,
         };
-        let id = |field, id: Option<String>| id.map(|id| from_api::id(field, &id)).transpose();
-        let pool = self.pool.map(|name| from_api::scope("pool", &name));
+        let mut search = JobSearch::default();
+        (search.pool, search.event) = (self.pool, self.event);
+        (search.server, search.tenant) = (self.server, self.tenant);
+        (search.state, search.retried) = (self.state, self.retried);
+        (search.result, search.reason) = (self.result, self.reason);
+        (search.since, search.until) = (self.since, self.until);
         let jobs = JobSelection {
-            filter: JobFilter {
-                state: self.state.map(from_api::state),
-                pool: pool.transpose()?,
-                event: id("event", self.event)?,
-                server: id("server", self.server)?,
-            },
+            filter: selector(&search)?,
             before: integer("before", self.before, &(0..=u64::MAX))?.map(JobNumber),
             limit,
         };

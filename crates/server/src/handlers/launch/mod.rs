@@ -72,9 +72,10 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
             app.hide_from_launch(visibility, deadline, &launch).await?;
             app.authorize_launch(&principal, deadline, &launch).await?;
             if is_dry {
-                return Box::pin(app.dry_run_one(&principal, &launch)).await;
+                return Box::pin(app.dry_run_one(&principal, launch)).await;
             }
             let _share = app.capacity.reserve_commands(&principal, 1, body.len())?;
+            let dedup_id = launch.dedup_id();
             let command = launch.into_command(&sender);
             let explain = |refusal| app.rejection(refusal, visibility);
             match app.propose_with(deadline, command, explain).await? {
@@ -82,7 +83,8 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
                     if app.needs_renewal(&outcome) {
                         Box::pin(app.renew_repeated(deadline, &mut outcome)).await?;
                     }
-                    Ok(app.respond_to_launch(&outcome, form, visibility)?)
+                    let has_joined = dedup_id.is_some_and(|id| app.has_joined(&id));
+                    Ok(app.respond_to_launch((&outcome, has_joined), form, visibility)?)
                 }
                 outcome => Err(unexpected(&outcome)),
             }
@@ -154,6 +156,12 @@ impl AppState {
         Ok(launches)
     }
 
+    /// Whether the launch with this id joined another job (S101).
+    fn has_joined(&self, id: &str) -> bool {
+        self.replica
+            .read(|pool| pool.job(id).is_some_and(|it| *it.job.id != *id))
+    }
+
     async fn launch_all(
         &self,
         deadline: Deadline,
@@ -176,6 +184,10 @@ impl AppState {
         let now = Instant::now();
         let until = now + deadline.at.saturating_duration_since(now) / 2;
         let reservation = self.capacity.reserve_response(params_bytes, until).await?;
+        let dedup_id = |(index, job): (usize, &Result<NewJob, _>)| {
+            Some((index, job.as_ref().ok()?.dedup_id()?))
+        };
+        let dedup_ids = Vec::from_iter(launches.iter().enumerate().filter_map(dedup_id));
         let mut commands = Vec::with_capacity(launches.len());
         let mut add = |job: NewJob| commands.push(job.into_command(sender));
         let checked = Vec::from_iter(launches.into_iter().map(|launch| launch.map(&mut add)));
@@ -201,8 +213,10 @@ impl AppState {
             }
         }
         try_join_all(renewals).await?;
+        let joined = dedup_ids.iter().filter(|(_, id)| self.has_joined(id));
+        let joined = Vec::from_iter(joined.map(|(index, _)| *index));
         reservation
-            .attach(self.respond_to_batch(items, form, visibility))
+            .attach(self.respond_to_batch(items, &joined, form, visibility))
             .await
     }
 }

@@ -26,6 +26,9 @@ pub(super) enum Form {
     Minimal,
 }
 
+/// The outcome of a launch, and whether it joined another job (S101).
+type Launched<'a> = (&'a JobOutcome, bool);
+
 fn mark_minimal(mut response: Response) -> Response {
     let value = HeaderValue::from_static(RETURN_MINIMAL);
     response.headers_mut().insert(PREFERENCE_APPLIED, value);
@@ -46,12 +49,16 @@ fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
     response
 }
 
+/// `joined` has the sorted positions of the launches that joined another job.
 fn describe_each<T>(
     items: Vec<Result<JobOutcome, ProblemDetails>>,
-    describe: impl Fn(&JobOutcome) -> Result<T, ProblemDetails>,
+    joined: &[usize],
+    describe: impl Fn(Launched<'_>) -> Result<T, ProblemDetails>,
 ) -> impl Iterator<Item = Result<T, ProblemDetails>> {
-    let items = items.into_iter().enumerate();
-    items.map(move |(index, item)| describe(&item?).map_err(|problem| in_batch(problem, index)))
+    items.into_iter().enumerate().map(move |(index, item)| {
+        let has_joined = joined.binary_search(&index).is_ok();
+        describe((&item?, has_joined)).map_err(|problem| in_batch(problem, index))
+    })
 }
 
 /// Returns the job's id, even if it was aborted, or `None` if no job was created.
@@ -64,16 +71,18 @@ fn launched_id(result: &BatchResult) -> Option<&str> {
 impl AppState {
     pub(super) fn respond_to_launch(
         &self,
-        outcome: &JobOutcome,
+        launched: Launched<'_>,
         form: Form,
         visibility: &Visibility,
     ) -> Result<Response, ProblemDetails> {
+        let (outcome, has_joined) = launched;
         if form == Form::Full {
-            let job = self.job(&outcome.job, visibility)?;
+            let mut job = self.job(&outcome.job, visibility)?;
+            job.deduplicated = has_joined;
             let response = created_or_rejected(self.explain(job, outcome, visibility));
             return Ok(self.with_rate_headers(&[&outcome.job], response));
         }
-        let response = match self.minimal(outcome, visibility) {
+        let response = match self.minimal(launched, visibility) {
             Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
             Err(problem) => response::problem(&problem),
         };
@@ -84,20 +93,24 @@ impl AppState {
     pub(super) fn respond_to_batch(
         &self,
         items: Vec<Result<JobOutcome, ProblemDetails>>,
+        joined: &[usize],
         form: Form,
         visibility: &Visibility,
     ) -> Response {
         match form {
             Form::Full => {
-                let full =
-                    |it: &JobOutcome| self.explain(self.job(&it.job, visibility)?, it, visibility);
-                self.batch_response(&describe_each(items, full).collect())
+                let full = |(outcome, has_joined): Launched<'_>| {
+                    let mut job = self.job(&outcome.job, visibility)?;
+                    job.deduplicated = has_joined;
+                    self.explain(job, outcome, visibility)
+                };
+                self.batch_response(&describe_each(items, joined, full).collect())
             }
             Form::Minimal => {
                 let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
                 let rate = self.tightest_rate(&ids);
                 let batch: MinimalBatchResponse =
-                    describe_each(items, |it| self.minimal(it, visibility)).collect();
+                    describe_each(items, joined, |it| self.minimal(it, visibility)).collect();
                 with_rate(rate, mark_minimal(json(StatusCode::OK, &batch)))
             }
         }
@@ -105,14 +118,16 @@ impl AppState {
 
     fn minimal(
         &self,
-        outcome: &JobOutcome,
+        (outcome, has_joined): Launched<'_>,
         visibility: &Visibility,
     ) -> Result<MinimalJob, ProblemDetails> {
         if matches!(outcome.standing, Standing::Aborted { .. }) {
             self.explain(self.job(&outcome.job, visibility)?, outcome, visibility)?;
         }
         let state = to_api::standing(&outcome.standing);
-        Ok(MinimalJob::new(String::from(&*outcome.job), state))
+        let mut job = MinimalJob::new(String::from(&*outcome.job), state);
+        job.deduplicated = has_joined;
+        Ok(job)
     }
 
     /// A repeat of a rejected launch gets no retry time, because it can never succeed (S40).

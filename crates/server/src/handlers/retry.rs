@@ -1,0 +1,199 @@
+//! Reruns one job, or matching jobs in bounded steps (S100).
+//!
+//! Steps go from the oldest job to the newest, so that the reruns keep their order.
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::incidents::{RetryProblem, RetryProgress, RetryRequest};
+use fermata_api::jobs::{JobResult, JobSearch};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
+use fermata_pool::attribute::{Attribute, find_attribute};
+use fermata_pool::job::JobNumber;
+use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::query::{JobSelector, JobView};
+use fermata_pool::rerun::BulkKind;
+use http::StatusCode;
+
+use super::attempts::EmptyBody;
+use super::bulk::{self, JOBS_MAX, ROWS_MAX};
+use crate::convert::rejections::{self, unknown_job};
+use crate::convert::submission::NewJob;
+use crate::idempotency::job_id;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Id, Json, OptionalJson, Query};
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{ApiError, json};
+use crate::state::{AppState, unexpected};
+
+/// A step ends once its launches have this many bytes of parameters.
+const PARAMS_BYTES_MAX: usize = 2 << 20;
+
+fn rerun(pool: &Pool, view: &JobView<'_>) -> Result<NewJob, Refusal> {
+    NewJob::rerun(pool, view.number, &job_id::choose(None, None, 0))
+}
+
+fn rerun_is_gone(id: &str) -> ProblemDetails {
+    let detail = format!("job \"{id}\" was already rerun, and its rerun is no longer retained");
+    ProblemDetails::new(ErrorCode::Final, detail)
+}
+
+pub(crate) async fn one(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
+) -> Result<Response, ApiError> {
+    let visibility = &principal.visibility();
+    // A new leader may not have applied the job's end yet.
+    app.confirm(deadline).await?;
+    app.authorize_cancel(&principal, deadline, &id).await?;
+    let (earlier, job) = app.replica.read(|pool| {
+        let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it));
+        let view = view.ok_or_else(|| unknown_job(&id))?;
+        let earlier = find_attribute!(pool.job_attributes(view.number), RetriedAs);
+        let retained = |link| {
+            let id = pool.linked_id(link);
+            let is_retained = pool.job(id).is_some_and(|it| it.number == link.number);
+            is_retained.then(|| id.to_owned())
+        };
+        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(pool, &view)))
+    })?;
+    // A repeat succeeds even if the event or the key's room has changed since.
+    if let Some(earlier) = earlier {
+        let earlier = earlier.ok_or_else(|| rerun_is_gone(&id))?;
+        return Ok(json(StatusCode::OK, &app.job(&earlier, visibility)?));
+    }
+    let explain = |refusal| match refusal {
+        Refusal::Final => rerun_is_gone(&id),
+        Refusal::UnknownJob => unknown_job(&id),
+        other => app.rejection(other, visibility),
+    };
+    let mut job = job.map_err(explain)?;
+    app.restrict(&principal, [&mut job]);
+    app.hide_from_launch(visibility, deadline, &job).await?;
+    app.authorize_launch(&principal, deadline, &job).await?;
+    let (own_id, sender) = (
+        job.launch.id.clone(),
+        app.owning_key(&principal).map(Attribute::Key),
+    );
+    let command = job.into_command(sender.as_slice());
+    let outcome = match app.propose_with(deadline, command, explain).await? {
+        Outcome::Job(outcome) => outcome,
+        outcome => return Err(unexpected(&outcome)),
+    };
+    let mut job = app.job(&outcome.job, visibility)?;
+    if outcome.repeated {
+        return Ok(json(StatusCode::OK, &job));
+    }
+    job.deduplicated = *outcome.job != *own_id;
+    Ok(json(StatusCode::CREATED, &app.launched(job, visibility)?))
+}
+
+pub(crate) async fn step(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(mut body): Json<RetryRequest>,
+) -> Result<Response, ApiError> {
+    if body.reason.is_none() {
+        body.result.get_or_insert(JobResult::Failed);
+    }
+    let filter = filter(&body)?;
+    // A step that finds nothing commits nothing, so a deposed leader would not notice.
+    app.confirm(deadline).await?;
+    let (mut progress, reruns) = app.replica.read(|pool| plan(pool, &filter, &body));
+    if body.dry_run {
+        progress.retried = reruns.len() as u64;
+        return Ok(json(StatusCode::OK, &progress));
+    }
+    let sender = app.owning_key(&principal).map(Attribute::Key);
+    let (originals, commands): (Vec<_>, Vec<_>) = reruns
+        .into_iter()
+        .map(|(original, job)| (original, job.into_command(sender.as_slice())))
+        .unzip();
+    let continues = body.after.is_some();
+    (body.after, body.through) = (None, None);
+    let step = bulk::step(BulkKind::Retry, &body, continues);
+    let outcomes = app.propose_step(actor, deadline, step, commands).await?;
+    for (original, outcome) in originals.into_iter().zip(outcomes) {
+        match outcome {
+            Outcome::Job(job) if job.repeated => progress.already_retried += 1,
+            Outcome::Job(job) => match job.standing {
+                Standing::Aborted { reason } => {
+                    count_refusal(&mut progress, original, Refusal::NotAdmitted { reason });
+                }
+                _ => progress.retried += 1,
+            },
+            Outcome::Refused(Refusal::Final) => progress.already_retried += 1,
+            Outcome::Refused(refusal) => count_refusal(&mut progress, original, refusal),
+            outcome => return Err(unexpected(&outcome)),
+        }
+    }
+    Ok(json(StatusCode::OK, &progress))
+}
+
+fn filter(body: &RetryRequest) -> Result<JobSelector, ProblemDetails> {
+    if body.result == Some(JobResult::Succeeded) {
+        let allowed = "failed, cancelled or rejected";
+        return Err(bulk::invalid("result", "succeeded", allowed));
+    }
+    let mut search = JobSearch::default();
+    search.pool.clone_from(&body.pool);
+    search.event.clone_from(&body.event);
+    search.tenant.clone_from(&body.tenant);
+    (search.result, search.reason) = (body.result, body.reason);
+    (search.since, search.until) = (body.since, body.until);
+    bulk::filter(&search)
+}
+
+/// Counts the jobs of a step that need no launch, and returns the others with their reruns.
+fn plan(
+    pool: &Pool,
+    filter: &JobSelector,
+    body: &RetryRequest,
+) -> (RetryProgress, Vec<(String, NewJob)>) {
+    let through = body.through.unwrap_or(pool.last_job_number().0);
+    let page = pool.select_jobs(filter, body.after.map(JobNumber), JOBS_MAX, ROWS_MAX);
+    let mut progress = RetryProgress::default();
+    progress.through = through;
+    progress.after = page.next.map(|it| it.0).filter(|next| *next < through);
+    let (mut reruns, mut params_bytes) = (Vec::new(), 0);
+    for view in page.jobs.iter().take_while(|it| it.number.0 <= through) {
+        if params_bytes >= PARAMS_BYTES_MAX {
+            progress.after = Some(view.number.0 - 1);
+            break;
+        }
+        let attributes = pool.job_attributes(view.number);
+        let has_run_again = find_attribute!(attributes, RetryOf).is_some() && view.job.attempt > 0;
+        if find_attribute!(attributes, RetriedAs).is_some() {
+            progress.already_retried += 1;
+        } else if has_run_again && !body.again {
+            progress.failed_again += 1;
+        } else {
+            params_bytes += view.params.map_or(0, <[u8]>::len);
+            let original = String::from(&*view.job.id);
+            match rerun(pool, view) {
+                Ok(job) => reruns.push((original, job)),
+                Err(refusal) => count_refusal(&mut progress, original, refusal),
+            }
+        }
+    }
+    (progress, reruns)
+}
+
+fn count_refusal(progress: &mut RetryProgress, job: String, refusal: Refusal) {
+    match refusal {
+        Refusal::NotAdmitted { .. } | Refusal::ClusterFull => progress.rejected += 1,
+        _ => progress.not_retryable += 1,
+    }
+    let problem = rejections::refusal(refusal);
+    progress.add_problem(RetryProblem::new(job, problem.code, problem.detail));
+}
