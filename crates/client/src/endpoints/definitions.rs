@@ -3,7 +3,7 @@
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
-use fermata_api::settings::{MemoryBudget, MemoryView, Settings};
+use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
 
 use crate::error::ClientError;
 use crate::transport::Client;
@@ -108,6 +108,22 @@ impl Client {
         self.check_replace::<Settings>(routes::SETTINGS, settings.revision)
             .await?;
         self.put(routes::SETTINGS.to_owned(), settings).await
+    }
+
+    /// Returns how long failed jobs are kept.
+    ///
+    /// # Errors
+    /// Codes include `membership_conflict` before format 3.
+    pub async fn retention(&self) -> Result<Retention, ClientError> {
+        self.get(routes::RETENTION.to_owned()).await
+    }
+
+    /// Sets how long failed jobs are kept. Lowering it may evict some.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request`, and `membership_conflict` before format 3.
+    pub async fn put_retention(&self, retention: &Retention) -> Result<Retention, ClientError> {
+        self.put(routes::RETENTION.to_owned(), retention).await
     }
 
     /// Returns the memory budget and its use.

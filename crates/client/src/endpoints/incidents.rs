@@ -1,6 +1,8 @@
-//! Impact checks and bulk cancellation.
+//! Impact checks and bulk actions.
 
-use fermata_api::incidents::{CancelProgress, CancelRequest, ImpactView};
+use fermata_api::incidents::{
+    CancelProgress, CancelRequest, ImpactView, RetryProgress, RetryRequest,
+};
 use fermata_api::routes;
 
 use crate::error::ClientError;
@@ -25,5 +27,18 @@ impl Client {
         request: &CancelRequest,
     ) -> Result<CancelProgress, ClientError> {
         self.post(routes::CANCEL.to_owned(), request).await
+    }
+
+    /// Reruns up to 1,000 matching jobs, oldest first. Repeat with the returned `after` and `through`
+    /// until there is no `after`. The jobs of a request whose response was lost count as
+    /// `already_retried`.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request`, and `membership_conflict` before format 3.
+    pub async fn retry_matching(
+        &self,
+        request: &RetryRequest,
+    ) -> Result<RetryProgress, ClientError> {
+        self.post(routes::RETRY.to_owned(), request).await
     }
 }

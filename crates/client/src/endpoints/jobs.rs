@@ -1,8 +1,9 @@
-//! Reading, listing and cancelling jobs.
+//! Reading, listing, cancelling and rerunning jobs.
 
-use fermata_api::jobs::{AbortReason, Job, JobState, JobsQuery};
+use fermata_api::jobs::{AbortReason, Job, JobResult, JobSearch, JobState, JobsQuery};
 use fermata_api::query::{Consistency, Page};
 use fermata_api::routes;
+use fermata_api::time::Timestamp;
 use fermata_api::why::Explanation;
 use http::Method;
 
@@ -15,7 +16,7 @@ use crate::transport::request::ApiRequest;
 #[must_use = "a request does nothing until it is sent"]
 pub struct ListJobsBuilder {
     client: Client,
-    query: JobsQuery,
+    query: JobSearch,
 }
 
 /// Jobs.
@@ -32,7 +33,7 @@ impl Client {
     pub fn list_jobs(&self) -> ListJobsBuilder {
         ListJobsBuilder {
             client: self.clone(),
-            query: JobsQuery::default(),
+            query: JobSearch::default(),
         }
     }
 
@@ -42,6 +43,17 @@ impl Client {
     /// Codes include `unknown_job`.
     pub async fn explain_job(&self, id: &str) -> Result<Explanation, ClientError> {
         self.get(routes::path(routes::JOB_WHY, id)).await
+    }
+
+    /// Reruns a worker job that failed or was aborted, and returns the new job. A repeat returns the
+    /// same one (S100).
+    ///
+    /// # Errors
+    /// Codes include `unknown_job`, and `final` if an earlier rerun is no longer retained. After
+    /// `queue_full`, `rate_limited` and the like, the job can be retried later.
+    pub async fn retry_job(&self, id: &str) -> Result<Job, ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_RETRY, id));
+        self.send(&call).await?.value()
     }
 
     /// Cancels a job. Also succeeds if the job was already cancelled, since an earlier response may
@@ -61,8 +73,13 @@ impl Client {
 
 impl ListJobsBuilder {
     /// Replaces all filters and paging options.
-    pub fn query(mut self, query: JobsQuery) -> Self {
-        self.query = query;
+    pub fn query(self, query: JobsQuery) -> Self {
+        self.search(query.into())
+    }
+
+    /// Like [`Self::query`], with all filters.
+    pub fn search(mut self, search: JobSearch) -> Self {
+        self.query = search;
         self
     }
 
@@ -87,6 +104,42 @@ impl ListJobsBuilder {
     /// Selects jobs whose current attempt is on this server.
     pub fn server(mut self, server: impl Into<String>) -> Self {
         self.query.server = Some(server.into());
+        self
+    }
+
+    /// Selects jobs of this tenant.
+    pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
+        self.query.tenant = Some(tenant.into());
+        self
+    }
+
+    /// Selects jobs that ended like this.
+    pub fn result(mut self, result: JobResult) -> Self {
+        self.query.result = Some(result);
+        self
+    }
+
+    /// Selects jobs that were aborted for this reason.
+    pub fn reason(mut self, reason: AbortReason) -> Self {
+        self.query.reason = Some(reason);
+        self
+    }
+
+    /// Selects jobs that were rerun, or were not.
+    pub fn retried(mut self, retried: bool) -> Self {
+        self.query.retried = Some(retried);
+        self
+    }
+
+    /// Selects jobs that ended at this time or later. For an unfinished job, its launch counts.
+    pub fn since(mut self, since: Timestamp) -> Self {
+        self.query.since = Some(since);
+        self
+    }
+
+    /// Like [`Self::since`], for jobs before this time.
+    pub fn until(mut self, until: Timestamp) -> Self {
+        self.query.until = Some(until);
         self
     }
 

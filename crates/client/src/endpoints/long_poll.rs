@@ -123,7 +123,9 @@ impl Client {
     async fn wait_on(&self, mut job: Job, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
         while !job.state.has_come(wait) && rounded_seconds(left(ends)) > 0 {
             sleep(PAUSE).await;
+            let deduplicated = job.deduplicated;
             job = self.slice(get_job(&job.id), wait, ends).await?;
+            job.deduplicated = deduplicated;
         }
         Ok(job)
     }

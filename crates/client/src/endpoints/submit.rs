@@ -152,6 +152,13 @@ impl SubmitBuilder {
         self
     }
 
+    /// While a job of the event with this key is waiting, the launch returns that job, marked as
+    /// `deduplicated`, instead of creating one (S101).
+    pub fn dedup_key(mut self, key: impl Into<String>) -> Self {
+        self.launch.dedup_key = Some(key.into());
+        self
+    }
+
     /// If false, drops the `rate` limits of the event and all later sources (S73).
     pub fn inherit_rates(mut self, inherit: bool) -> Self {
         self.launch.inherit_rates = Some(inherit);

@@ -7,7 +7,7 @@
 
 use fermata_api::cluster::{Role, Warning, WarningCode};
 use fermata_api::events::{Algorithm, EventType, NodeDefinition, OnFailure, ResolveLimits};
-use fermata_api::jobs::{AbortReason, Executor, JobState};
+use fermata_api::jobs::{AbortReason, Executor, JobResult, JobState};
 use fermata_api::limits::{Align, Limit, Mode, SourcedLimit, Style};
 use fermata_api::named_quotas::{Period, QuotaRate, TenantLimits};
 use fermata_api::pools::{Gate, Override, RateInForce, Window};
@@ -25,6 +25,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
     match object.name {
         "Problem" => problem(object)?,
         "JobView" => job(object)?,
+        "RetryProblem" => object.replace("code", &ErrorCode::UnknownOutcome)?,
         "AttemptAnswer" => object.replace("state", &JobState::Queued)?,
         "AttemptResult" => {
             // Without an error the report would count as accepted. With this one it is repeated.
@@ -120,6 +121,7 @@ fn job(job: &mut Object) -> Result<()> {
         job.set("description", &description)?;
     }
     job.optional::<AbortReason>("reason")?;
+    job.optional::<JobResult>("result")?;
     match job.get::<String>("ended_at") {
         Some(_) => job.replace("state", &JobState::Aborted)?,
         None => job.replace("state", &JobState::Queued)?,

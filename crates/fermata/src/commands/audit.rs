@@ -61,15 +61,19 @@ fn row(record: &AuditRecord) -> [Cell; 6] {
     ]
 }
 
-/// The API reports changes to quotas as changes to the settings, for the sake of released clients.
+/// The API reports changes to quotas and bulk actions as changes to the settings, for the sake of released clients.
 fn action(record: &AuditRecord) -> &'static str {
     let target = record.target.as_deref().unwrap_or_default();
-    if record.action != AuditAction::PutSettings || !target.starts_with("quota:") {
-        return record.action.words();
-    }
-    match record.change.as_deref() {
-        Some("quota deleted") => "quota deleted",
-        _ => "quota put",
+    match (record.action, target) {
+        (AuditAction::PutSettings, "jobs:retry") => "jobs rerun",
+        (AuditAction::PutSettings, "jobs:cancel") => "jobs cancelled",
+        (AuditAction::PutSettings, _) if target.starts_with("quota:") => {
+            match record.change.as_deref() {
+                Some("quota deleted") => "quota deleted",
+                _ => "quota put",
+            }
+        }
+        (action, _) => action.words(),
     }
 }
 

@@ -5,9 +5,9 @@ use fermata_api::events::{Category, EventDefinition};
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
-use fermata_api::settings::{MemoryBudget, Settings};
+use fermata_api::settings::{MemoryBudget, Retention, Settings};
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::BUDGET_BYTES_DEFAULT;
+use fermata_server::normalize::{BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT};
 use serde::Serialize;
 
 use crate::config::definitions::Syntax;
@@ -42,6 +42,9 @@ struct Export {
     settings: Settings,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<MemoryBudget>,
+    /// Omitted if it is the default, like the budget.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retention: Option<Retention>,
     /// Omitted if empty, because released versions of `apply` refuse the section.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     quotas: Vec<Quota>,
@@ -58,6 +61,9 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
             categories: all_pages(async |page| client.categories(&page).await).await?,
             settings: client.settings().await?,
             memory: custom_budget(&client).await?,
+            retention: retention(&client)
+                .await?
+                .filter(|it| it.failed_retention_s != FAILED_RETENTION_S_DEFAULT),
             quotas: Vec::new(),
         };
         for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
@@ -94,6 +100,14 @@ async fn custom_budget(client: &Client) -> Result<Option<MemoryBudget>, ClientEr
     Ok(bytes
         .filter(|bytes| *bytes != BUDGET_BYTES_DEFAULT)
         .map(MemoryBudget::new))
+}
+
+/// How long failed jobs are kept. A cluster before format 3 has no such setting.
+pub(super) async fn retention(client: &Client) -> Result<Option<Retention>, ClientError> {
+    match client.retention().await {
+        Err(error) if is_unsupported(&error) => Ok(None),
+        retention => retention.map(Some),
+    }
 }
 
 /// Visits each quota's definition and revision. A cluster before format 3 has none.

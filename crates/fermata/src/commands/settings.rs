@@ -1,12 +1,15 @@
 //! `fermata settings`: shows and changes the replicated cluster settings.
 
 use clap::Subcommand;
+use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::decode;
 use fermata_api::problem::ErrorCode;
-use fermata_api::settings::Settings;
+use fermata_api::settings::{Retention, Settings};
 use fermata_client::Client;
+use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::export::retention;
 use crate::config::definitions::without_line;
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
@@ -17,6 +20,8 @@ use crate::process::runtime::block_on;
 
 /// How often an update is repeated after a concurrent one.
 const CONFLICTS_MAX: u32 = 5;
+/// The setting that has its own route, because released clients replace the others as a whole.
+const FAILED_RETENTION: &str = "failed_retention_s";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -25,6 +30,7 @@ These settings apply to the whole cluster. For those of one node, see `fermata s
 Examples:
   fermata settings show
   fermata settings set retention_s=12h unfinished_max=500000
+  fermata settings set failed_retention_s=3d
   fermata settings set 'universal_limits.default=[{\"type\": \"queue\", \"amount\": 100}]'")]
 pub(crate) struct SettingsArgs {
     #[command(flatten)]
@@ -38,7 +44,7 @@ enum SettingsAction {
     /// Show all settings (the default)
     #[command(visible_alias = "get")]
     Show,
-    /// Change some settings atomically, and keep the others
+    /// Change some settings and keep the others; atomic, except for failed_retention_s
     Set {
         /// A name from `settings show`, and a number, a duration or a JSON list of limits
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = assignment)]
@@ -52,6 +58,14 @@ struct Assignment {
     value: Value,
 }
 
+#[derive(Serialize)]
+struct AllSettings {
+    #[serde(flatten)]
+    settings: Settings,
+    #[serde(flatten)]
+    retention: Option<Retention>,
+}
+
 fn assignment(text: &str) -> Result<Assignment, String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     let name = name.replace('-', "_");
@@ -60,6 +74,7 @@ fn assignment(text: &str) -> Result<Assignment, String> {
         return Err(format!("expected one of {}", names.join(", ")));
     }
     let value = match name.ends_with("_s") {
+        true if name == FAILED_RETENTION => seconds(0..=DURATION_S_MAX)(value)?.into(),
         true => seconds(0..=u64::MAX)(value)?.into(),
         false => serde_json::from_str(value).map_err(|_| "expected a number or a JSON list")?,
     };
@@ -73,6 +88,7 @@ fn names() -> Vec<String> {
     let lists = ["universal_limits.default", "universal_limits.workflow"];
     numbers
         .map(|(name, _)| name.as_str())
+        .chain([FAILED_RETENTION])
         .chain(lists)
         .map(str::to_owned)
         .collect()
@@ -81,12 +97,38 @@ fn names() -> Vec<String> {
 pub(crate) fn run(args: &SettingsArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     let settings = block_on(async {
-        match &args.action {
-            Some(SettingsAction::Set { changes }) => update(&client, changes).await,
-            Some(SettingsAction::Show) | None => Ok(client.settings().await?),
-        }
+        let changes = match &args.action {
+            Some(SettingsAction::Set { changes }) => &changes[..],
+            Some(SettingsAction::Show) | None => &[],
+        };
+        change(&client, changes).await
     })?;
     printer.show(&settings, |printer| json_fields(printer, &settings))
+}
+
+/// Applies the changes, if there are any, and returns all settings.
+async fn change(client: &Client, changes: &[Assignment]) -> Result<AllSettings, CommandError> {
+    let (own, others): (Vec<_>, Vec<_>) = changes
+        .iter()
+        .cloned()
+        .partition(|it| it.name == FAILED_RETENTION);
+    let wanted = own.last().and_then(|it| it.value.as_u64());
+    // Reading first makes an older cluster fail before anything has changed.
+    let mut retention = match wanted {
+        Some(_) => Some(client.retention().await?),
+        None => retention(client).await?,
+    };
+    let settings = match others.is_empty() {
+        true => client.settings().await?,
+        false => update(client, &others).await?,
+    };
+    if let Some(seconds) = wanted {
+        retention = Some(client.put_retention(&Retention::new(seconds)).await?);
+    }
+    Ok(AllSettings {
+        settings,
+        retention,
+    })
 }
 
 async fn update(client: &Client, changes: &[Assignment]) -> Result<Settings, CommandError> {

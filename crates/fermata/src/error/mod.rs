@@ -148,6 +148,10 @@ pub(crate) enum CommandError {
         /// Absent if this version does not know the reason.
         reason: Option<AbortReason>,
     },
+    #[error(
+        "there was no room for {jobs} of the reruns; run the command again later, or add --wait"
+    )]
+    RerunsRejected { jobs: u64 },
     #[error("interrupted: the take was withdrawn, and nothing was charged")]
     TakeWithdrawn,
     #[error("node {node} reports no quorum")]

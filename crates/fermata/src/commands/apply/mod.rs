@@ -25,7 +25,7 @@ use crate::text::{json_name, printable_lines};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A file has one event, a list of events, or any of the sections `quotas`, `events`, `categories`,
-`settings` and `memory`, as `fermata export` writes them.
+`settings`, `memory` and `retention`, as `fermata export` writes them.
 
 Everything but time zones and the nodes' --start-action-hosts is checked before the first change.
 Each definition replaces the stored one, so omitted fields get their defaults. Other definitions

@@ -51,7 +51,7 @@ pub(super) async fn plan(
             Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
             Definition::Quota(quota) => quotas.extend(quota.name.clone()),
             Definition::Category(category) => categories.extend(category.id.clone()),
-            Definition::Event(_) | Definition::Memory(_) => {}
+            Definition::Event(_) | Definition::Memory(_) | Definition::Retention(_) => {}
         }
         let old = stored.replaced.remove(&definition.name());
         let change =
@@ -65,6 +65,10 @@ pub(super) async fn plan(
             Definition::Quota(_) if state_format < NAMED_QUOTAS => Err(needs_quotas("a quota")),
             Definition::Memory(_) if change.old.is_none() => {
                 let detail = "a memory budget needs format 2; see `fermata cluster status`";
+                Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
+            }
+            Definition::Retention(_) if change.old.is_none() => {
+                let detail = "failed_retention_s needs format 3; see `fermata cluster status`";
                 Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
             }
             _ => Ok(change),

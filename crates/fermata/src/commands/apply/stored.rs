@@ -6,7 +6,7 @@ use fermata_api::query::PageQuery;
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
 
-use crate::commands::export::{for_each_item, for_each_quota};
+use crate::commands::export::{for_each_item, for_each_quota, retention};
 use crate::config::definitions::{Definition, Entry, Keys, Kind, Name};
 use crate::output::logging::warn;
 use crate::output::printer::Format;
@@ -36,7 +36,7 @@ impl Stored {
             match name.kind {
                 Kind::Category => stored.categories.extend(name.id.clone()),
                 Kind::Quota => stored.quotas.extend(name.id.clone()),
-                Kind::Settings | Kind::Memory | Kind::Event => {}
+                Kind::Settings | Kind::Memory | Kind::Retention | Kind::Event => {}
             }
             if names.contains(&name) {
                 stored.replaced.insert(name, definition);
@@ -47,6 +47,11 @@ impl Stored {
             && let Some(bytes) = client.memory().await?.budget_bytes
         {
             add(Definition::Memory(MemoryBudget::new(bytes)));
+        }
+        if names.iter().any(|name| name.kind == Kind::Retention)
+            && let Some(retention) = retention(client).await?
+        {
+            add(Definition::Retention(retention));
         }
         for_each_quota(client, |it| add(Definition::Quota(it))).await?;
         let categories = async |page: PageQuery| client.categories(&page).await;

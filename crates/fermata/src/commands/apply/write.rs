@@ -84,6 +84,7 @@ async fn write(client: &Client, change: &Change) -> Result<(), ClientError> {
             .set_memory_budget(memory.budget_bytes)
             .await
             .map(drop),
+        Definition::Retention(retention) => client.put_retention(retention).await.map(drop),
         Definition::Quota(quota) => client.put_quota(&id, quota).await.map(drop),
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
         Definition::Event(event) => client.save_event(&id, event).await.map(drop),

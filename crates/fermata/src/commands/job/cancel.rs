@@ -1,37 +1,37 @@
 //! `fermata job cancel`: cancels jobs by id or by filter.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::ArgGroup;
 use fermata_api::incidents::CancelRequest;
 use fermata_client::Client;
 
-use super::{StateFilter, view};
+use super::filters::{CommonFilters, warn_of_unknown};
+use super::{PROGRESS_INTERVAL, StateFilter, view};
 use crate::commands::batch::for_each;
-use crate::commands::impact::{Impact, count, unless_refused};
+use crate::commands::impact::count;
 use crate::config::arguments::{id, pool};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-
 #[derive(Debug, clap::Args)]
 #[command(
-    group = ArgGroup::new("which").required(true).multiple(true).args(["id", "pool", "event"]),
+    group = ArgGroup::new("which").required(true).multiple(true).args(["id", "pool", "event", "tenant"]),
     override_usage = "fermata job cancel [OPTIONS] <ID>...
-       fermata job cancel [OPTIONS] <--pool <POOL>|--event <EVENT>>",
+       fermata job cancel [OPTIONS] <--pool <POOL>|--event <EVENT>|--tenant <TENANT>>",
     after_help = "\
---pool and --event cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
+Filters cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
 launched meanwhile are kept. A queued job that starts during its step is stopped; to avoid that,
 first pause the pool with an override. If the command is interrupted, run it again.
 
 Examples:
   fermata job cancel import-7 import-8
-  fermata job cancel --pool cap:salesforce --state queued"
+  fermata job cancel --pool cap:salesforce --state queued
+  fermata job cancel --tenant acme --dry-run"
 )]
 pub(super) struct CancelArgs {
     /// Job ids
-    #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state"])]
+    #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state", "tenant", "since", "until", "dry_run"])]
     id: Vec<String>,
     /// Cancel the jobs in this pool
     #[arg(long, value_parser = pool)]
@@ -42,6 +42,11 @@ pub(super) struct CancelArgs {
     /// Only jobs that are delayed, queued, starting or active [default: delayed and queued]
     #[arg(long, value_enum, hide_possible_values = true)]
     state: Option<StateFilter>,
+    #[command(flatten)]
+    filters: CommonFilters,
+    /// Only count the jobs that would be cancelled
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(super) async fn run(
@@ -69,7 +74,15 @@ async fn cancel_matching(
     request.pool.clone_from(&args.pool);
     request.event.clone_from(&args.event);
     request.state = args.state.map(Into::into);
-    let report = |jobs| printer.aside(&format!("{} cancelled so far\n", count(jobs, "job")));
+    request.tenant.clone_from(&args.filters.tenant);
+    (request.since, request.until) = (args.filters.since, args.filters.until);
+    request.dry_run = args.dry_run;
+    let verb = if args.dry_run {
+        "would be cancelled"
+    } else {
+        "cancelled"
+    };
+    let report = |jobs| printer.aside(&format!("{} {verb} so far\n", count(jobs, "job")));
     let (mut cancelled, mut next_report) = (0, Instant::now());
     loop {
         let step = client.cancel_matching(&request).await;
@@ -87,18 +100,11 @@ async fn cancel_matching(
             next_report = Instant::now() + PROGRESS_INTERVAL;
         }
     }
-    if let (0, Some(pool)) = (cancelled, &args.pool) {
-        Impact::read(client, pool).await?.warn(printer);
-    }
-    if let (0, Some(event)) = (cancelled, &args.event)
-        && unless_refused(client.get_event(event).await)?.is_none()
-    {
-        printer.aside(&format!(
-            "warning: event {event:?} not found; see `fermata event list`\n"
-        ));
+    if cancelled == 0 {
+        warn_of_unknown(client, args.pool.as_deref(), args.event.as_deref(), printer).await?;
     }
     let response = serde_json::json!({ "cancelled": cancelled });
     printer.show(&response, |_| {
-        format!("{} cancelled\n", count(cancelled, "job"))
+        format!("{} {verb}\n", count(cancelled, "job"))
     })
 }

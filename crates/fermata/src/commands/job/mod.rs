@@ -1,16 +1,21 @@
-//! `fermata job`: submits, lists, watches and cancels jobs.
+//! `fermata job`: submits, lists, watches, cancels and reruns jobs.
 
 mod cancel;
+mod filters;
 mod logs;
+mod retry;
 mod submit;
 mod view;
 mod watch;
 mod why;
 
+use std::time::Duration;
+
 use clap::{Subcommand, ValueEnum};
-use fermata_api::jobs::{JobState, JobsQuery};
+use fermata_api::jobs::{JobSearch, JobState};
 use fermata_client::Client;
 
+use self::filters::{CommonFilters, ResultFilters};
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
 use crate::config::remote::RemoteArgs;
@@ -19,6 +24,9 @@ use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::table;
 use crate::process::runtime::block_on;
+
+/// How often a bulk action reports its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct JobArgs {
@@ -66,6 +74,8 @@ enum JobAction {
     Watch(watch::WatchArgs),
     /// Cancel jobs; running jobs are stopped by their workers
     Cancel(cancel::CancelArgs),
+    /// Rerun jobs that failed or were aborted
+    Retry(retry::RetryArgs),
 }
 
 /// A job must match all given filters.
@@ -83,6 +93,13 @@ struct JobListArgs {
     /// Only jobs whose current attempt is on this server
     #[arg(long)]
     server: Option<String>,
+    #[command(flatten)]
+    ended: ResultFilters,
+    #[command(flatten)]
+    common: CommonFilters,
+    /// Only jobs that were not rerun
+    #[arg(long)]
+    not_retried: bool,
     #[command(flatten)]
     list: ListArgs,
 }
@@ -132,6 +149,7 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
                 printer.show(&why, |printer| why::details(&why, printer))
             }
             JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
+            JobAction::Retry(retry) => retry::run(&client, retry, printer).await,
             JobAction::Cancel(cancel) => cancel::run(&client, cancel, printer).await,
         }
     })
@@ -145,16 +163,17 @@ async fn show_list(
     let page = filters
         .list
         .fetch(async |limit, after| {
-            let query = JobsQuery {
-                state: filters.state.map(JobState::from),
-                pool: filters.pool.clone(),
-                event: filters.event.clone(),
-                server: filters.server.clone(),
-                limit: Some(limit),
-                after,
-                ..JobsQuery::default()
-            };
-            client.list_jobs().query(query).send().await
+            let mut search = JobSearch::default();
+            search.state = filters.state.map(JobState::from);
+            search.pool.clone_from(&filters.pool);
+            search.event.clone_from(&filters.event);
+            search.server.clone_from(&filters.server);
+            search.tenant.clone_from(&filters.common.tenant);
+            (search.result, search.reason) = (filters.ended.result(), filters.ended.reason);
+            (search.since, search.until) = (filters.common.since, filters.common.until);
+            search.retried = filters.not_retried.then_some(false);
+            (search.limit, search.after) = (Some(limit), after);
+            client.list_jobs().search(search).send().await
         })
         .await?;
     show_page(printer, &page, |printer| {

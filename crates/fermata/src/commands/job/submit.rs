@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::watch::{WaitTimeout, succeeded, wait};
 use super::{view, why};
-use crate::config::arguments::{id, number};
+use crate::config::arguments::{id, key, number};
 use crate::config::definitions::{MIB, invalid_json, read_text, without_line};
 use crate::config::duration::seconds;
 use crate::config::launch::LaunchArgs;
@@ -57,6 +57,9 @@ pub(super) struct SubmitArgs {
     /// Server or group that may run the job, replacing the event's targets; may be repeated
     #[arg(long = "target", value_name = "SERVER|GROUP", value_parser = id)]
     targets: Vec<String>,
+    /// If a job of the event with this key is waiting, return it instead of submitting another
+    #[arg(long, value_name = "KEY", value_parser = key, requires = "event")]
+    dedup_key: Option<String>,
     /// Delay before the job may start
     #[arg(
         long,
@@ -130,7 +133,9 @@ async fn launch_one(
     if printer.format == Format::Text && !job.state.has_come(until) {
         show(&job)?;
     }
+    let deduplicated = job.deduplicated;
     let waited = wait(client, &mut job, until, args.wait_timeout).await;
+    job.deduplicated = deduplicated;
     // Print the job even if the wait failed, so that the user has its id.
     show(&job)?;
     waited?;
@@ -145,7 +150,11 @@ async fn dry_run(
 ) -> Result<(), CommandError> {
     let why = client.submit_launch(launch).dry_run().await?;
     // Repeating a launch returns the existing job, whose state is no prediction.
-    if args.id.is_some() && client.get_job(&why.id).await.is_ok() {
+    let is_known = async || {
+        let known = client.get_job(&why.id).await;
+        known.is_ok_and(|job| job.state == why.state && job.reason == why.reason)
+    };
+    if why.deduplicated || (args.id.is_some() && is_known().await) {
         printer.aside("This job already exists, so nothing would be launched.\n");
         printer.show(&why, |printer| why::details(&why, printer))?;
     } else {
@@ -220,6 +229,7 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
     launch.params = params;
     launch.targets.clone_from(&args.targets);
     launch.delay_s = args.delay_s;
+    launch.dedup_key.clone_from(&args.dedup_key);
     launch.executor = args.executor.map(|executor| match executor {
         ExecutorArg::Server => Executor::Server,
         ExecutorArg::Caller => Executor::Caller,

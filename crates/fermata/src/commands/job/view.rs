@@ -13,7 +13,8 @@ pub(super) const HEADING: [&str; 9] = [
 
 pub(super) fn row(job: &Job) -> [Cell; 9] {
     let kind = job.take.then(|| "take".to_owned());
-    let outcome: Vec<_> = kind.into_iter().chain(result(job)).collect();
+    let rerun = job.retried_as.as_ref().map(|_| "rerun".to_owned());
+    let outcome: Vec<_> = kind.into_iter().chain(result(job)).chain(rerun).collect();
     [
         cell(&job.id),
         state(job),
@@ -44,7 +45,12 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
     };
     let more = more.map_or_else(String::new, |more| format!("  {}", printable(&more)));
     let state_word = printer.paint(tone(job), &state_word);
-    format!("{}  {state_word}{more}\n", job.id)
+    let link = match &job.retry_of {
+        _ if job.deduplicated => "  (deduplicated)".to_owned(),
+        Some(original) => format!("  (rerun of {})", printable(original)),
+        None => String::new(),
+    };
+    format!("{}  {state_word}{more}{link}\n", job.id)
 }
 
 pub(super) fn details(job: &Job, printer: Printer) -> String {
@@ -60,6 +66,9 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("take", job.take.then(|| cell("yes"))),
         ("tenant", job.tenant.as_ref().map(cell)),
         ("owner", job.owner.as_ref().map(cell)),
+        ("dedup key", job.dedup_key.as_ref().map(cell)),
+        ("rerun of", job.retry_of.as_ref().map(cell)),
+        ("rerun as", job.retried_as.as_ref().map(cell)),
         ("priority", Some(cell(job.priority.get()))),
         ("position", job.position.map(cell)),
         ("executor", Some(cell(json_name(&job.executor)))),

@@ -9,7 +9,7 @@ use fermata_api::limits::Limit;
 use fermata_api::named_quotas::Quota;
 use fermata_api::params::Params;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::settings::{MemoryBudget, Settings};
+use fermata_api::settings::{MemoryBudget, Retention, Settings};
 use fermata_server::normalize;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,6 +26,7 @@ use crate::text::json_name;
 pub(crate) enum Kind {
     Settings,
     Memory,
+    Retention,
     Quota,
     Category,
     Event,
@@ -51,6 +52,7 @@ impl fmt::Display for Name {
 pub(crate) enum Definition {
     Settings(Settings),
     Memory(MemoryBudget),
+    Retention(Retention),
     Quota(Quota),
     Category(Category),
     Event(EventDefinition),
@@ -63,6 +65,7 @@ impl Definition {
         let definition = match kind {
             Kind::Settings => return decode_tree(tree).map(Self::Settings),
             Kind::Memory => return decode_tree(tree).map(Self::Memory),
+            Kind::Retention => return decode_tree(tree).map(Self::Retention),
             Kind::Quota => Self::Quota(decode_tree(tree)?),
             Kind::Category => Self::Category(decode_tree(tree)?),
             Kind::Event => Self::Event(decode_tree(tree)?),
@@ -85,7 +88,7 @@ impl Definition {
     pub(super) fn normalize(self) -> Result<Self, ProblemDetails> {
         match self {
             Self::Settings(settings) => normalize::cluster_settings(settings).map(Self::Settings),
-            Self::Memory(budget) => Ok(Self::Memory(budget)),
+            Self::Memory(_) | Self::Retention(_) => Ok(self),
             Self::Quota(quota) => normalize::quota_definition(quota).map(Self::Quota),
             Self::Category(category) => {
                 normalize::category_definition(category).map(Self::Category)
@@ -104,6 +107,7 @@ impl Definition {
         let (kind, id) = match self {
             Self::Settings(_) => (Kind::Settings, None),
             Self::Memory(_) => (Kind::Memory, None),
+            Self::Retention(_) => (Kind::Retention, None),
             Self::Quota(quota) => (Kind::Quota, quota.name.clone()),
             Self::Category(category) => (Kind::Category, category.id.clone()),
             Self::Event(event) => (Kind::Event, event.id.clone()),
@@ -118,7 +122,7 @@ impl Definition {
             | Self::Quota(Quota { revision, .. })
             | Self::Category(Category { revision, .. }) => std::mem::replace(revision, new),
             Self::Event(event) => std::mem::replace(&mut event.revision, new),
-            Self::Memory(_) => None,
+            Self::Memory(_) | Self::Retention(_) => None,
         }
     }
 
@@ -132,7 +136,7 @@ impl Definition {
                     .chain(&universal.workflow)
                     .collect()
             }
-            Self::Memory(_) | Self::Quota(_) => Vec::new(),
+            Self::Memory(_) | Self::Retention(_) | Self::Quota(_) => Vec::new(),
             Self::Category(category) => category.limits.iter().collect(),
             Self::Event(event) => {
                 let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);

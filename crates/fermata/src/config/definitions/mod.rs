@@ -30,12 +30,13 @@ use crate::output::logging::warn;
 use crate::output::printer::Format;
 use crate::text::json_name;
 
-const SECTIONS: [&str; 6] = [
+const SECTIONS: [&str; 7] = [
     "events",
     "quotas",
     "categories",
     "settings",
     "memory",
+    "retention",
     "items",
 ];
 /// The most errors that a command prints about its files.
@@ -205,7 +206,21 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
             let content = Content::Map(fields);
             return Ok(one(Kind::Quota, Tree { line, content }));
         }
-        _ if is_settings => return Ok(one(Kind::Settings, document)),
+        Content::Map(mut fields) if is_settings => {
+            // `settings show` adds this to the settings.
+            let at = fields
+                .iter()
+                .position(|(name, _)| name == "failed_retention_s");
+            let retention = at.map(|at| Content::Map(vec![fields.remove(at)]));
+            let content = Content::Map(fields);
+            let mut parts: Vec<_> = one(Kind::Settings, Tree { line, content });
+            parts.extend(
+                retention
+                    .into_iter()
+                    .flat_map(|content| one(Kind::Retention, Tree { line, content })),
+            );
+            return Ok(parts);
+        }
         _ => return Ok(one(Kind::Event, document)),
     };
     // In the output of the list commands, only events have a type, and only quotas have usage.
@@ -225,11 +240,12 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
             ("categories", Content::List(items)) => list(Kind::Category, items),
             ("settings", content) => one(Kind::Settings, Tree { line, content }),
             ("memory", content) => one(Kind::Memory, Tree { line, content }),
+            ("retention", content) => one(Kind::Retention, Tree { line, content }),
             ("after", _) => continue,
             _ => {
                 return Err(format!(
                     "invalid section `{}` at line {line}, expected the lists `events`, \
-                     `quotas` and `categories`, or the objects `settings` and `memory`",
+                     `quotas` and `categories`, or the objects `settings`, `memory` and `retention`",
                     excerpt(&name)
                 ));
             }

@@ -1,0 +1,212 @@
+//! `fermata job retry`: reruns jobs by id or by filter.
+
+use std::time::{Duration, Instant};
+
+use clap::ArgGroup;
+use fermata_api::incidents::{RetryProgress, RetryRequest};
+use fermata_client::{Client, ClientError};
+use tokio::time::sleep;
+
+use super::filters::{CommonFilters, ResultFilters, warn_of_unknown};
+use super::{PROGRESS_INTERVAL, view};
+use crate::commands::batch::for_each;
+use crate::commands::impact::count;
+use crate::config::arguments::{id, pool};
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::text::printable;
+
+/// How long `--wait` pauses while there is no room.
+const PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group = ArgGroup::new("which").required(true).multiple(true).args(["id", "failed", "result", "reason"]),
+    override_usage = "fermata job retry [OPTIONS] <ID>...
+       fermata job retry [OPTIONS] <--failed|--result <RESULT>|--reason <REASON>>",
+    after_help = "\
+A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all limits.
+Each job is rerun at most once, so the command is safe to repeat. Filters need the admin role.
+
+If a full queue or a rate leaves no room for some reruns, the exit code is 4. Run the command again
+later, or use --wait.
+
+Examples:
+  fermata job retry import-7
+  fermata job retry --event sync --failed --since 12h --dry-run
+  fermata job retry --event sync --failed --since 12h --wait"
+)]
+pub(super) struct RetryArgs {
+    /// Job ids
+    #[arg(value_parser = id, conflicts_with_all = [
+        "pool", "event", "tenant", "since", "until", "failed", "result", "reason", "again", "dry_run", "wait",
+    ])]
+    id: Vec<String>,
+    #[command(flatten)]
+    ended: ResultFilters,
+    /// Only jobs in this pool
+    #[arg(long, value_parser = pool)]
+    pool: Option<String>,
+    /// Only jobs of this event
+    #[arg(long, value_parser = id)]
+    event: Option<String>,
+    #[command(flatten)]
+    filters: CommonFilters,
+    /// Include reruns that failed too
+    #[arg(long)]
+    again: bool,
+    /// Only count the jobs that would be rerun
+    #[arg(long)]
+    dry_run: bool,
+    /// Keep trying until there has been room for every rerun
+    #[arg(long, conflicts_with = "dry_run")]
+    wait: bool,
+}
+
+pub(super) async fn run(
+    client: &Client,
+    args: &RetryArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    if args.id.is_empty() {
+        return retry_matching(client, args, printer).await;
+    }
+    for_each(&args.id, printer.format, async |id| {
+        let job = client.retry_job(id).await;
+        let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
+        printer.show_next(&job, |printer| view::line(&job, printer))
+    })
+    .await
+}
+
+async fn retry_matching(
+    client: &Client,
+    args: &RetryArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let mut request = RetryRequest::default();
+    request.pool.clone_from(&args.pool);
+    request.event.clone_from(&args.event);
+    request.tenant.clone_from(&args.filters.tenant);
+    (request.result, request.reason) = (args.ended.result(), args.ended.reason);
+    (request.since, request.until) = (args.filters.since, args.filters.until);
+    (request.again, request.dry_run) = (args.again, true);
+    let mut bulk = BulkRetry {
+        client,
+        request,
+        printer,
+        planned: 0,
+        done: 0,
+        next_report: Instant::now(),
+    };
+    // The preview also fixes the last job, so that no step reaches a rerun.
+    let mut total = bulk.pass(None).await?;
+    if !args.dry_run && total.retried > 0 {
+        (bulk.planned, bulk.request.dry_run) = (total.retried, false);
+        let ran = bulk.run(args.wait).await;
+        total = ran.inspect_err(|_| bulk.report())?;
+    }
+    if total.retried
+        + total.already_retried
+        + total.failed_again
+        + total.rejected
+        + total.not_retryable
+        == 0
+    {
+        warn_of_unknown(client, args.pool.as_deref(), args.event.as_deref(), printer).await?;
+    }
+    printer.show(&total, |_| summary(&total, args.dry_run))?;
+    match total.rejected {
+        0 => Ok(()),
+        jobs => Err(CommandError::RerunsRejected { jobs }),
+    }
+}
+
+struct BulkRetry<'a> {
+    client: &'a Client,
+    request: RetryRequest,
+    printer: Printer,
+    /// How many jobs the preview counted, and how many were rerun.
+    planned: u64,
+    done: u64,
+    next_report: Instant,
+}
+
+impl BulkRetry<'_> {
+    async fn run(&mut self, waits: bool) -> Result<RetryProgress, ClientError> {
+        let mut total = self.pass(None).await?;
+        while waits && total.rejected > 0 {
+            // A cursor keeps the later passes in the first one's audit record.
+            let mut after = Some(0);
+            while after.is_some() {
+                let step = self.step(after).await?;
+                match step.rejected {
+                    0 => after = step.after,
+                    _ => sleep(PAUSE).await,
+                }
+            }
+            let earlier = self.done;
+            total = self.pass(Some(0)).await?;
+            total.already_retried = total.already_retried.saturating_sub(earlier);
+            total.retried = self.done;
+        }
+        Ok(total)
+    }
+
+    /// Tries each matching job once.
+    async fn pass(&mut self, after: Option<u64>) -> Result<RetryProgress, ClientError> {
+        let mut total = self.step(after).await?;
+        while total.after.is_some() {
+            let step = self.step(total.after).await?;
+            total.add_step(step);
+        }
+        Ok(total)
+    }
+
+    async fn step(&mut self, after: Option<u64>) -> Result<RetryProgress, ClientError> {
+        self.request.after = after;
+        let step = self.client.retry_matching(&self.request).await?;
+        self.request.through = Some(step.through);
+        if !self.request.dry_run {
+            self.done += step.retried;
+            if self.done < self.planned && Instant::now() >= self.next_report {
+                self.report();
+                self.next_report = Instant::now() + PROGRESS_INTERVAL;
+            }
+        }
+        Ok(step)
+    }
+
+    fn report(&self) {
+        let planned = count(self.planned, "job");
+        self.printer
+            .aside(&format!("{} of {planned} rerun so far\n", self.done));
+    }
+}
+
+fn summary(total: &RetryProgress, is_preview: bool) -> String {
+    let verb = if is_preview {
+        "would be rerun"
+    } else {
+        "rerun"
+    };
+    let mut text = format!("{} {verb}\n", count(total.retried, "job"));
+    let others = [
+        (total.already_retried, "job", "already rerun"),
+        (
+            total.failed_again,
+            "rerun",
+            "failed too; include them with --again",
+        ),
+        (total.rejected, "job", "not rerun for lack of room"),
+        (total.not_retryable, "job", "cannot be rerun"),
+    ];
+    for (number, noun, what) in others.into_iter().filter(|it| it.0 > 0) {
+        text.push_str(&format!("{} {what}\n", count(number, noun)));
+    }
+    for problem in &total.problems {
+        let (job, detail) = (printable(&problem.job), printable(&problem.detail));
+        text.push_str(&format!("  for example {job}: {detail}\n"));
+    }
+    text
+}
