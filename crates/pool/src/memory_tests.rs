@@ -239,6 +239,7 @@ fn an_upgrade_over_the_default_budget_loses_nothing() {
     }
     // Stands for a backlog that is too large to allocate in a test.
     pool.index.usage.add(&Footprint {
+        owner: None,
         own_bytes: 2 * BUDGET_BYTES_DEFAULT,
         shared: [None; 2],
         is_finished: false,
