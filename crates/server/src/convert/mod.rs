@@ -14,6 +14,7 @@ pub(crate) mod rates;
 mod redact;
 pub(crate) mod rejections;
 pub(crate) mod selector;
+pub(crate) mod status;
 pub(crate) mod submission;
 pub(crate) mod to_api;
 pub(crate) mod usage;

@@ -12,10 +12,11 @@ use fermata_pool::id::parse_quota_bucket;
 use fermata_pool::limits::{InvalidField, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, pool_of};
 use fermata_pool::query::{self, Stored};
-use fermata_pool::time::Instant;
+use fermata_pool::time::{Calendar, Instant};
 
 use super::from_api::{self, invalid};
 use super::quotas::costs;
+use super::status;
 use super::to_api::{self, time};
 use super::usage::add_projections;
 
@@ -99,7 +100,11 @@ fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
 }
 
 /// A quota with its revision and usage.
-pub(crate) fn view(pool: &Pool, stored: &Stored<'_, Quota>, at: Instant) -> api::Quota {
+pub(crate) fn view(
+    pool: &Pool,
+    stored: &Stored<'_, Quota>,
+    (at, calendar): (Instant, Calendar<'_>),
+) -> api::Quota {
     let name = &stored.definition.name;
     let mut shown = definition(stored.definition);
     shown.revision = Some(stored.revision);
@@ -107,6 +112,11 @@ pub(crate) fn view(pool: &Pool, stored: &Stored<'_, Quota>, at: Instant) -> api:
     shown.usage = usage(pool, name, at);
     if let Some(usage) = &mut shown.usage {
         add_projections(pool, name, at, &mut usage.rates);
+        let id = pool_of(name);
+        let (status, detail) = status::status(pool, &id, at);
+        (usage.status, usage.status_detail) = (Some(status), detail);
+        usage.flow = status::flow(pool, &id, (at, calendar));
+        usage.recent_failures = pool.recent_failures(&id, at);
     }
     shown
 }

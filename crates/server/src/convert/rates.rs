@@ -11,9 +11,26 @@ use fermata_pool::{Pool, command, query, scope};
 
 use super::named_quotas::WindowLabel;
 use super::rejections::reason;
+use super::status;
 use super::to_api::{align, millis_until, style, text, time};
 
-/// Converts a pool as of the given time.
+/// A pool with its flow and next start, even if only its recent failures are left.
+pub(crate) fn named_pool(
+    state: &Pool,
+    id: &str,
+    seen: (Instant, Calendar<'_>),
+) -> Option<pools::Pool> {
+    let Some(view) = state.pool(id, seen.0) else {
+        return status::failed_pool(state, id, seen.0);
+    };
+    let mut shown = pool(state, &view, seen);
+    shown.flow = status::flow(state, id, seen);
+    shown.next_start_at = state.next_start(id, seen.0, seen.1).map(time);
+    shown.head_without_tenant = state.head_without_tenant(id).map(str::to_owned);
+    Some(shown)
+}
+
+/// Converts a pool as of the given time, without estimates.
 pub(crate) fn pool(
     state: &Pool,
     view: &query::PoolView<'_>,
@@ -46,6 +63,7 @@ pub(crate) fn pool(
     shown.waits_for_tenant_slot = matches!(view.head, Some((_, scope::Gate::TenantSlot)));
     let label = WindowLabel::of(state, name);
     (shown.quota, shown.unit, shown.period) = (label.quota, label.unit, label.period);
+    status::add_status(state, at, &mut shown);
     shown
 }
 
@@ -95,10 +113,11 @@ pub(crate) fn window(
 ) -> Window {
     let mut shown = nested_window(pool, view, seen);
     shown.backoff_until = pool.backoff_until(view.name, seen.0).map(time);
+    shown.status = Some(status::status(pool, view.name, seen.0).0);
     shown
 }
 
-/// Like [`window`], without the backoff, which the enclosing pool or gate shows.
+/// Like [`window`], without the backoff and status, which the enclosing pool or gate shows.
 pub(super) fn nested_window(
     pool: &Pool,
     view: &query::WindowView<'_>,

@@ -4,19 +4,40 @@
 
 use std::collections::HashSet;
 
+use fermata_api::named_quotas::Quota;
 use fermata_api::pools::{self, Gate};
 use fermata_api::quotas::{BackoffView, TenantView};
 use fermata_api::why::{Explanation, GateDetail};
 use fermata_pool::Pool;
 
 use super::audit::REDACTED;
+use super::status::scope_of;
 use super::visibility::Visibility;
 
 impl Visibility {
     pub(crate) fn redact_pool(&self, pool: &Pool, mut view: pools::Pool) -> pools::Pool {
         self.redact_job(pool, view.head.as_mut());
+        self.redact_job(pool, view.head_without_tenant.as_mut());
+        self.redact_status(pool, &view.id, &mut view.status_detail);
+        view.events.retain(|id| self.sees_event(pool, id));
         self.redact_gate(pool, view.waits_for.as_mut());
         view
+    }
+
+    pub(crate) fn redact_quota(&self, pool: &Pool, mut view: Quota) -> Quota {
+        if let (Some(id), Some(usage)) = (&view.pool, &mut view.usage) {
+            self.redact_status(pool, id, &mut usage.status_detail);
+        }
+        view
+    }
+
+    /// Drops the reason for a status if it names a bucket of another owner's job.
+    pub(crate) fn redact_status(&self, pool: &Pool, id: &str, detail: &mut Option<String>) {
+        let stall = (!self.is_all()).then(|| pool.stall(id, pool.stamp().at));
+        let named = stall.as_ref().and_then(|it| scope_of(it.as_ref()?));
+        if named.is_some_and(|it| it.starts_with("rate:") && !self.sees_scope(pool, it)) {
+            *detail = None;
+        }
     }
 
     pub(crate) fn redact_tenant(&self, pool: &Pool, mut view: TenantView) -> TenantView {
@@ -39,6 +60,7 @@ impl Visibility {
         let sees = |id: &String| own.contains(id) || self.sees_job_id(pool, id);
         let redact = |id: &mut String| redact_unless(sees(id), id);
         view.behind.iter_mut().for_each(redact);
+        view.turn.take_if(|turn| !sees(&turn.job));
         for gate in &mut view.gates {
             gate.reserved_by.iter_mut().for_each(redact);
             match &mut gate.what {

@@ -1,10 +1,11 @@
 //! Converts the explanation of why a job waits to an API response.
 
 use fermata_api::jobs::AbortReason;
-use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
+use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
 use fermata_pool::Pool;
 use fermata_pool::command::Submission;
 use fermata_pool::outcome::Standing;
+use fermata_pool::outlook::JobOutlook;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::quota::LaunchOptions;
 use fermata_pool::scope::Gate;
@@ -14,6 +15,7 @@ use fermata_pool::why::{self, What, Why};
 use super::named_quotas::WindowLabel;
 use super::rates::{nested_window, overridden};
 use super::rejections::reason;
+use super::status::whole_second;
 use super::to_api::{mode, queue_timeout_s, standing, time};
 
 /// What an explanation needs from a job or a launch.
@@ -23,6 +25,8 @@ struct Subject<'a> {
     rates: Vec<JobRate>,
     priority: i8,
     times_out_at: Option<Instant>,
+    /// Set for a queued job.
+    outlook: Option<JobOutlook<'a>>,
 }
 
 pub(crate) fn of_job(
@@ -37,6 +41,9 @@ pub(crate) fn of_job(
         rates: pool.job_rates(view, seen.0),
         priority: view.job.priority,
         times_out_at: pool.queue_deadline(view.number),
+        outlook: why
+            .position
+            .and_then(|_| pool.job_outlook(&view.job.id, seen.0, seen.1)),
     };
     explain(pool, &subject, why, seen)
 }
@@ -66,6 +73,9 @@ pub(crate) fn of_dry_run(
         id: &launch.id,
         options: job.options(),
         rates: pool.submission_rates(job, seen.0),
+        outlook: why
+            .position
+            .and_then(|_| pool.launch_outlook(job, seen.0, seen.1)),
         priority: launch.priority.or(event.map(|it| it.priority)).unwrap_or(0),
         times_out_at: timeout_s.and_then(|timeout_s| {
             let seconds = i64::try_from(launch.delay_s.unwrap_or(0) + timeout_s).ok()?;
@@ -108,7 +118,28 @@ fn explain(
     shown.quota = quota.map(|it| it.name.to_string());
     shown.times_out_at = subject.times_out_at.filter(|_| is_waiting).map(time);
     shown.gates = tenant_slot.into_iter().chain(gates).collect();
+    if let Some(outlook) = &subject.outlook {
+        add_outlook(why, outlook, &mut shown);
+    }
     shown
+}
+
+/// Adds the estimate, whose turn it is, and whether the job is too heavy (S105).
+fn add_outlook(why: &Why<'_>, outlook: &JobOutlook<'_>, shown: &mut Explanation) {
+    let will_end = why.aborts.is_some() || why.event_is_missing;
+    shown.estimated_at = match outlook.starts_at {
+        _ if why.is_exact => shown.earliest_at,
+        Some(at) if !will_end => Some(whole_second(at.max(why.earliest.unwrap_or(at)))),
+        _ => None,
+    };
+    shown.turn = outlook.turn.map(|(job, tenant)| {
+        let mut turn = Turn::default();
+        (turn.job, turn.tenant) = (job.to_owned(), tenant.map(str::to_owned));
+        turn
+    });
+    for gate in &mut shown.gates {
+        gate.oversized |= outlook.is_too_heavy && matches!(gate.what, GateDetail::Server { .. });
+    }
 }
 
 /// Adds what the job needs from a rate gate.

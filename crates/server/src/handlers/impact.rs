@@ -3,8 +3,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::incidents::ImpactView;
-use fermata_api::query::CallQuery;
+use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_pool::Pool;
 use fermata_pool::id::is_bucket_name;
 use fermata_pool::named_quota::pool_of;
@@ -14,6 +13,7 @@ use fermata_replica::Replica;
 use http::StatusCode;
 use tokio::task::yield_now;
 
+use super::override_warnings::warnings;
 use crate::convert::named_quotas::WindowLabel;
 use crate::convert::rates;
 use crate::protocol::extract::{Query, Scope};
@@ -23,11 +23,12 @@ use crate::state::AppState;
 const NAMES_PER_STEP: usize = 200;
 const GROUPS_PER_STEP: usize = 1_000;
 const STEPS_MAX: usize = 100;
+const EVENTS_MAX: usize = 100;
 
 pub(crate) async fn get(
     State(app): State<AppState>,
     Scope(id): Scope,
-    Query(CallQuery { .. }): Query<CallQuery>,
+    Query(sizes): Query<ImpactQuery>,
 ) -> Response {
     let replica = &app.replica;
     let mut impact = current_use(replica, &id);
@@ -46,6 +47,8 @@ pub(crate) async fn get(
         search_keys(replica, &mut nearest).await;
         impact.suggestion = nearest.best.map(|(_, name)| name);
     }
+    let at = replica.now();
+    impact.warnings = replica.read(|pool| warnings(pool, &id, &impact, &sizes, at));
     json(StatusCode::OK, &impact)
 }
 
@@ -124,7 +127,7 @@ async fn bucket_jobs(replica: &Replica, id: &str) -> u64 {
 
 async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut Nearest<'_>) {
     let mut after = Box::<str>::default();
-    while !impact.has_rate {
+    while !(impact.has_rate && impact.more_events) {
         let events: Vec<_> = replica.read(|pool| {
             let events = pool.events(&after).take(NAMES_PER_STEP);
             events
@@ -146,6 +149,12 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
                     impact.has_rate |= has_rate;
                 }
                 nearest.consider(key(name), name);
+            }
+            if scopes.iter().any(|(name, _)| name == nearest.id) {
+                match impact.events.len() < EVENTS_MAX {
+                    true => impact.events.push(event.to_string()),
+                    false => impact.more_events = true,
+                }
             }
             if let Some((pool, _)) = scopes.first() {
                 nearest.consider(&event, pool);

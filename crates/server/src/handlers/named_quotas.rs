@@ -3,12 +3,14 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::named_quotas::{Quota, TenantUsage};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::NAMED_QUOTAS;
+use fermata_pool::named_quota::pool_of;
 use http::{HeaderMap, StatusCode};
 
 use super::definitions::with_etag;
@@ -93,7 +95,8 @@ pub(crate) async fn list(
         let (names, all) = (visibility.quotas(pool), pool.quotas(after));
         let quotas = select(names, after, all, |name| pool.quota(name)).take(most);
         quotas
-            .map(|stored| named_quotas::view(pool, &stored, at))
+            .map(|stored| named_quotas::view(pool, &stored, (at, &app.calendar())))
+            .map(|view| visibility.redact_quota(pool, view))
             .collect()
     };
     let page = app.page(&query, quotas, |it: &Quota| {
@@ -106,7 +109,7 @@ pub(crate) async fn list_tenants(
     State(app): State<AppState>,
     visibility: Visibility,
     Key(name): Key,
-    Query(query): Query<PageQuery>,
+    Query(query): Query<TenantsQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(NAMED_QUOTAS).await?;
     let is_known = |pool: &Pool| pool.quota(&name).is_some() && visibility.sees_quota(pool, &name);
@@ -114,6 +117,13 @@ pub(crate) async fn list_tenants(
         return Err(app.unknown_quota(&name, &visibility).into());
     }
     let at = app.replica.now();
+    let (sort, query) = query.into_parts();
+    if sort == TenantSort::Backlog {
+        let page = app.page_by_backlog(&query, (&pool_of(&name), &visibility), |pool, view| {
+            named_quotas::tenant(pool, &name, view.tenant, at)
+        })?;
+        return Ok(json(StatusCode::OK, &page));
+    }
     let tenants = |pool: &Pool, after: &str, most| {
         let all = pool.quota_tenants(&name, after);
         let tenants = select(visibility.tenants(), after, all, |it| Some(it.into())).take(most);
@@ -135,7 +145,8 @@ fn quota_response(
         let stored = pool
             .quota(name)
             .filter(|_| visibility.sees_quota(pool, name))?;
-        Some(named_quotas::view(pool, &stored, at))
+        let view = named_quotas::view(pool, &stored, (at, &app.calendar()));
+        Some(visibility.redact_quota(pool, view))
     });
     let quota = quota.ok_or_else(|| app.unknown_quota(name, visibility))?;
     Ok(with_etag(&quota, quota.revision))

@@ -3,7 +3,8 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::pools::{self, Override, OverrideView, Window};
+use fermata_api::flow::{TenantSort, TenantsQuery};
+use fermata_api::pools::{Override, OverrideView, Window};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::quotas::TenantView;
@@ -31,10 +32,8 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
     let view = app.replica.read(|pool| {
-        let view = pool
-            .pool(&id, at)
-            .filter(|_| visibility.sees_scope(pool, &id))?;
-        let view = rates::pool(pool, &view, (at, &app.calendar()));
+        let view = rates::named_pool(pool, &id, (at, &app.calendar()));
+        let view = view.filter(|_| visibility.sees_scope(pool, &id))?;
         Some(visibility.redact_pool(pool, view))
     });
     let view = view.ok_or_else(|| unknown_pool(&app, &visibility, &id))?;
@@ -63,36 +62,27 @@ fn pool_of_event(app: &AppState, event: &str) -> Option<String> {
     })
 }
 
-pub(crate) async fn list(
-    State(app): State<AppState>,
-    visibility: Visibility,
-    Query(query): Query<PageQuery>,
-) -> Response {
-    let at = app.replica.now();
-    let pools = |pool: &Pool, after: &str, most| {
-        let (names, all) = (visibility.scopes(pool), pool.pools(after, at));
-        let pools = select(names, after, all, |id| pool.pool(id, at)).take(most);
-        let calendar = app.calendar();
-        pools
-            .map(|view| rates::pool(pool, &view, (at, &calendar)))
-            .map(|view| visibility.redact_pool(pool, view))
-            .collect()
-    };
-    let page = app.page(&query, pools, |pool: &pools::Pool| pool.id.clone());
-    json(StatusCode::OK, &page)
-}
-
 pub(crate) async fn list_tenants(
     State(app): State<AppState>,
     visibility: Visibility,
     Scope(id): Scope,
-    Query(query): Query<PageQuery>,
+    Query(query): Query<TenantsQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(QUOTAS).await?;
     let at = app.replica.now();
-    let is_known = |pool: &Pool| pool.pool(&id, at).is_some() && visibility.sees_scope(pool, &id);
+    let is_known = |pool: &Pool| {
+        let exists = pool.pool(&id, at).is_some() || pool.recent_failures(&id, at) > 0;
+        exists && visibility.sees_scope(pool, &id)
+    };
     if !app.replica.read(is_known) {
         return Err(unknown_pool(&app, &visibility, &id).into());
+    }
+    let (sort, query) = query.into_parts();
+    if sort == TenantSort::Backlog {
+        let page = app.page_by_backlog(&query, (&id, &visibility), |pool, view| {
+            Some(visibility.redact_tenant(pool, quotas::tenant(pool, &id, view)))
+        })?;
+        return Ok(json(StatusCode::OK, &page));
     }
     let tenants = |pool: &Pool, after: &str, most| {
         let tenants = pool.tenants(&id, after);

@@ -1,5 +1,6 @@
 //! Routes of named quotas, takes and charges.
 
+use fermata_api::flow::TenantsQuery;
 use fermata_api::named_quotas::{
     Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
 };
@@ -69,7 +70,7 @@ pub(super) fn routes() -> Vec<Route> {
                 "List a quota's usage by tenant",
                 |it| {
                     named(it)
-                        .query(inline::<PageQuery>)
+                        .query(inline::<TenantsQuery>)
                         .ok(&[page::<TenantUsage>])
                 },
             ),

@@ -1,6 +1,7 @@
 //! Routes of pools, windows, overrides and statistics.
 
-use fermata_api::incidents::ImpactView;
+use fermata_api::flow::PoolsQuery;
+use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_api::pools::{Override, OverrideView, Pool, Window};
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
@@ -8,18 +9,18 @@ use fermata_api::stats::StatsView;
 use serde_json::{Value, json};
 
 use super::route::{Route, delete, get, put};
-use crate::handlers::{impact, pools};
+use crate::handlers::{impact, pool_list, pools};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{Schemas, inline, of, page};
 use crate::stream;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::POOLS, Viewer, pools::list).filtered().describe(
-            "list_pools",
-            "List pools",
-            |it| it.query(inline::<PageQuery>).ok(&[page::<Pool>]),
-        ),
+        get(routes::POOLS, Viewer, pool_list::list)
+            .filtered()
+            .describe("list_pools", "List pools", |it| {
+                it.query(inline::<PoolsQuery>).ok(&[page::<Pool>])
+            }),
         get(routes::POOL, Viewer, pools::get)
             .filtered()
             .describe("get_pool", "Get a pool", |it| {
@@ -28,7 +29,7 @@ pub(super) fn routes() -> Vec<Route> {
         get(routes::POOL_IMPACT, Viewer, impact::get).describe(
             "get_impact",
             "Preview an override or reset",
-            |it| it.ok(&[of::<ImpactView>]),
+            |it| it.query(inline::<ImpactQuery>).ok(&[of::<ImpactView>]),
         ),
         get(routes::WINDOWS, Viewer, pools::list_windows)
             .filtered()
@@ -101,8 +102,8 @@ fn stream_query(_: &mut Schemas) -> Value {
         "topics": text("Any of `pools`, `pool`, `jobs` and `stats`, separated by commas."),
         "limit": {"type": "integer", "minimum": 1, "maximum": 500},
         "offset": {"type": "integer", "minimum": 0, "description": "Pools to skip."},
-        "search": text("Part of a pool's id or event."),
-        "sort": text("`id`, `event`, `usage`, `window`, `expires`, `running` or `queued`."),
+        "search": text("Part of a pool's id or events."),
+        "sort": text("`id`, `status`, `event`, `usage`, `window`, `expires`, `running` or `queued`."),
         "order": text("`asc` or `desc`."),
         "pool": text("The subject of the `pool` topic. Also filters jobs."),
         "state": text("Filters jobs by state."),

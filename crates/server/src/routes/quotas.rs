@@ -1,5 +1,6 @@
 //! Routes of rate takes, backoffs and tenants.
 
+use fermata_api::flow::TenantsQuery;
 use fermata_api::query::PageQuery;
 use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
 use fermata_api::routes;
@@ -49,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
             .needs_format(QUOTAS)
             .describe("list_tenants", "List a pool's waiting tenants", |it| {
                 it.scope_id()
-                    .query(inline::<PageQuery>)
+                    .query(inline::<TenantsQuery>)
                     .ok(&[page::<TenantView>])
             }),
     ]

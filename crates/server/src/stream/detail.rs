@@ -72,12 +72,10 @@ impl<'a> PoolEvent<'a> {
                 .take(limit);
             let running = pool.running_jobs(id).take(JOBS_SEARCHED_MAX);
             let running = running.filter(sees).take(limit);
-            let tenants = pool.tenants(id, "").take(TENANTS_MAX);
+            let tenants = pool.tenants_by_backlog(id, None).take(TENANTS_MAX);
             Self {
                 id,
-                row: pool
-                    .scope_view(id, at)
-                    .and_then(|it| Row::new(pool, it, at))
+                row: Row::named(pool, id, (at, &|at| replica.boundaries_after(at)))
                     .map(|row| row.redacted(pool, visibility)),
                 queue: queue.map(|view| job(pool, &view)).collect(),
                 running: running.map(|view| job(pool, &view)).collect(),

@@ -8,6 +8,7 @@
 //!
 //! - The state is read in short steps, so the rows of one event may reflect different log entries.
 
+mod degraded;
 mod detail;
 mod history;
 mod jobs;

@@ -7,10 +7,11 @@ use fermata_api::time::Timestamp;
 use fermata_pool::id::is_bucket_name;
 use fermata_replica::{Leadership, Replica};
 use serde::Serialize;
-use tokio::sync::{OnceCell, mpsc};
+use tokio::sync::{OnceCell, mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use super::degraded;
 use super::detail::PoolEvent;
 use super::history::{HISTORY_S, History};
 use super::jobs;
@@ -37,9 +38,11 @@ pub(super) async fn run(app: AppState, mut new_readers: mpsc::Receiver<Reader>) 
     let serve = async {
         while let Some(first) = new_readers.recv().await {
             let starts = Starts::default();
-            let mut publisher = Publisher::new(&app);
+            let (found, problems) = watch::channel(Vec::new());
+            let mut publisher = Publisher::new(&app, problems);
             tokio::select! {
                 () = starts.collect(app.replica.events()) => return,
+                () = degraded::watch(&app.replica, &found) => return,
                 () = publisher.serve(first, &mut new_readers, &starts) => {}
             }
         }
@@ -57,16 +60,19 @@ struct Publisher<'a> {
     /// Read at most once per refresh, however many streams open in between.
     table: OnceCell<Table>,
     next_refresh: Instant,
+    /// The nodes that are down or behind.
+    problems: watch::Receiver<Vec<String>>,
 }
 
 impl<'a> Publisher<'a> {
-    fn new(app: &'a AppState) -> Self {
+    fn new(app: &'a AppState, problems: watch::Receiver<Vec<String>>) -> Self {
         Self {
             app,
             readers: Vec::new(),
             history: History::default(),
             table: OnceCell::new(),
             next_refresh: Instant::now(),
+            problems,
         }
     }
 
@@ -84,7 +90,7 @@ impl<'a> Publisher<'a> {
             tokio::select! {
                 Some(reader) = new.recv() => self.add(reader).await,
                 _ = heartbeats.tick() => {
-                    let status = status(&self.app.replica);
+                    let status = status(&self.app.replica, &self.problems);
                     for reader in &mut self.readers {
                         reader.send(&status);
                     }
@@ -104,7 +110,7 @@ impl<'a> Publisher<'a> {
     }
 
     async fn add(&mut self, mut reader: Reader) {
-        reader.send(&status(&self.app.replica));
+        reader.send(&status(&self.app.replica, &self.problems));
         self.publish(std::slice::from_mut(&mut reader)).await;
         self.readers.push(reader);
     }
@@ -173,22 +179,29 @@ fn distinct_topics(readers: &[Reader]) -> Vec<(Topic, Visibility)> {
     topics
 }
 
-fn status(replica: &Replica) -> Bytes {
+fn status(replica: &Replica, problems: &watch::Receiver<Vec<String>>) -> Bytes {
     #[derive(Serialize)]
     struct Status {
         now: Timestamp,
         age_ms: u128,
         has_leader: bool,
         stale: bool,
+        degraded: bool,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        problems: Vec<String>,
     }
 
     let age = replica.copy_age();
     let has_leader = *replica.leadership().borrow() != Leadership::Unknown;
+    let mut problems = problems.borrow().clone();
+    problems.extend((!has_leader).then(|| "the cluster has no leader".to_owned()));
     let status = Status {
         now: to_api::time(replica.now()),
         age_ms: age.as_millis(),
         has_leader,
         stale: !has_leader || age > STALE_AFTER,
+        degraded: !problems.is_empty(),
+        problems,
     };
     encode("status", &status)
 }

@@ -2,22 +2,34 @@
 
 use std::num::NonZeroU64;
 
+use fermata_api::flow::{Flow, PoolStatus};
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::Period;
-use fermata_api::pools::{Gate, LimitsInForce, Override};
+use fermata_api::pools::{self, Gate, LimitsInForce, Override};
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
 use fermata_pool::query::ScopeView;
-use fermata_pool::time::{Boundaries, Instant};
+use fermata_pool::time::{Boundaries, Calendar, Instant};
 use serde::Serialize;
 
 use crate::convert::visibility::Visibility;
-use crate::convert::{rates, to_api};
+use crate::convert::{rates, status, to_api};
 
 #[derive(Clone, Serialize)]
 pub(super) struct Row {
     pub(super) id: String,
     pub(super) event: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) events: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    more_events: bool,
+    pub(super) status: PoolStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status_detail: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flow: Option<Flow>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) recent_failures: Option<NonZeroU64>,
     pub(super) running: u64,
     /// For a bucket, the jobs in the queues that it blocks.
     pub(super) queued: u64,
@@ -58,14 +70,30 @@ pub(super) struct Window {
 }
 
 impl Row {
-    /// Returns `None` if there is no open window, unfinished job, override or backoff.
+    /// The full row of a pool or bucket, even if only its recent failures are left.
+    pub(super) fn named(state: &Pool, id: &str, seen: (Instant, Calendar<'_>)) -> Option<Self> {
+        match state.scope_view(id, seen.0) {
+            Some(view) => Some(Self::new(state, view, seen.0)?.with_flow(state, seen)),
+            None => Some(Self::of_pool(
+                state,
+                status::failed_pool(state, id, seen.0)?,
+            )),
+        }
+    }
+
+    pub(super) fn with_flow(mut self, state: &Pool, seen: (Instant, Calendar<'_>)) -> Self {
+        self.flow = status::flow(state, &self.id, seen);
+        self
+    }
+
+    /// Returns `None` if there is no open window, unfinished job, recent failure, override or backoff.
     pub(super) fn new(state: &Pool, mut view: ScopeView<'_>, at: Instant) -> Option<Self> {
         let name = view.pool.name;
         // Without a window, the conversion makes no forecast and never uses the calendar.
         let window = view.pool.window.take();
         let pool = rates::pool(state, &view.pool, (at, &Boundaries::utc));
         let backoff_until = pool.backoff_until;
-        let jobs = pool.running + pool.waiting + pool.delayed;
+        let jobs = pool.running + pool.waiting + pool.delayed + pool.recent_failures;
         if jobs == 0 && window.is_none() && pool.r#override.is_none() && backoff_until.is_none() {
             return None;
         }
@@ -82,35 +110,16 @@ impl Row {
             mismatches.push("some jobs have a different rate than the open window".to_owned());
         }
         let usage = state.window_usage(name, at);
-        let mut row = Self {
-            id: pool.id,
-            event: view.event.map(str::to_owned),
-            running: pool.running,
-            queued: pool.waiting,
-            delayed: pool.delayed,
-            limits: pool.limits,
-            window: window.zip(usage).map(|(window, usage)| Window {
-                used: rates::used(&usage),
-                max: usage.max,
-                window_s: window.settings.window_s,
-                style: to_api::style(window.settings.style),
-                expires_at: window.expires_at.map(to_api::time),
-            }),
-            waits_for: pool.waits_for,
-            r#override: pool.r#override,
-            backoff_until,
-            backoff_key: backoff_until
-                .and_then(|_| state.backoff_key(name))
-                .map(str::to_owned),
-            tenants: NonZeroU64::new(pool.tenants),
-            quota: pool.quota,
-            unit: pool.unit,
-            period: pool.period,
-            waits_for_tenant_slot: pool.waits_for_tenant_slot,
-            mismatches,
-            starts_after_reset: 0,
-            allowance_after_reset: state.allowance_after_reset(name).unwrap_or(0),
-        };
+        let mut row = Self::of_pool(state, pool);
+        row.event = view.event.map(str::to_owned);
+        row.window = window.zip(usage).map(|(window, usage)| Window {
+            used: rates::used(&usage),
+            max: usage.max,
+            window_s: window.settings.window_s,
+            style: to_api::style(window.settings.style),
+            expires_at: window.expires_at.map(to_api::time),
+        });
+        row.mismatches = mismatches;
         // A reset wakes only the heads that wait for that window (S32), and ends no backoff (S66).
         if row.waits_for == Some(Gate::Window) {
             row.starts_after_reset = row.startable(row.allowance_after_reset);
@@ -118,9 +127,42 @@ impl Row {
         Some(row)
     }
 
+    fn of_pool(state: &Pool, pool: pools::Pool) -> Self {
+        let backoff_key = pool.backoff_until.and_then(|_| state.backoff_key(&pool.id));
+        Self {
+            event: pool.id.strip_prefix("event:").map(str::to_owned),
+            events: pool.events,
+            more_events: pool.more_events,
+            status: pool.status.unwrap_or(PoolStatus::Ok),
+            status_detail: pool.status_detail,
+            flow: None,
+            recent_failures: NonZeroU64::new(pool.recent_failures),
+            running: pool.running,
+            queued: pool.waiting,
+            delayed: pool.delayed,
+            limits: pool.limits,
+            window: None,
+            waits_for: pool.waits_for,
+            r#override: pool.r#override,
+            backoff_until: pool.backoff_until,
+            backoff_key: backoff_key.map(str::to_owned),
+            tenants: NonZeroU64::new(pool.tenants),
+            quota: pool.quota,
+            unit: pool.unit,
+            period: pool.period,
+            waits_for_tenant_slot: pool.waits_for_tenant_slot,
+            mismatches: Vec::new(),
+            starts_after_reset: 0,
+            allowance_after_reset: state.allowance_after_reset(&pool.id).unwrap_or(0),
+            id: pool.id,
+        }
+    }
+
     /// Removes the names that the reader does not see (S113).
     pub(super) fn redacted(mut self, pool: &Pool, visibility: &Visibility) -> Self {
         self.event.take_if(|id| !visibility.sees_event(pool, id));
+        self.events.retain(|id| visibility.sees_event(pool, id));
+        visibility.redact_status(pool, &self.id, &mut self.status_detail);
         self.backoff_key
             .take_if(|id| !visibility.sees_key(pool, id));
         visibility.redact_gate(pool, self.waits_for.as_mut());

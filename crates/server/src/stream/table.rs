@@ -1,7 +1,8 @@
 //! The `pools` topic: a copy of all rows, which is searched and sorted outside the state lock.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::collections::HashMap;
+use std::num::NonZeroU64;
 use std::sync::OnceLock;
 
 use fermata_replica::Replica;
@@ -32,6 +33,7 @@ pub(super) struct Selection {
 pub(super) enum Sort {
     #[default]
     Id,
+    Status,
     Event,
     Usage,
     Window,
@@ -53,6 +55,9 @@ pub(super) struct PoolsEvent<'a> {
     total: usize,
     matched: usize,
     truncated: bool,
+    in_trouble: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recent_failures: Option<NonZeroU64>,
     starts_after_reset: u64,
     rows: Vec<&'a Row>,
 }
@@ -61,9 +66,11 @@ pub(super) struct PoolsEvent<'a> {
 pub(super) struct Table {
     /// In id order.
     rows: Vec<Row>,
-    /// The id and event of each row in lower case, built by the first search.
+    /// The id and events of each row in lower case, built by the first search.
     search_texts: OnceLock<Vec<String>>,
     is_truncated: bool,
+    /// Includes the failures of `job:` pools, which leave no row.
+    recent_failures: u64,
     /// The queued jobs that may start if all windows are reset.
     starts_after_reset: u64,
 }
@@ -88,15 +95,18 @@ impl Table {
         for step in Vec::from_iter(ids).chunks(ROWS_PER_STEP) {
             let at = replica.now();
             replica.read(|pool| {
+                let calendar = |at| replica.boundaries_after(at);
                 let rows = step
                     .iter()
-                    .filter_map(|id| Row::new(pool, pool.scope_view(id, at)?, at));
+                    .filter_map(|id| Row::named(pool, id, (at, &calendar)));
                 table
                     .rows
                     .extend(rows.map(|row| row.redacted(pool, visibility)));
             });
             yield_now().await;
         }
+        let failures = table.rows.iter().filter_map(|row| row.recent_failures);
+        table.recent_failures = failures.map(NonZeroU64::get).sum();
         table.sum_blocked_queues();
         table
     }
@@ -104,6 +114,11 @@ impl Table {
     async fn read(replica: &Replica) -> Self {
         let mut table = Self::default();
         let mut budget = ROWS_MAX;
+        let mut cursor = Some(String::new());
+        while let Some(after) = cursor {
+            cursor = table.read_failed(replica, &after, &mut budget);
+            yield_now().await;
+        }
         for prefix in SCAN_ORDER {
             let mut cursor = Some(prefix.to_owned());
             while let Some(after) = cursor {
@@ -112,8 +127,34 @@ impl Table {
             }
         }
         table.rows.sort_by(|a, b| a.id.cmp(&b.id));
+        // A pool with only failures may have got a job between two steps.
+        table.rows.dedup_by(|a, b| a.id == b.id);
         table.sum_blocked_queues();
         table
+    }
+
+    /// Adds some pools of which only recent failures are left, and returns a cursor if there may be more.
+    fn read_failed(
+        &mut self,
+        replica: &Replica,
+        after: &str,
+        budget: &mut usize,
+    ) -> Option<String> {
+        let (at, calendar) = (replica.now(), |at| replica.boundaries_after(at));
+        replica.read(|pool| {
+            self.recent_failures = pool.recent_failures_total(at);
+            let mut failed = pool.pools_with_recent_failures(after, at);
+            let mut last = "";
+            for _ in 0..ROWS_PER_STEP {
+                last = failed.next()?.0;
+                if pool.pool(last, at).is_none() {
+                    // Half of the rows are left for pools that have jobs.
+                    *budget = budget.checked_sub(1).filter(|it| *it >= ROWS_MAX / 2)?;
+                    self.rows.extend(Row::named(pool, last, (at, &calendar)));
+                }
+            }
+            Some(last.to_owned())
+        })
     }
 
     /// Copies some rows, and returns a cursor if more may have the prefix.
@@ -124,7 +165,7 @@ impl Table {
         after: &str,
         budget: &mut usize,
     ) -> Option<String> {
-        let at = replica.now();
+        let (at, calendar) = (replica.now(), |at| replica.boundaries_after(at));
         self.rows.reserve(ROWS_PER_STEP);
         replica.read(|pool| {
             let mut views = pool.scope_views(after, at);
@@ -134,12 +175,13 @@ impl Table {
                 self.is_truncated = *budget == 0;
                 *budget = budget.checked_sub(1)?;
                 last = view.pool.name;
-                self.rows.extend(Row::new(pool, view, at));
+                let row = Row::new(pool, view, at);
+                self.rows
+                    .extend(row.map(|it| it.with_flow(pool, (at, &calendar))));
                 // Scanning `quota:` instead would visit the windows of every tenant.
                 for id in further_windows(pool, last) {
                     *budget = budget.saturating_sub(1);
-                    let view = pool.scope_view(&id, at);
-                    self.rows.extend(view.and_then(|it| Row::new(pool, it, at)));
+                    self.rows.extend(Row::named(pool, &id, (at, &calendar)));
                 }
             }
             Some(last.to_owned())
@@ -208,6 +250,12 @@ impl Table {
             total: self.rows.len(),
             matched,
             truncated: self.is_truncated,
+            in_trouble: self
+                .rows
+                .iter()
+                .filter(|row| row.status.is_trouble())
+                .count(),
+            recent_failures: NonZeroU64::new(self.recent_failures),
             starts_after_reset: self.starts_after_reset,
             rows: page.map(|position| &self.rows[position]).collect(),
         }
@@ -220,7 +268,10 @@ impl Table {
             return all.collect();
         }
         let texts = self.search_texts.get_or_init(|| {
-            let text = |row: &Row| [row.id.as_str(), row.event.as_deref().unwrap_or("")].join("\n");
+            let text = |row: &Row| {
+                let names = [&row.id].into_iter().chain(&row.event).chain(&row.events);
+                Vec::from_iter(names.map(String::as_str)).join("\n")
+            };
             self.rows
                 .iter()
                 .map(|row| text(row).to_lowercase())
@@ -235,6 +286,7 @@ impl Selection {
         let (order, rows) = (self.order, [a, b]);
         match self.sort {
             Sort::Id => order.compare(rows.map(|row| Some(&row.id))),
+            Sort::Status => order.compare(rows.map(|row| Some((row.status, Reverse(row.queued))))),
             Sort::Event => order.compare(rows.map(|row| row.event.as_ref())),
             Sort::Usage => order.compare(rows.map(usage_ppm)),
             Sort::Window => order.compare(rows.map(window_s)),

@@ -1,0 +1,154 @@
+//! The one place that decides a pool's status and words its reason (S105).
+
+use fermata_api::flow::{Drain, Flow, PoolStatus};
+use fermata_api::pools;
+use fermata_api::time::Timestamp;
+use fermata_pool::Pool;
+use fermata_pool::id::parse_quota_bucket;
+use fermata_pool::outlook::{self, Stall};
+use fermata_pool::time::{Calendar, Instant};
+
+use super::to_api::time;
+
+/// The events that a pool names.
+const EVENTS_MAX: usize = 16;
+
+/// The status of a pool or bucket, and the reason unless it is `ok`.
+pub(crate) fn status(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
+    let failing = match state.recent_failures(id, at) {
+        0 => None,
+        1 => Some("1 job failed in the last 24 hours".to_owned()),
+        jobs => Some(format!("{jobs} jobs failed in the last 24 hours")),
+    };
+    match (state.stall(id, at).map(|it| describe(&it)), failing) {
+        (Some((status, why)), Some(failing)) => {
+            let status = status.min(PoolStatus::Failing);
+            (status, Some(format!("{why}; {failing}")))
+        }
+        (Some((status, why)), None) => (status, Some(why)),
+        (None, Some(failing)) => (PoolStatus::Failing, Some(failing)),
+        (None, None) => match state.window_usage(id, at) {
+            Some(usage) if usage.remaining == 0 => {
+                (PoolStatus::AtLimit, Some("the rate is used up".to_owned()))
+            }
+            _ => (PoolStatus::Ok, None),
+        },
+    }
+}
+
+/// Names no job or tenant, since those may be another owner's (S113).
+pub(crate) fn describe(stall: &Stall) -> (PoolStatus, String) {
+    match stall {
+        Stall::Paused { by } => {
+            let why = format!("an override of {} allows no starts", name(by));
+            (PoolStatus::Paused, why)
+        }
+        Stall::BackingOff { by } => (
+            PoolStatus::BackingOff,
+            format!("{} is in a backoff", name(by)),
+        ),
+        Stall::Rate {
+            window,
+            unit,
+            cost,
+            left,
+            capacity,
+        } => {
+            let (window, unit) = (name(window), unit.as_deref().unwrap_or("units"));
+            let needs = format!("the next job needs {cost} {unit} of {window}");
+            if cost > capacity {
+                let why = format!("{needs}, which never has more than {capacity}");
+                (PoolStatus::Blocked, why)
+            } else if *cost > 1 && left < cost {
+                let why = format!("{needs}, which has {left} left");
+                (PoolStatus::Throttled, why)
+            } else {
+                let why = format!("jobs wait for the rate limit of {window}");
+                (PoolStatus::Throttled, why)
+            }
+        }
+        Stall::TooHeavy { weight } => (
+            PoolStatus::Blocked,
+            format!("the next job's weight of {weight} exceeds the capacity of every server"),
+        ),
+        Stall::NoServer => (
+            PoolStatus::NoServer,
+            "no server that could run the next job is available".to_owned(),
+        ),
+        Stall::BusyServers => (PoolStatus::Saturated, "the servers are full".to_owned()),
+        Stall::TenantSlot => (
+            PoolStatus::Saturated,
+            "all slots of the next job's tenant are taken".to_owned(),
+        ),
+        _ => (PoolStatus::Saturated, "all slots are taken".to_owned()),
+    }
+}
+
+/// The pool or bucket that a stall names.
+pub(crate) fn scope_of(stall: &Stall) -> Option<&str> {
+    match stall {
+        Stall::Paused { by } | Stall::BackingOff { by } => Some(by),
+        Stall::Rate { window, .. } => Some(window),
+        _ => None,
+    }
+}
+
+/// The id of a tenant's window contains the tenant.
+fn name(window: &str) -> &str {
+    match parse_quota_bucket(window) {
+        Some((_, _, Some(_))) => "its tenant's rate",
+        _ => window,
+    }
+}
+
+/// Adds the status, the recent failures and the events.
+pub(super) fn add_status(state: &Pool, at: Instant, shown: &mut pools::Pool) {
+    let (status, detail) = status(state, &shown.id, at);
+    (shown.status, shown.status_detail) = (Some(status), detail);
+    shown.recent_failures = state.recent_failures(&shown.id, at);
+    let (events, has_more) = state.events_in(&shown.id, EVENTS_MAX);
+    shown.events = events.into_iter().map(str::to_owned).collect();
+    shown.more_events = has_more;
+}
+
+/// A pool of which only recent failures are left.
+pub(crate) fn failed_pool(state: &Pool, id: &str, at: Instant) -> Option<pools::Pool> {
+    let mut shown = pools::Pool::default();
+    id.clone_into(&mut shown.id);
+    add_status(state, at, &mut shown);
+    (shown.recent_failures > 0).then_some(shown)
+}
+
+/// `None` for a quiet pool, and for the pool of a single job.
+pub(crate) fn flow(
+    state: &Pool,
+    id: &str,
+    (at, calendar): (Instant, Calendar<'_>),
+) -> Option<Flow> {
+    if id.starts_with("job:") {
+        return None;
+    }
+    let flow = state.flow(id, at, calendar)?;
+    let mut shown = Flow::default();
+    shown.arrivals_per_s = three_digits(flow.arrivals_per_s);
+    shown.starts_per_s = three_digits(flow.starts_per_s);
+    shown.drain = flow.drain.map(|drain| match drain {
+        outlook::Drain::At(_) => Drain::Draining,
+        outlook::Drain::Never => Drain::NotDraining,
+        _ => Drain::Unknown,
+    });
+    if let Some(outlook::Drain::At(at)) = flow.drain {
+        shown.drains_at = Some(whole_second(at));
+    }
+    (shown != Flow::default()).then_some(shown)
+}
+
+/// Rounds an estimate up, which also spares the stream an event for each tiny change.
+pub(super) fn whole_second(at: Instant) -> Timestamp {
+    time(at.plus_us((-at.us()).rem_euclid(1_000_000)))
+}
+
+fn three_digits(rate: f64) -> f64 {
+    let rounded = format!("{rate:.2e}").parse::<f64>().ok();
+    rounded.filter(|it| it.is_finite()).unwrap_or(0.0)
+}

@@ -1,0 +1,82 @@
+//! Why an override, reset or backoff will not do what the operator wants. The CLI and the dashboard
+//! both show these sentences.
+
+use fermata_api::incidents::{ImpactQuery, ImpactView};
+use fermata_pool::Pool;
+use fermata_pool::id::is_bucket_name;
+use fermata_pool::outlook::Stall;
+use fermata_pool::time::Instant;
+
+use crate::convert::status::{describe, scope_of};
+
+pub(super) fn warnings(
+    pool: &Pool,
+    id: &str,
+    impact: &ImpactView,
+    sizes: &ImpactQuery,
+    at: Instant,
+) -> Vec<String> {
+    let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
+    let lacks_rate = (sets_rate && impact.in_use && !impact.has_rate).then(|| {
+        format!("{id} has no rate, so a count or window has no effect; override its amount")
+    });
+    let ineffective = lacks_rate.or_else(|| cannot_help(pool, id, sizes, at));
+    wrong_id(id, impact)
+        .into_iter()
+        .chain(ineffective)
+        .collect()
+}
+
+fn wrong_id(id: &str, impact: &ImpactView) -> Option<String> {
+    Some(match (impact.in_use, &impact.suggestion) {
+        (true, None) => return None,
+        (true, Some(other)) => format!("new jobs of this event use {other}, not {id}"),
+        (false, None) => format!("no job or event uses {id}; see the list of pools"),
+        (false, Some(other)) => format!("no job or event uses {id}; did you mean {other}?"),
+    })
+}
+
+/// Compares the override with what the next job waits for. One that only tightens a limit is not
+/// meant to help.
+fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Option<String> {
+    let stall = pool.stall(id, at)?;
+    let is_here = scope_of(&stall) == Some(id);
+    if let (Stall::Rate { cost, .. }, Some(count)) = (&stall, sizes.count)
+        && is_here
+        && (1..*cost).contains(&count)
+    {
+        return Some(format!(
+            "the next job costs {cost}, so a count of {count} blocks it and the jobs behind it"
+        ));
+    }
+    let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
+    let addresses_it = match &stall {
+        // The new override replaces the one that pauses.
+        Stall::Paused { .. } => is_here,
+        Stall::Rate { .. } => is_here && sets_rate,
+        Stall::Slot => sizes.amount.is_some(),
+        _ => false,
+    };
+    (!addresses_it && loosens(pool, id, sizes, at)).then(|| {
+        let (_, why) = describe(&stall);
+        format!("this override starts no waiting job: {why}")
+    })
+}
+
+/// Whether the override offers more slots than are in use, or a higher rate than the pool's own.
+/// Neither depends on the current override, so the answer is the same once this one is in effect.
+fn loosens(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> bool {
+    let Some(view) = pool.pool(id, at).filter(|it| it.waiting > 0) else {
+        return is_bucket_name(id) && sizes.count.is_some_and(|count| count > 0);
+    };
+    let more_slots = sizes
+        .amount
+        .is_some_and(|amount| amount > u64::from(view.running));
+    let more_starts = pool.pool_rate(id).is_some_and(|rate| {
+        let own_s = u64::from(rate.window_s);
+        let count = u128::from(sizes.count.unwrap_or(rate.count));
+        let window_s = u128::from(sizes.window_s.unwrap_or(own_s));
+        count * u128::from(own_s) > u128::from(rate.count) * window_s
+    });
+    sizes.amount != Some(0) && sizes.count != Some(0) && (more_slots || more_starts)
+}
