@@ -1,10 +1,12 @@
 //! Impact checks and bulk actions.
 
 use fermata_api::incidents::{
-    CancelProgress, CancelRequest, ImpactView, RetryProgress, RetryRequest,
+    CancelProgress, CancelRequest, ImpactQuery, ImpactView, RetryProgress, RetryRequest,
 };
+use fermata_api::pools::Override;
 use fermata_api::routes;
 
+use super::query_string;
 use crate::error::ClientError;
 use crate::transport::Client;
 
@@ -15,6 +17,21 @@ impl Client {
     /// Codes include `not_found` if the leader is too old for this request.
     pub async fn impact(&self, id: &str) -> Result<ImpactView, ClientError> {
         self.get(routes::path(routes::POOL_IMPACT, id)).await
+    }
+
+    /// Like [`Client::impact`], with warnings if this override cannot help.
+    ///
+    /// # Errors
+    /// Codes include `not_found` and `unknown_field` if the leader is too old for this request.
+    pub async fn override_impact(
+        &self,
+        id: &str,
+        sizes: &Override,
+    ) -> Result<ImpactView, ClientError> {
+        let mut query = ImpactQuery::default();
+        (query.count, query.window_s, query.amount) = (sizes.count, sizes.window_s, sizes.amount);
+        let route = routes::path(routes::POOL_IMPACT, id);
+        self.get(format!("{route}{}", query_string(&query)?)).await
     }
 
     /// Cancels up to 1,000 matching jobs, newest first. Repeat with the returned cursor until there

@@ -1,5 +1,6 @@
 //! The definitions and usage of named quotas (S78).
 
+use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::named_quotas::{Quota, TenantUsage};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -64,6 +65,21 @@ impl Client {
         call.header = Some(("if-match", tag));
         let response = self.send(&call).await?.accepted();
         self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Returns a page of the tenants with queued jobs or takes, the largest backlog first.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn quota_tenants_by_backlog(
+        &self,
+        name: &str,
+        query: &PageQuery,
+    ) -> Result<Page<TenantUsage>, ClientError> {
+        let route = routes::path(routes::QUOTA_TENANTS, name);
+        let query = TenantsQuery::new(TenantSort::Backlog, query.clone());
+        self.explain_old_nodes(FORMAT, self.page(&route, &query).await)
+            .await
     }
 
     /// Returns a page of the tenants with unfinished work or an open window, by name (S84).

@@ -1,5 +1,6 @@
 //! Pools, windows, overrides and statistics.
 
+use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools::{Override, OverrideView, Pool, Window};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -26,6 +27,15 @@ impl Client {
     /// See [`ClientError`].
     pub async fn list_pools(&self, query: &PageQuery) -> Result<Page<Pool>, ClientError> {
         self.page(routes::POOLS, query).await
+    }
+
+    /// Returns a page of pools, the most severe status first and then the largest backlog (S105).
+    ///
+    /// # Errors
+    /// Codes include `unknown_field` if the leader is too old to sort.
+    pub async fn list_pools_by_status(&self, query: &PageQuery) -> Result<Page<Pool>, ClientError> {
+        let query = PoolsQuery::new(PoolSort::Status, query.clone());
+        self.page(routes::POOLS, &query).await
     }
 
     /// Returns a page of active windows and buckets, by id.

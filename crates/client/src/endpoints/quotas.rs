@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::problem::{ErrorCode, Problem, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
@@ -86,6 +87,21 @@ impl Client {
             }),
             response => response.map(Take::Granted),
         }
+    }
+
+    /// Returns a page of the tenants with queued jobs or takes in a pool, the largest backlog first.
+    ///
+    /// # Errors
+    /// Codes include `unknown_field` if the leader is too old to sort.
+    pub async fn tenants_by_backlog(
+        &self,
+        pool: &str,
+        query: &PageQuery,
+    ) -> Result<Page<TenantView>, ClientError> {
+        let route = routes::path(routes::POOL_TENANTS, pool);
+        let query = TenantsQuery::new(TenantSort::Backlog, query.clone());
+        self.explain_old_nodes(2, self.page(&route, &query).await)
+            .await
     }
 
     /// Returns a page of the tenants with queued jobs in a pool, by name (S69).

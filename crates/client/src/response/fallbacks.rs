@@ -7,6 +7,7 @@
 
 use fermata_api::cluster::{Role, Warning, WarningCode};
 use fermata_api::events::{Algorithm, EventType, NodeDefinition, OnFailure, ResolveLimits};
+use fermata_api::flow::{Drain, PoolStatus};
 use fermata_api::jobs::{AbortReason, Executor, JobResult, JobState};
 use fermata_api::limits::{Align, Limit, Mode, SourcedLimit, Style};
 use fermata_api::named_quotas::{Period, QuotaRate, TenantLimits};
@@ -59,8 +60,14 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.optional::<Style>("style")?;
             object.optional::<Period>("period")?;
         }
-        "WindowView" => object.optional::<Period>("period")?,
+        "WindowView" => {
+            object.optional::<Period>("period")?;
+            object.optional::<PoolStatus>("status")?;
+        }
+        "QuotaUsage" => object.optional::<PoolStatus>("status")?,
+        "Flow" => object.optional::<Drain>("drain")?,
         "PoolView" => {
+            object.optional::<PoolStatus>("status")?;
             object.optional::<Period>("period")?;
             object.optional::<Gate>("waits_for")?;
             object.optional::<Window>("window")?;
