@@ -1,6 +1,7 @@
-//! Tells an operator what an override or reset affected, and warns if the id looks wrong.
+//! Tells an operator what an override or reset affected, and prints the server's warnings.
 
 use fermata_api::incidents::ImpactView;
+use fermata_api::pools::Override;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
@@ -19,9 +20,25 @@ pub(super) struct Impact {
 impl Impact {
     /// Call this before the change.
     pub(super) async fn read(client: &Client, id: &str) -> Result<Self, ClientError> {
-        let view = unless_refused(client.impact(id).await)?;
-        let warnings = view.iter().filter_map(|it| wrong_id(id, it)).collect();
-        Ok(Self { view, warnings })
+        Ok(Self::new(unless_refused(client.impact(id).await)?))
+    }
+
+    /// Like [`Impact::read`], and warns if the override cannot help.
+    pub(super) async fn of_override(
+        client: &Client,
+        id: &str,
+        sizes: &Override,
+    ) -> Result<Self, ClientError> {
+        match unless_refused(client.override_impact(id, sizes).await)? {
+            None => Self::read(client, id).await,
+            view => Ok(Self::new(view)),
+        }
+    }
+
+    fn new(mut view: Option<ImpactView>) -> Self {
+        let warnings = view.as_mut().map(|it| std::mem::take(&mut it.warnings));
+        let warnings = warnings.unwrap_or_default();
+        Self { view, warnings }
     }
 
     /// The end of the result line.
@@ -41,15 +58,6 @@ impl Impact {
             printer.aside(&format!("warning: {}\n", printable(warning)));
         }
     }
-}
-
-fn wrong_id(id: &str, view: &ImpactView) -> Option<String> {
-    Some(match (view.in_use, &view.suggestion) {
-        (true, None) => return None,
-        (true, Some(other)) => format!("new jobs of this event use {other}, not {id}"),
-        (false, None) => format!("no job or event uses {id}; see `fermata pool list`"),
-        (false, Some(other)) => format!("no job or event uses {id}; did you mean {other}?"),
-    })
 }
 
 /// A lookup that the server refuses must not prevent the change itself.

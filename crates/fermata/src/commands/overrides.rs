@@ -122,17 +122,7 @@ async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), Co
         expires_at: args.expiry.timestamp()?,
         note: args.note.clone(),
     };
-    let mut impact = Impact::read(client, id).await?;
-    let lacks_rate = impact
-        .view
-        .as_ref()
-        .is_some_and(|it| it.in_use && !it.has_rate);
-    if lacks_rate && (body.count.is_some() || body.window_s.is_some()) {
-        let advice = "--rate, --count and --window-s have no effect; use --amount";
-        impact
-            .warnings
-            .push(format!("{id} has no rate, so {advice}"));
-    }
+    let impact = Impact::of_override(client, id, &body).await?;
     let replaced = unless_refused(client.override_of(id).await)?.map(|it| it.r#override);
     let view = client.put_override(id, &body).await?;
     impact.warn(printer);

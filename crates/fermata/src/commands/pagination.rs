@@ -28,6 +28,18 @@ pub(crate) struct ListArgs {
 }
 
 impl ListArgs {
+    /// Whether the cursor is absent or of the form `NUMBER/…`, and so fits a list that is not by name.
+    pub(crate) fn allows_ranking(&self) -> bool {
+        self.after.as_deref().is_none_or(|after| {
+            let number = after.split_once('/').map(|(number, _)| number);
+            number.is_some_and(|it| it.parse::<u64>().is_ok())
+        })
+    }
+
+    pub(crate) fn is_first_page(&self) -> bool {
+        self.after.is_none()
+    }
+
     /// Fetches a list that has no filters.
     pub(crate) async fn fetch_unfiltered<T, F, P>(&self, page: F) -> Result<Page<T>, CommandError>
     where

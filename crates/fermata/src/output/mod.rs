@@ -1,6 +1,7 @@
 //! Everything written to stdout and stderr.
 
 pub(crate) mod errors;
+pub(crate) mod flow;
 pub(crate) mod limits;
 pub(crate) mod logging;
 mod otlp;

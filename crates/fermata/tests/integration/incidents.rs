@@ -29,7 +29,7 @@ fn unused_pool_id_warns_with_a_suggestion() {
         ("cap:Salesfroce", "did you mean cap:salesforce?"),
         ("cap:mail", "did you mean rate:mail?"),
         ("cap:nigtly", "did you mean cap:nightly?"),
-        ("cap:unrelated", "see `fermata pool list`"),
+        ("cap:unrelated", "see the list of pools"),
     ] {
         for (command, result) in [
             ("override set --amount 0", "affects 0 jobs"),

@@ -72,14 +72,17 @@ impl<'a> PoolEvent<'a> {
                 .take(limit);
             let running = pool.running_jobs(id).take(JOBS_SEARCHED_MAX);
             let running = running.filter(sees).take(limit);
-            let tenants = pool.tenants_by_backlog(id, None).take(TENANTS_MAX);
+            let tenants = pool.tenants_by_backlog(id, None).take(JOBS_SEARCHED_MAX);
+            let tenants = tenants.filter(|it| visibility.sees_tenant(it.tenant));
+            let tenants =
+                tenants.map(|it| visibility.redact_tenant(pool, quotas::tenant(pool, id, &it)));
             Self {
                 id,
                 row: Row::named(pool, id, (at, &|at| replica.boundaries_after(at)))
                     .map(|row| row.redacted(pool, visibility)),
                 queue: queue.map(|view| job(pool, &view)).collect(),
                 running: running.map(|view| job(pool, &view)).collect(),
-                tenant_queues: tenants.map(|it| quotas::tenant(pool, id, &it)).collect(),
+                tenant_queues: tenants.take(TENANTS_MAX).collect(),
                 ..Self::default()
             }
         })

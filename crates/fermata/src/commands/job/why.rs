@@ -5,9 +5,10 @@ use fermata_api::limits::Style;
 use fermata_api::pools::{Override, Window};
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 
-use crate::output::limits;
+use crate::config::time::after_s;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
+use crate::output::{flow, limits};
 use crate::text::{json_name, printable};
 
 pub(super) fn details(why: &Explanation, printer: Printer) -> String {
@@ -45,6 +46,13 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
     ));
     let name = printer.paint(Tone::Strong, "earliest start");
     text.push_str(&format!("\n{name}  {}\n", earliest(why)));
+    if let Some(at) = why
+        .estimated_at
+        .filter(|_| why.earliest_is_exact != Some(true))
+    {
+        let name = printer.paint(Tone::Strong, "estimated start");
+        text.push_str(&format!("{name} {}\n", flow::estimate(at, after_s(0))));
+    }
     if let Some(at) = why.times_out_at {
         let name = printer.paint(Tone::Strong, "queue timeout");
         text.push_str(&format!("{name}   {at}\n"));
@@ -67,6 +75,9 @@ fn earliest(why: &Explanation) -> String {
         (None, None) if why.reason == Some(AbortReason::EventMissing) => {
             "never: its event was deleted, so it will be aborted at the head of the queue"
                 .to_owned()
+        }
+        (None, None) if why.gates.iter().any(|gate| gate.oversized) => {
+            "unknown: not before a limit is raised".to_owned()
         }
         (None, None) => {
             "unknown: depends on other jobs, servers or a configuration change".to_owned()
@@ -103,9 +114,16 @@ fn line(why: &Explanation, state: &str, more: Option<String>) -> String {
 }
 
 fn queue_position(why: &Explanation) -> String {
-    match (why.position, &why.behind) {
+    let position = match (why.position, &why.behind) {
         (Some(ahead), Some(head)) => format!("{ahead} ahead, queue head is {head}"),
         _ => "next in queue".to_owned(),
+    };
+    match why.turn.as_ref().map(|turn| (&turn.job, &turn.tenant)) {
+        Some((job, Some(tenant))) => {
+            format!("{position}; it is the turn of tenant {tenant} ({job})")
+        }
+        Some((job, None)) => format!("{position}; it is the turn of {job}, which has no tenant"),
+        None => position,
     }
 }
 
@@ -158,6 +176,8 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             let rooms: Vec<_> = servers.iter().map(room).collect();
             let details = if rooms.is_empty() {
                 "no server matches the job's targets".to_owned()
+            } else if gate.oversized {
+                format!("needs capacity {weight}, more than any matching server has in total")
             } else {
                 format!("needs capacity {weight}: {}", rooms.join(", "))
             };

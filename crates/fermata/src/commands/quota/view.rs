@@ -1,5 +1,7 @@
 //! `fermata quota list` and `show`: quotas with their usage by rate and tenant.
 
+use std::cmp::Reverse;
+
 use fermata_api::named_quotas::{Quota, QuotaRate, RateUsage, TenantLimits, TenantUsage};
 use fermata_api::pools::OverrideView;
 use fermata_api::query::Page;
@@ -9,7 +11,9 @@ use serde::Serialize;
 use super::overrides::Overrides;
 use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
 use crate::config::quota_rate::format_rate;
+use crate::config::time::after_s;
 use crate::error::CommandError;
+use crate::output::flow;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, fields, maybe, of, table};
 
@@ -34,8 +38,10 @@ pub(super) async fn list(
         let rows: Vec<_> = page.items.iter().map(|it| row(it, &overrides)).collect();
         let heading = [
             "QUOTA",
+            "STATUS",
             "RUNNING",
             "WAITING",
+            "DRAINS IN",
             "RATES",
             "TENANT RATES",
             "OVERRIDES",
@@ -52,9 +58,7 @@ pub(super) async fn show(
 ) -> Result<(), CommandError> {
     let shown = Shown {
         quota: client.get_quota(name).await?,
-        tenants: list
-            .fetch_unfiltered(async |query| client.quota_tenants(name, &query).await)
-            .await?,
+        tenants: tenants(client, name, list).await?,
         overrides: Overrides::read(client).await?.of(name).to_vec(),
     };
     printer.show(&shown, |printer| details(&shown, printer))?;
@@ -62,14 +66,46 @@ pub(super) async fn show(
     Ok(())
 }
 
-fn row(quota: &Quota, overrides: &Overrides) -> [Cell; 6] {
+/// The largest backlogs come first. Tenants without one are listed if all fit on one page, or if
+/// none has a backlog.
+async fn tenants(
+    client: &Client,
+    name: &str,
+    list: &ListArgs,
+) -> Result<Page<TenantUsage>, CommandError> {
+    let by_name = || list.fetch_unfiltered(async |query| client.quota_tenants(name, &query).await);
+    let by_backlog =
+        || list.fetch_unfiltered(async |query| client.quota_tenants_by_backlog(name, &query).await);
+    if !list.is_first_page() {
+        return match list.allows_ranking() {
+            true => by_backlog().await,
+            false => by_name().await,
+        };
+    }
+    let mut page = by_name().await?;
+    if page.after.is_none() {
+        page.items.sort_by_key(|it| Reverse(it.queued));
+        return Ok(page);
+    }
+    let largest = by_backlog().await?;
+    Ok(if largest.items.is_empty() {
+        page
+    } else {
+        largest
+    })
+}
+
+fn row(quota: &Quota, overrides: &Overrides) -> [Cell; 8] {
     let overrides = overrides.of(quota.name.as_deref().unwrap_or_default());
     let each = quota.per_tenant.clone().unwrap_or_default();
     let usage = quota.usage.clone().unwrap_or_default();
+    let [_, _, drain] = flow::columns(usage.flow, after_s(0));
     [
         maybe(quota.name.as_ref()),
+        flow::status(usage.status),
         of(usage.running, max_in_effect(quota, overrides)),
         of(usage.queued, Some(quota.queue)),
+        drain,
         rates_in_use(&quota.rates, &usage.rates),
         joined(each.rates.iter().map(format_rate)),
         joined(overrides.iter().map(format_override)),
@@ -106,8 +142,13 @@ fn details(shown: &Shown, printer: Printer) -> String {
     let usage = quota.usage.clone().unwrap_or_default();
     let each = quota.per_tenant.clone().unwrap_or_default();
     let reserve = (quota.reserve_percent > 0).then(|| cell(format!("{}%", quota.reserve_percent)));
+    let [arrivals, starts, drain] = flow::lines(usage.flow, after_s(0));
     let one = [
         ("quota", quota.name.as_ref().map(cell)),
+        (
+            "status",
+            flow::status_with_detail(usage.status, usage.status_detail.as_deref()),
+        ),
         ("revision", quota.revision.map(cell)),
         ("pool", quota.pool.as_ref().map(cell)),
         ("running", Some(of(usage.running, max))),
@@ -116,6 +157,9 @@ fn details(shown: &Shown, printer: Printer) -> String {
             quota.max.filter(|_| max != quota.max).map(cell),
         ),
         ("waiting", Some(of(usage.queued, Some(quota.queue)))),
+        arrivals,
+        starts,
+        drain,
         ("reserve", reserve),
         ("tenant max", each.max.map(cell)),
         ("tenant queue", each.queue.map(cell)),

@@ -1,9 +1,7 @@
 //! Warns when an edited quota does not act as its numbers suggest.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use fermata_api::jobs::{JobState, JobsQuery};
 use fermata_api::named_quotas::Quota;
 use fermata_api::query::PageQuery;
 use fermata_api::why::{GateDetail, GateStatus};
@@ -53,28 +51,17 @@ async fn check(
     Ok(())
 }
 
-/// The heads of the pool and of its tenants' queues.
+/// The heads of the pool, of its jobs without a tenant, and of its largest tenants.
 async fn heads(client: &Client, pool: &str) -> Result<BTreeSet<String>, ClientError> {
     let query = PageQuery {
         limit: Some(TENANTS_MAX),
         ..PageQuery::default()
     };
-    let head = unless_refused(client.get_pool(pool).await)?.and_then(|pool| pool.head);
-    let tenants = unless_refused(client.tenants(pool, &query).await)?;
+    let view = unless_refused(client.get_pool(pool).await)?.unwrap_or_default();
+    let tenants = unless_refused(client.tenants_by_backlog(pool, &query).await)?;
     let tenants = tenants.into_iter().flat_map(|page| page.items);
-    // The queue without a tenant is not listed, and has the pool's head only when its turn is next.
-    let queued = JobsQuery {
-        pool: Some(pool.to_owned()),
-        state: Some(JobState::Queued),
-        limit: Some(TENANTS_MAX),
-        ..JobsQuery::default()
-    };
-    let oldest = unless_refused(client.list_jobs().query(queued).send().await)?;
-    let oldest = oldest.into_iter().flat_map(|page| page.items);
-    let untenanted = oldest.filter(|job| job.tenant.is_none() && !job.take);
-    let first = untenanted.min_by_key(|job| Reverse(job.priority.get()));
-    let heads = tenants.map(|tenant| tenant.head).chain(head);
-    Ok(heads.chain(first.map(|job| job.id)).collect())
+    let heads = tenants.map(|tenant| tenant.head).chain(view.head);
+    Ok(heads.chain(view.head_without_tenant).collect())
 }
 
 fn excess(gate: &GateStatus) -> Option<String> {

@@ -1,0 +1,143 @@
+//! `fermata pool`: shows pools and their tenants, and resets rate windows.
+
+mod view;
+
+use clap::{ArgGroup, Subcommand, ValueEnum};
+use fermata_client::Client;
+
+use super::batch::for_each;
+use super::impact::{Impact, count};
+use super::pagination::ListArgs;
+use crate::config::arguments::pool;
+use crate::config::remote::RemoteArgs;
+use crate::error::CommandError;
+use crate::output::printer::Printer;
+use crate::process::runtime::block_on;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A pool is a set of jobs that share limits and a queue. Its id is `cap:KEY`, `event:ID`,
+`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`. The pool of a quota is `cap:NAME`, and
+`fermata quota show` lists its windows.
+
+Examples:
+  fermata pool list                     # pools in trouble first
+  fermata pool show event:salesforce
+  fermata pool windows                  # current usage of pools and rate buckets
+  fermata pool reset event:salesforce   # make the full rate available again")]
+pub(crate) struct PoolArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+    #[command(subcommand)]
+    action: PoolAction,
+}
+
+#[derive(Debug, Subcommand)]
+enum PoolAction {
+    /// List pools with their status and time to drain
+    List {
+        /// Order of the pools [default: status]
+        #[arg(long, value_name = "ORDER")]
+        sort: Option<PoolOrder>,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// List the open rate windows of pools and rate buckets, with their counts
+    Windows(ListArgs),
+    /// Show why a pool's jobs wait, whose they are, and when they will have started
+    #[command(visible_alias = "get")]
+    Show {
+        /// Pool id
+        #[arg(value_parser = pool)]
+        id: String,
+    },
+    /// List the tenants that have queued jobs in a pool
+    Tenants {
+        /// Pool id
+        #[arg(value_parser = pool)]
+        id: String,
+        /// Order of the tenants [default: backlog]
+        #[arg(long, value_name = "ORDER")]
+        sort: Option<TenantOrder>,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Discard a rate window and its count; the next start opens a new one
+    #[command(group = ArgGroup::new("which").required(true).args(["id", "all"]))]
+    Reset {
+        /// Pool or rate bucket ids
+        #[arg(value_parser = pool)]
+        id: Vec<String>,
+        /// Reset every window and bucket
+        #[arg(long)]
+        all: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum PoolOrder {
+    /// Pools in trouble first
+    Status,
+    /// By id
+    Id,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum TenantOrder {
+    /// The most queued jobs first
+    Backlog,
+    /// By name
+    Name,
+}
+
+pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError> {
+    let client = args.remote.client()?;
+    block_on(async {
+        match &args.action {
+            PoolAction::List { sort, list } => view::show_list(&client, *sort, list, printer).await,
+            PoolAction::Windows(list) => view::show_windows(&client, list, printer).await,
+            PoolAction::Show { id } => view::show(&client, id, printer).await,
+            PoolAction::Tenants { id, sort, list } => {
+                view::show_tenants(&client, id, *sort, list, printer).await
+            }
+            PoolAction::Reset { all: true, .. } => {
+                let queued = client.stats().await?.jobs.queued;
+                client.reset_windows().await?;
+                let response = serde_json::json!({ "reset": "all", "queued": queued });
+                printer.show_next(&response, |_| {
+                    format!(
+                        "all windows reset; affects up to {}\n",
+                        count(queued, "queued job")
+                    )
+                })
+            }
+            PoolAction::Reset { id, .. } => {
+                for_each(id, printer.format, async |id| {
+                    reset(&client, id, printer).await
+                })
+                .await
+            }
+        }
+    })
+}
+
+async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    let for_item = |error| CommandError::for_item("window", id, error);
+    let impact = Impact::read(client, id).await.map_err(for_item)?;
+    client.reset_window(id).await.map_err(for_item)?;
+    impact.warn(printer);
+    let effect = impact.view.as_ref().map_or_else(String::new, |view| {
+        let discarded = match (view.used, &view.unit) {
+            _ if view.quota.is_some() && id.starts_with("cap:") => {
+                "the usage of all its rates".to_owned()
+            }
+            (Some(used), Some(unit)) => format!("{used} {unit}"),
+            (Some(used), None) => count(used, "start"),
+            (None, _) => return ": it had no open window, so nothing changed".to_owned(),
+        };
+        format!(": discarded {discarded}{}", impact.affected())
+    });
+    let mut response = serde_json::json!(impact);
+    response["reset"] = id.into();
+    printer.show_next(&response, |_| format!("{id} reset{effect}\n"))
+}

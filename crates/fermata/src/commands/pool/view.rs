@@ -1,0 +1,294 @@
+//! `fermata pool list`, `show`, `windows` and `tenants`.
+
+use std::collections::BTreeSet;
+
+use fermata_api::incidents::ImpactView;
+use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
+use fermata_api::query::PageQuery;
+use fermata_api::quotas::TenantView;
+use fermata_client::Client;
+
+use super::{PoolOrder, TenantOrder};
+use crate::commands::impact::{count, unless_refused};
+use crate::commands::pagination::{ListArgs, show_page};
+use crate::config::time::after_s;
+use crate::error::CommandError;
+use crate::output::flow;
+use crate::output::limits::{counted, length};
+use crate::output::printer::{Format, Printer, Tone};
+use crate::output::table::{Cell, cell, fields, maybe, of, table};
+use crate::text::json_name;
+
+/// The tenants that `pool show` lists.
+const TENANTS_SHOWN: u32 = 5;
+
+pub(super) async fn show_list(
+    client: &Client,
+    sort: Option<PoolOrder>,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let is_ranked = sort.map_or(list.allows_ranking(), |it| it == PoolOrder::Status);
+    let fetch = async |query: PageQuery| {
+        if is_ranked {
+            match client.list_pools_by_status(&query).await {
+                // An older leader has only one order.
+                Err(error) if error.is_refused() && sort.is_none() && query.after.is_none() => {}
+                page => return page,
+            }
+        }
+        client.list_pools(&query).await
+    };
+    let page = list.fetch_unfiltered(fetch).await?;
+    show_page(printer, &page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(row).collect();
+        let heading = [
+            "POOL",
+            "STATUS",
+            "RUNNING",
+            "WAITING",
+            "DELAYED",
+            "FAILED",
+            "TENANTS",
+            "COUNT",
+            "IN",
+            "OUT",
+            "DRAINS IN",
+            "WAITS FOR",
+        ];
+        table(printer, heading, &rows)
+    })
+}
+
+pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    let pool = client.get_pool(id).await?;
+    let is_text = printer.format == Format::Text;
+    let (mut tenants, mut impact) = (Vec::new(), None);
+    if is_text && pool.tenants > 0 {
+        let query = PageQuery {
+            limit: Some(TENANTS_SHOWN),
+            ..PageQuery::default()
+        };
+        let page = unless_refused(client.tenants_by_backlog(id, &query).await)?;
+        tenants.extend(page.into_iter().flat_map(|page| page.items));
+    }
+    if is_text && id.starts_with("cap:") {
+        impact = unless_refused(client.impact(id).await)?;
+    }
+    printer.show(&pool, |printer| {
+        let details = details(&pool, impact.as_ref(), printer);
+        match tenants.is_empty() {
+            true => details,
+            false => format!("{details}\n{}", tenant_table(&tenants, printer)),
+        }
+    })
+}
+
+pub(super) async fn show_windows(
+    client: &Client,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let page = list
+        .fetch_unfiltered(async |query| client.list_windows(&query).await)
+        .await?;
+    show_page(printer, &page, |printer| {
+        let rows: Vec<_> = page.items.iter().map(window_row).collect();
+        let heading = [
+            "ID",
+            "STATUS",
+            "COUNT",
+            "WINDOW",
+            "STYLE",
+            "ENDS AT",
+            "NEXT AT",
+            "BACKOFF UNTIL",
+            "OVERRIDE",
+        ];
+        table(printer, heading, &rows)
+    })
+}
+
+pub(super) async fn show_tenants(
+    client: &Client,
+    id: &str,
+    sort: Option<TenantOrder>,
+    list: &ListArgs,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let is_ranked = sort.map_or(list.allows_ranking(), |it| it == TenantOrder::Backlog);
+    let fetch = async |query: PageQuery| {
+        if is_ranked {
+            match client.tenants_by_backlog(id, &query).await {
+                Err(error) if error.is_refused() && sort.is_none() && query.after.is_none() => {}
+                page => return page,
+            }
+        }
+        client.tenants(id, &query).await
+    };
+    let page = list.fetch_unfiltered(fetch).await?;
+    show_page(printer, &page, |printer| tenant_table(&page.items, printer))
+}
+
+fn tenant_table(tenants: &[TenantView], printer: Printer) -> String {
+    let rows: Vec<_> = tenants.iter().map(tenant_row).collect();
+    table(printer, ["TENANT", "WAITING", "HEAD", "WAITS FOR"], &rows)
+}
+
+fn tenant_row(queue: &TenantView) -> [Cell; 4] {
+    [
+        cell(&queue.tenant),
+        cell(queue.waiting),
+        cell(&queue.head),
+        gate(queue.waits_for.as_ref(), queue.waits_for_tenant_slot).unwrap_or_default(),
+    ]
+}
+
+fn window_row(window: &Window) -> [Cell; 9] {
+    let Window { count, max, .. } = window;
+    [
+        cell(&window.id),
+        flow::status(window.status),
+        cell(format!("{count}/{max} {}", counted(window))),
+        cell(length(window.window_s, window.period)),
+        cell(json_name(&window.style)),
+        maybe(window.expires_at),
+        maybe(window.next_at),
+        maybe(window.backoff_until),
+        maybe(window.r#override.as_ref()),
+    ]
+}
+
+fn row(pool: &Pool) -> [Cell; 12] {
+    let LimitsInForce { amount, queue, .. } = pool.limits;
+    let [arrivals, starts, drain] = flow::columns(pool.flow, after_s(0));
+    [
+        cell(&pool.id),
+        flow::status(pool.status),
+        of(pool.running, amount),
+        of(pool.waiting, queue),
+        cell(pool.delayed),
+        maybe(Some(pool.recent_failures).filter(|it| *it > 0)),
+        tenants(pool).unwrap_or_default(),
+        pool.window.as_ref().map(window_count).unwrap_or_default(),
+        arrivals,
+        starts,
+        drain,
+        gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot).unwrap_or_default(),
+    ]
+}
+
+/// The events that have jobs in the pool, and those that are defined to use it.
+fn events(pool: &Pool, impact: Option<&ImpactView>) -> Option<Cell> {
+    let defined = impact.into_iter().flat_map(|it| &it.events);
+    let events = BTreeSet::from_iter(pool.events.iter().chain(defined).map(String::as_str));
+    let has_more = impact.map_or(pool.more_events, |it| it.more_events);
+    let text = Vec::from_iter(events).join(", ");
+    let more = if has_more { " and more" } else { "" };
+    (!text.is_empty()).then(|| cell(format!("{text}{more}")))
+}
+
+fn failures(pool: &Pool) -> Option<Cell> {
+    let jobs = count(pool.recent_failures, "job");
+    let text = format!("{jobs}; see `fermata job list --failed --not-retried --pool ID`");
+    (pool.recent_failures > 0).then(|| Cell::new(Tone::Bad, text))
+}
+
+fn tenants(pool: &Pool) -> Option<Cell> {
+    (pool.tenants > 0).then(|| cell(pool.tenants))
+}
+
+fn window_count(window: &Window) -> Cell {
+    let count = of(window.count, Some(window.max));
+    match window.unit {
+        Some(_) => count.with_suffix(&counted(window)),
+        None => count,
+    }
+}
+
+fn gate(gate: Option<&Gate>, is_tenant_slot: bool) -> Option<Cell> {
+    let text = match gate? {
+        Gate::Slot if is_tenant_slot => "a slot of its tenant",
+        Gate::Slot => "a slot",
+        Gate::Window => "its rate",
+        Gate::Rate { id } => id,
+        Gate::Server => "a server",
+    };
+    Some(Cell::new(Tone::Busy, text))
+}
+
+fn details(pool: &Pool, impact: Option<&ImpactView>, printer: Printer) -> String {
+    let LimitsInForce {
+        amount,
+        queue,
+        rate,
+    } = pool.limits;
+    let window = pool.window.as_ref();
+    let set = pool.r#override.as_ref();
+    let [arrivals, starts, drain] = flow::lines(pool.flow, after_s(0));
+    let status = flow::status_with_detail(pool.status, pool.status_detail.as_deref());
+    // The window's own time is for a cost of 1, whatever the head waits for.
+    let next_at = match (&pool.head, pool.status) {
+        (Some(_), Some(_)) => pool.next_start_at,
+        _ => window.and_then(|window| window.next_at),
+    };
+    fields(
+        printer,
+        [
+            ("pool", Some(cell(&pool.id))),
+            ("status", status),
+            ("quota", pool.quota.as_ref().map(cell)),
+            ("events", events(pool, impact)),
+            ("running", Some(of(pool.running, amount))),
+            ("waiting", Some(of(pool.waiting, queue))),
+            ("delayed", Some(cell(pool.delayed))),
+            ("failed", failures(pool)),
+            ("tenants", tenants(pool)),
+            arrivals,
+            starts,
+            drain,
+            ("rate", rate.map(|rate| cell(rate_in_force(&rate, pool)))),
+            ("head", pool.head.as_ref().map(cell)),
+            (
+                "waits for",
+                gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot),
+            ),
+            ("override", set.map(cell)),
+            ("backoff until", pool.backoff_until.map(cell)),
+            (
+                if pool.quota.is_some() {
+                    "count"
+                } else {
+                    "starts"
+                },
+                window.map(window_count),
+            ),
+            (
+                "expires at",
+                window.and_then(|window| window.expires_at).map(cell),
+            ),
+            ("next at", next_at.map(cell)),
+        ],
+    )
+}
+
+fn rate_in_force(rate: &RateInForce, pool: &Pool) -> String {
+    let RateInForce {
+        count, window_s, ..
+    } = rate;
+    let unit = pool
+        .unit
+        .as_ref()
+        .map_or_else(String::new, |unit| format!(" {unit}"));
+    if let Some(period) = pool.period {
+        return format!("{count}{unit} per {}", period.as_str());
+    }
+    let align = rate
+        .align
+        .as_ref()
+        .map_or_else(String::new, |align| format!(", {}", json_name(align)));
+    format!(
+        "{count}{unit} per {window_s} s ({}{align})",
+        json_name(&rate.style)
+    )
+}
