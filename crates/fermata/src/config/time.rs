@@ -93,8 +93,10 @@ fn midnight(day: &str, now: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         // `Date` would also parse a date with a time, and drop the time.
         _ => Date::strptime("%Y-%m-%d", day).ok()?,
     };
-    let start = date.to_zoned(zone.clone()).ok()?.timestamp();
-    Some(Timestamp::from_unix_ms(start.as_millisecond()))
+    let start = zone.to_ambiguous_timestamp(date.to_datetime(Time::MIN));
+    Some(Timestamp::from_unix_ms(
+        start.compatible().ok()?.as_millisecond(),
+    ))
 }
 
 /// Requires a unit, since someone who types `--for 2` rarely means seconds.

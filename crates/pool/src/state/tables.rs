@@ -301,10 +301,10 @@ tables! {
         read (server, source);
 
     /// The part of a pool's usage history that still changes (S102).
-    Series(number: SeriesNumber, series: Cow<'a, Series>) since USAGE_HISTORY
+    Series(number: SeriesNumber, series: Cow<'a, Box<Series>>) since USAGE_HISTORY
     in series: Table<SeriesNumber, Box<Series>>,
         write |number, it| (*number, Cow::Borrowed(it)),
-        read (number, Box::new(series.into_owned()));
+        read (number, series.into_owned());
 
     /// A closed minute or hour of a series (S102).
     SeriesPoint(key: PointKey, point: Cow<'a, Point>) since USAGE_HISTORY

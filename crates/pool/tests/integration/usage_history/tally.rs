@@ -84,7 +84,7 @@ impl Run {
         for take in std::mem::take(&mut self.waiting_takes) {
             match &self.cluster.pool.job(&take.id).expect("a take").job.state {
                 State::Ended(end) if end.result.is_ok() => {
-                    self.count_start(Some(take.tenant), take.tokens)
+                    self.count_start(Some(take.tenant), take.tokens);
                 }
                 State::Ended(_) => {}
                 _ => self.waiting_takes.push(take),
