@@ -126,7 +126,12 @@ fn respond(app: &AppState, principal: Option<&Principal>) -> Response {
     let mut view = SessionView::default();
     view.auth = app.auth_status();
     if let Some(principal) = principal {
-        view.role = Some(keys::role(principal.role()));
+        // A guest may not use admin routes, so the dashboard should not offer them.
+        let role = match principal.is_guest {
+            true => Role::Submitter,
+            false => principal.role(),
+        };
+        view.role = Some(keys::role(role));
         view.limits = principal
             .key
             .as_ref()

@@ -146,6 +146,8 @@ async fn optional_node_opens_again_once_keys_are_not_required() {
         assert_eq!(node.get("/v1/backup").await.status, status);
         let cluster = node.get("/v1/cluster").await.json();
         assert_eq!(cluster["security_warnings"].is_array(), required);
+        let session = node.get("/v1/session").await.json();
+        assert_eq!(session["role"] == "admin", !required);
     }
 }
 
