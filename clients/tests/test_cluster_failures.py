@@ -66,15 +66,8 @@ def test_request_with_a_lost_response_takes_effect_once(each: Each, cluster):
     @each
     def _(case: Case):
         driver, relay = case.relayed_driver()
-        quota, seen = case.quota(max=1, tokens=1000), set()
-
-        def is_first_attempt(request):
-            identity = (request.path, request.body, request.headers.get("idempotency-key"))
-            is_new = identity not in seen
-            seen.add(identity)
-            return is_new
-
-        relay.loses = is_first_attempt
+        quota = case.quota(max=1, tokens=1000)
+        relay.lose_first_responses()
         id = driver.call("permit", quota=quota, cost={"tokens": 500})["id"]
         driver.call("leave", settle={"tokens": 100})
         assert cluster.job(id)["state"] == "complete"

@@ -78,19 +78,25 @@ def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
         assert cluster.used(quota) == {"requests": 1}
 
 
+def start_worker(case: Case, program: str) -> str:
+    """Returns its server's ID."""
+    cluster, server = case.cluster, case.name()
+    command = [cluster.binary, "worker", "--server", server, "--", program]
+    worker = case.cleanup.enter_context(subprocess.Popen(command, env=cluster.env()))
+    case.cleanup.callback(worker.kill)
+
+    def is_online():
+        servers = cluster.api("GET", "/v1/servers")["items"]
+        return any(each["id"] == server and each["online"] for each in servers)
+
+    wait_for(is_online, "the worker")
+    return server
+
+
 def test_submit_await_and_cancel_jobs(each: Each, cluster):
     @each
     def _(case: Case):
-        driver, event, server = case.driver(), case.name(), case.name()
-        command = [cluster.binary, "worker", "--server", server, "--", "true"]
-        worker = case.cleanup.enter_context(subprocess.Popen(command, env=cluster.env()))
-        case.cleanup.callback(worker.kill)
-
-        def is_online():
-            servers = cluster.api("GET", "/v1/servers")["items"]
-            return any(each["id"] == server and each["online"] for each in servers)
-
-        wait_for(is_online, "the worker")
+        driver, event, server = case.driver(), case.name(), start_worker(case, "true")
         quota = case.full_quota()
         cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": [server]})
         first, second = (driver.call("submit", event=event, params={"n": n}) for n in (1, 2))
@@ -99,7 +105,31 @@ def test_submit_await_and_cancel_jobs(each: Each, cluster):
         assert driver.call("cancel_job", id=first["id"])["state"] == "aborted"
         driver.send("wait_job", id=second["id"])
         cluster.api("DELETE", f"/v1/windows/cap:{quota}")
-        assert driver.result() == {"id": second["id"], "state": "complete"}
+        assert driver.result() == {"id": second["id"], "state": "complete", "result": "succeeded"}
+        assert driver.fails("ApiError", "retry_job", id=second["id"])["status"] == 400
+
+
+def test_deduplicate_and_retry_jobs(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (driver, relay), event, quota = case.relayed_driver(), case.name(), case.full_quota()
+        targets = [start_worker(case, "false")]
+        cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": targets})
+        relay.lose_first_responses()
+        first = driver.call("submit", event=event, dedup_key="a", params={"n": 1})
+        assert first == {"id": first["id"], "state": "queued"}
+        duplicate = {"event": event, "dedup_key": "a", "id": case.name()}
+        assert driver.call("submit", **duplicate) == {**first, "deduplicated": True}
+
+        cluster.api("DELETE", f"/v1/windows/cap:{quota}")
+        assert driver.call("wait_job", id=first["id"])["result"] == "failed"
+        assert driver.call("submit", **duplicate)["id"] == first["id"], "a repeat adds no job"
+        rerun = driver.call("retry_job", id=first["id"])
+        assert rerun == {"id": rerun["id"], "state": "queued", "retry_of": first["id"]}
+        assert driver.call("retry_job", id=first["id"]) == rerun
+        assert driver.call("wait_job", id=first["id"])["retried_as"] == rerun["id"]
+        (queued,) = cluster.jobs(quota, "queued")
+        assert (queued["id"], queued["params"]) == (rerun["id"], {"n": 1})
 
 
 def test_errors_have_the_same_names(each: Each, cluster):

@@ -75,6 +75,17 @@ def test_presets_fit_any_quota(each: Each, cluster, vendor, drivers):
             assert cluster.used(small) == {"requests": 1, "tokens": ACTUAL_TOKENS}
 
 
+def test_presets_fit_the_tenant_of_an_isolated_key(each: Each, cluster, vendor):
+    @each
+    def _(case: Case):
+        quota = case.quota(tokens=1000)
+        cluster.cli("quota", "set", quota, "--tenant-rate", f"tokens={MAX_TOKENS - 10}/1h")
+        driver = case.isolated_driver(quota)
+        assert driver.call("chat", **chat(vendor, vendor.account(), "openai", quota))["text"]
+        cluster.wait_for_usage(quota, running=0)
+        assert cluster.used(quota) == {"requests": 1, "tokens": ACTUAL_TOKENS}
+
+
 def test_refusal_backs_off_the_whole_cluster(each: Each, cluster, vendor, drivers):
     @each
     def _(case: Case):

@@ -30,7 +30,14 @@ const takeOptions = (command) => ({
 });
 const permitOptions = (command) => ({ ...takeOptions(command), leaseMs: ms(command.lease_s) });
 const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
-const jobReply = ({ id, state }) => ({ id, state });
+const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs }) => ({
+  id,
+  state,
+  result,
+  deduplicated: deduplicated || undefined,
+  retry_of: retryOf,
+  retried_as: retriedAs,
+});
 
 const operations = {
   async define({ quota, max, queue, rate }) {
@@ -62,9 +69,11 @@ const operations = {
     return { ok, retry_after_s: seconds(retryAfterMs) };
   },
   charge: (command) => fermata.quota(command.quota).charge(chargeOptions(command)),
-  submit: async ({ event, params }) => jobReply(await fermata.submit(event, { params })),
+  submit: async ({ event, id, params, dedup_key }) =>
+    jobReply(await fermata.submit(event, { id, params, dedupKey: dedup_key })),
   wait_job: async ({ id }) => jobReply(await (await fermata.job(id)).wait(current)),
   cancel_job: async ({ id }) => jobReply(await (await fermata.job(id)).cancel()),
+  retry_job: async ({ id }) => jobReply(await (await fermata.job(id)).retry()),
   chat: async (command) => ({ text: await chat(command) }),
   async load({ calls, seconds }) {
     await Promise.all(calls.map(sdkClient));

@@ -66,7 +66,8 @@ def describe_permit(permit):
 
 
 def describe_job(job):
-    return {"id": job.id, "state": job.state}
+    names = ("id", "state", "result", "deduplicated", "retry_of", "retried_as")
+    return {name: value for name in names if (value := getattr(job, name))}
 
 
 class Driver:
@@ -200,6 +201,9 @@ class Driver:
 
     async def cancel_job(self, id):
         return describe_job(await result((await result(self.fermata.job(id))).cancel()))
+
+    async def retry_job(self, id):
+        return describe_job(await result((await result(self.fermata.job(id))).retry()))
 
     def create_sdk(self, sdk, base_url, api_key, quota, **arguments):
         name = "Async" * IS_ASYNC + {"openai": "OpenAI", "anthropic": "Anthropic"}[sdk]

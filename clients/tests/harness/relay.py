@@ -48,6 +48,18 @@ class Relay:
         requests, self.requests = self.requests, []
         return [f"{each.method} {each.path}" for each in requests if each.status != 503]
 
+    def lose_first_responses(self) -> None:
+        """Makes the client send every request twice."""
+        seen = set()
+
+        def is_first_attempt(request: Request) -> bool:
+            identity = (request.path, request.body, request.headers.get("idempotency-key"))
+            is_new = identity not in seen
+            seen.add(identity)
+            return is_new
+
+        self.loses = is_first_attempt
+
     def close(self) -> None:
         self._closed.set()
         self._server.close()

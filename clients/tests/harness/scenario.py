@@ -42,6 +42,12 @@ class Case:
         self.cleanup.callback(driver.kill)
         return driver
 
+    def isolated_driver(self, quota: str, *flags: str) -> Driver:
+        """Starts a driver with a new isolated key, which is named after its quota."""
+        created = self.cluster.cli("key", "create", quota, "--quota", quota, "--isolated", *flags)
+        assert created.returncode == 0, created.stderr
+        return self.driver({"FERMATA_API_KEY": created.stdout.strip()})
+
     def relay(self) -> Relay:
         relay = Relay(self.cluster)
         self.cleanup.callback(relay.close)

@@ -8,5 +8,5 @@ export type { Job, SubmitOptions } from "./job";
 export type { Permit } from "./permit";
 export { presets } from "./presets";
 export type { Preset, PresetName, Refusal, VendorRequest, VendorResponse } from "./presets";
-export type { Cost, FencingToken, JobState } from "./protocol";
+export type { Cost, FencingToken, JobResult, JobState } from "./protocol";
 export type { ChargeOptions, PermitOptions, Quota, TakeOptions, TakeResult } from "./quota";

@@ -1,6 +1,6 @@
 import { checkCost } from "./cost";
 import { ApiError } from "./errors";
-import { type Cost, jobPath, type JobState, type JobView } from "./protocol";
+import { type Cost, jobPath, type JobResult, type JobState, type JobView } from "./protocol";
 import type { Session } from "./session";
 import { checkMs, now } from "./time";
 
@@ -9,6 +9,8 @@ const POLL_MS = 30_000;
 export interface SubmitOptions {
   /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
   id?: string;
+  /** Returns the event's waiting job with this key, if there is one. Its ID differs from `id`. */
+  dedupKey?: string;
   params?: object;
   quota?: string;
   cost?: Cost;
@@ -27,12 +29,20 @@ export class Job {
   readonly ended: boolean;
   /** Whether it completed with the exit code 0. */
   readonly succeeded: boolean;
+  /** How it ended. */
+  readonly result: JobResult | undefined;
   /** The exit code. */
   readonly code: number | undefined;
   /** Why it was aborted, such as `cancelled`. */
   readonly reason: string | undefined;
   /** The worker's description of the result. */
   readonly description: string | undefined;
+  /** Whether `submit` returned a waiting job with the same `dedupKey`. */
+  readonly deduplicated: boolean;
+  /** The ID of the job that this one reruns. */
+  readonly retryOf: string | undefined;
+  /** The ID of this job's rerun. */
+  readonly retriedAs: string | undefined;
   readonly #session: Session;
 
   /** @internal */
@@ -42,9 +52,13 @@ export class Job {
     this.state = view.state;
     this.ended = Boolean(view.ended_at);
     this.succeeded = view.state === "complete" && view.code === 0;
+    this.result = view.result;
     this.code = view.code;
     this.reason = view.reason;
     this.description = view.description;
+    this.deduplicated = Boolean(view.deduplicated);
+    this.retryOf = view.retry_of;
+    this.retriedAs = view.retried_as;
   }
 
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
@@ -68,13 +82,20 @@ export class Job {
       });
     return new Job(this.#session, view);
   }
+
+  /** Reruns a job that did not succeed, and returns the new job. A repeat returns the same one. */
+  async retry(): Promise<Job> {
+    const path = `${jobPath(this.id)}/retry`;
+    return new Job(this.#session, await this.#session.request({ method: "POST", path }));
+  }
 }
 
 /** @internal */
 export function encodeLaunch(id: string, event: string, options: SubmitOptions) {
-  const { cost, delayMs, queueTimeoutMs, ...rest } = options;
+  const { cost, dedupKey, delayMs, queueTimeoutMs, ...rest } = options;
   const seconds = (name: string, ms?: number) => ms && Math.ceil(checkMs(name, ms) / 1000);
   return {
+    dedup_key: dedupKey,
     delay_s: seconds("delayMs", delayMs),
     queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
     // The cluster rejects unknown fields, such as parameters outside `params`.

@@ -20,6 +20,9 @@ export interface FencingToken {
 
 export type JobState = "delayed" | "queued" | "starting" | "active" | "complete" | "aborted";
 
+/** `rejected` means that a limit aborted the job at its launch. */
+export type JobResult = "succeeded" | "failed" | "cancelled" | "rejected";
+
 /** How long a caller, or an exiting process, waits for a release or a withdrawal. */
 export const CLEANUP_MS = 2000;
 
@@ -31,9 +34,13 @@ export interface JobView {
   cancel?: boolean;
   code?: number;
   cost?: Cost;
+  deduplicated?: boolean;
   description?: string;
   ended_at?: string;
   reason?: string;
+  result?: JobResult;
+  retried_as?: string;
+  retry_of?: string;
   start_index?: FencingToken;
 }
 

@@ -38,8 +38,14 @@ def is_rejection(error: ApiError) -> bool:
 
 async def load_definition(cluster: Cluster, quota: str, patience: float | None = None) -> Json:
     """Reads a quota after it rejected a cost. Costs that it accepts need no such request."""
-    call = Call("GET", path("quotas", quota), unavailable_timeout=patience, may_fail_open=True)
-    definition = await cluster.http.send(call)
+
+    async def read(url: str) -> Json:
+        return await cluster.http.send(Call("GET", url, unavailable_timeout=patience, may_fail_open=True))
+
+    definition = await read(path("quotas", quota))
+    if _tenant_rates(definition):
+        # A key that lists tenants gives the first to work without one.
+        definition["has_default_tenant"] = bool((await read("/v1/session")).get("tenants"))
     cluster.definitions[quota] = (now() + DEFINITION_TTL_S, definition)
     return definition
 
@@ -83,7 +89,7 @@ def fitted(cost: Amounts, definition: Json, has_tenant: bool, priority: int) -> 
     """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
     cost = counted(cost, definition)
     reserve_percent = definition.get("reserve_percent", 0) if priority < 0 else 0
-    tenant_rates = _tenant_rates(definition) if has_tenant else []
+    tenant_rates = _tenant_rates(definition) if has_tenant or definition.get("has_default_tenant") else []
     for rates, percent in ((_rates(definition), reserve_percent), (tenant_rates, 0)):
         for rate in rates:
             if rate["unit"] in cost:

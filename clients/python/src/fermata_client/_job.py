@@ -18,6 +18,8 @@ HOLD_S = 30
 class SubmitOptions(TypedDict, total=False):
     id: str
     """Makes it safe to repeat the submission. The default is a random one."""
+    dedup_key: str | None
+    """Returns the event's waiting job with this key, if there is one. Its ID then differs from `id`."""
     params: Mapping[str, Any]
     quota: str
     cost: Mapping[str, float]
@@ -51,6 +53,8 @@ class _Job:
         self._cluster = cluster
         self.data = data
         """All of the job's fields, as last read."""
+        # Later reads do not report it.
+        self._deduplicated = bool(data.get("deduplicated"))
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.id!r}, state={self.state!r})"
@@ -68,6 +72,26 @@ class _Job:
     def code(self) -> int | None:
         """The exit code of a complete job. 0 is success."""
         return self.data.get("code")
+
+    @property
+    def result(self) -> str | None:
+        """`succeeded`, `failed`, `cancelled` or `rejected`, once the job has ended."""
+        return self.data.get("result")
+
+    @property
+    def deduplicated(self) -> bool:
+        """Whether `submit` returned a waiting job with the same `dedup_key`."""
+        return self._deduplicated
+
+    @property
+    def retry_of(self) -> str | None:
+        """The ID of the job that this one reruns."""
+        return self.data.get("retry_of")
+
+    @property
+    def retried_as(self) -> str | None:
+        """The ID of this job's rerun."""
+        return self.data.get("retried_as")
 
     @property
     def done(self) -> bool:
@@ -98,6 +122,9 @@ class _Job:
                 raise
             self.data = error.problem["job"]
 
+    async def _retry(self) -> Json:
+        return await self._cluster.http.send(Call("POST", path("jobs", self.id, "retry")))
+
 
 class Job(_Job):
     """A job, as last read from the cluster."""
@@ -112,6 +139,10 @@ class Job(_Job):
         self._cluster.run(self._cancel())
         return self
 
+    def retry(self) -> "Job":
+        """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
+        return Job(self._cluster, self._cluster.run(self._retry()))
+
 
 class AsyncJob(_Job):
     """A job, as last read from the cluster."""
@@ -125,3 +156,7 @@ class AsyncJob(_Job):
         """Aborts a waiting job, or tells a running one to stop. A job that has ended stays as it is."""
         await self._cluster.arun(self._cancel())
         return self
+
+    async def retry(self) -> "AsyncJob":
+        """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
+        return AsyncJob(self._cluster, await self._cluster.arun(self._retry()))

@@ -21,6 +21,8 @@ export interface Definition {
   rates?: Rate[];
   per_tenant?: { rates?: Rate[] };
   reserve_percent?: number;
+  /** Whether the API key gives a tenant to work without one. */
+  hasDefaultTenant?: boolean;
 }
 
 interface Entry {
@@ -58,8 +60,12 @@ export class Definitions {
   }
 
   async read(quota: string, signal?: AbortSignal): Promise<Definition> {
-    const request = { method: "GET", path: quotaPath(quota) } as const;
-    const { body, sentAt } = await this.#cluster.send<Definition>(request, { signal });
+    const get = <T>(path: string) => this.#cluster.send<T>({ method: "GET", path }, { signal });
+    const { body, sentAt } = await get<Definition>(quotaPath(quota));
+    if (body.per_tenant?.rates?.length) {
+      const session = await get<{ tenants?: string[] }>("/v1/session");
+      body.hasDefaultTenant = Boolean(session.body.tenants?.length);
+    }
     for (const [name, { readAt }] of this.#cache)
       if (readAt < now() - KEEP_MS) this.#cache.delete(name);
     this.#cache.set(quota, { definition: body, readAt: sentAt });
@@ -101,6 +107,6 @@ export function fit({ cost = {}, tenant, priority = 0 }: Demand, definition: Def
     }
   };
   limit(definition.rates, 100 - (priority < 0 ? (definition.reserve_percent ?? 0) : 0));
-  if (tenant) limit(definition.per_tenant?.rates, 100);
+  if (tenant || definition.hasDefaultTenant) limit(definition.per_tenant?.rates, 100);
   return fitted;
 }
