@@ -9,6 +9,7 @@ mod crashes;
 mod demo;
 mod disk_space;
 mod exec;
+mod incidents;
 mod inspect;
 mod invalid_input;
 mod launches;

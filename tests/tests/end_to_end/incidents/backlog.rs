@@ -1,0 +1,112 @@
+//! "The queue is growing. Why, whose jobs, and when will it drain?"
+
+use fermata_api::time::Timestamp;
+use fermata_e2e::{Cluster, DEADLINE, now_us, wait_for};
+use serde_json::{Value, json};
+
+use super::{first_row, items, json, run, start_worker, text};
+
+const SMALL_TENANTS: u64 = 80;
+/// The backlog of the tenant whose name sorts last.
+const FLOOD: u64 = 800;
+/// The bucket refills one job's cost in this time, so no job starts during the test.
+const REFILL_S: i64 = 3_600;
+const ESTIMATE_ERROR_PERCENT_MAX: i64 = 20;
+
+fn unix_ms(time: &Value) -> i64 {
+    let parsed = time.as_str().and_then(Timestamp::parse);
+    parsed
+        .unwrap_or_else(|| panic!("{time} is no time"))
+        .unix_ms()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn growing_queue_is_explained_and_drains_as_estimated() {
+    let cluster = Cluster::start().await;
+    let _worker = start_worker(&cluster, "true").await;
+    for event in ["summarize", "translate"] {
+        cluster.define_event(event, json!({"quota": "llm"})).await;
+    }
+    flood(&cluster).await;
+    find_and_cancel_flood(&cluster).await;
+    assert_drains_as_estimated(&cluster).await;
+}
+
+/// Leaves too few tokens for one job, and queues jobs of many tenants.
+async fn flood(cluster: &Cluster) {
+    let rate = format!("tokens=3000/{REFILL_S}s,burst=30000");
+    text(cluster, "quota set calm --max 5").await;
+    text(cluster, "quota take calm").await;
+    text(
+        cluster,
+        &format!("quota set llm --queue 10000 --rate {rate}"),
+    )
+    .await;
+    text(cluster, "quota charge llm --cost tokens=29700").await;
+    let job = |number| {
+        let tenant = format!("tenant-{number}");
+        json!({"event": "translate", "tenant": tenant, "cost": {"tokens": 3_000}})
+    };
+    let batch = json!({"jobs": Vec::from_iter((0..SMALL_TENANTS).map(job))});
+    let api = cluster.api(cluster.leader().await);
+    let launched = api.post("/v1/jobs", &batch).await;
+    assert!(launched.status.is_success(), "{}", launched.json);
+    let submit = "job submit summarize --tenant zeta --cost tokens=3000 --id flood";
+    text(cluster, &format!("{submit} --count {FLOOD}")).await;
+}
+
+async fn find_and_cancel_flood(cluster: &Cluster) {
+    let pools = text(cluster, "pool list").await;
+    assert_eq!(first_row(&pools)[..2], ["cap:llm", "throttled"], "{pools}");
+    let pool = text(cluster, "pool show cap:llm").await;
+    for expected in ["3000 tokens", "summarize", "translate", "zeta"] {
+        assert!(pool.contains(expected), "no {expected:?} in {pool}");
+    }
+    let tenants = text(cluster, "pool tenants cap:llm").await;
+    let largest = ["zeta", &FLOOD.to_string()];
+    assert_eq!(first_row(&tenants)[..2], largest, "{tenants}");
+
+    let why = json(cluster, &format!("job why flood-{FLOOD}")).await;
+    let ahead_s = (FLOOD as i64 - 1) * REFILL_S;
+    let earliest_ms = unix_ms(&why["earliest_at"]);
+    assert!(earliest_ms > now_us() / 1_000 + ahead_s * 1_000, "{why}");
+    assert!(unix_ms(&why["estimated_at"]) >= earliest_ms, "{why}");
+
+    // The jobs wait for tokens, not for slots.
+    let useless = run(cluster, "override set cap:llm --amount 50 --for 1h").await;
+    assert!(useless.stderr.contains("warning"), "{}", useless.stderr);
+    text(cluster, "override clear cap:llm").await;
+
+    let cancel = "job cancel --pool cap:llm --tenant zeta";
+    let preview = text(cluster, &format!("{cancel} --dry-run")).await;
+    assert!(preview.contains(&FLOOD.to_string()), "{preview}");
+    text(cluster, cancel).await;
+    let pool = json(cluster, "pool show cap:llm").await;
+    assert_eq!(pool["waiting"], SMALL_TENANTS, "{pool}");
+    assert_eq!(pool["tenants"], SMALL_TENANTS, "{pool}");
+}
+
+/// Raises the rate to ten jobs a second. The nodes share this test's clock.
+async fn assert_drains_as_estimated(cluster: &Cluster) {
+    // The unchanged burst lets a node that was late catch up.
+    let faster = "--rate tokens=30000/1s,burst=30000";
+    let edit = format!("quota set llm --remove-rate tokens={REFILL_S}s {faster}");
+    text(cluster, &edit).await;
+    let asked_ms = now_us() / 1_000;
+    let pool = json(cluster, "pool show cap:llm").await;
+    assert_eq!(pool["flow"]["drain"], "draining", "{pool}");
+    let estimated_ms = unix_ms(&pool["flow"]["drains_at"]) - asked_ms;
+
+    let client = cluster.client();
+    wait_for("the queue has drained", 2 * DEADLINE, async || {
+        let usage = client.get_quota("llm").await.ok()?.usage?;
+        (usage.queued == 0).then_some(())
+    })
+    .await;
+    let jobs = items(cluster, "job list --event translate").await;
+    let last_start_ms = jobs.iter().map(|job| unix_ms(&job["started_at"])).max();
+    let actual_ms = last_start_ms.expect("the jobs are retained") - asked_ms;
+    println!("estimated {estimated_ms} ms, took {actual_ms} ms");
+    let error_ms = (estimated_ms - actual_ms).abs();
+    assert!(100 * error_ms <= ESTIMATE_ERROR_PERCENT_MAX * actual_ms);
+}
