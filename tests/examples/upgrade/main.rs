@@ -7,6 +7,7 @@ mod nodes;
 mod quotas;
 mod release;
 mod requests;
+mod retries;
 mod snapshots;
 mod version;
 
@@ -27,7 +28,7 @@ async fn main() {
         version, format, ..
     } = Release::under_test();
     println!("step: start three nodes, workers and exec of release {version}");
-    let mut cluster = nodes::start_released().await;
+    let mut cluster = nodes::start_released(&[]).await;
     nodes::wait_for_format(&cluster, *format).await;
     let settings = Settings {
         params_bytes_max: PARAMS_BYTES_MAX as u64,
@@ -131,13 +132,20 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load) {
 }
 
 async fn upgrade_automatically() {
-    let mut cluster = nodes::start_released().await;
+    let keys = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = nodes::start_released(&retries::key_flags(keys.path())).await;
+    nodes::wait_for_format(&cluster, Release::under_test().format).await;
+    retries::fail_job(&cluster).await;
+    let launch = retries::KeyedLaunch::send(&cluster).await;
     for id in NODES {
         nodes::wait_for_format(&cluster, Release::under_test().format).await;
         nodes::stop_and_compare_digests(&mut cluster, id).await;
         nodes::start(&mut cluster, id, Current, &[]).await;
+        launch.repeat(&cluster).await;
     }
     nodes::wait_for_format(&cluster, CURRENT_FORMAT).await;
+    launch.repeat(&cluster).await;
+    retries::rerun_failed_job(&cluster).await;
     cluster.assert_same_state().await;
 }
 

@@ -7,9 +7,10 @@ use crate::version::Version::{self, Current, Released};
 
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
 
-pub(crate) async fn start_released() -> Cluster {
+pub(crate) async fn start_released(flags: &[String]) -> Cluster {
+    let log = ["--log", snapshots::LOG_FILTER].map(str::to_owned);
     let options = ClusterOptions {
-        flags: vec!["--log".to_owned(), snapshots::LOG_FILTER.to_owned()],
+        flags: [&log, flags].concat(),
         ..ClusterOptions::default()
     };
     let directory = tempfile::tempdir().expect("a temporary directory");

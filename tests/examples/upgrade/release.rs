@@ -45,6 +45,10 @@ impl Release {
         self.format >= 2
     }
 
+    pub(crate) fn has_api_keys(&self) -> bool {
+        self.format >= 2
+    }
+
     pub(crate) fn has_audit_values(&self) -> bool {
         self.format >= 2
     }
