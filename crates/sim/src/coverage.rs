@@ -6,7 +6,7 @@ use std::fmt;
 const PREFIX: &str = "  quotas:";
 
 /// Each counter's name, and its least average per run. Some runs never leave format 1.
-const COUNTERS: [(&str, u64); 16] = [
+const COUNTERS: [(&str, u64); 18] = [
     ("starts", 20),
     ("refunds", 1),
     ("takes", 3),
@@ -23,9 +23,12 @@ const COUNTERS: [(&str, u64); 16] = [
     ("two-gates", 1),
     ("passes", 2),
     ("yields", 1),
+    ("tallies", 5),
+    // Only some seeds of one scenario have them, and a test checks one of those.
+    ("reruns", 0),
 ];
 
-/// The counters of the scheduling invariants, by their position in [`COUNTERS`].
+/// The counters of the simulator's own invariants, by their position in [`COUNTERS`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Counter {
     /// Rounds for which a head that ranked first waited.
@@ -36,6 +39,10 @@ pub(crate) enum Counter {
     Passes,
     /// Heads that waited with open gates, because they would have delayed another.
     Yields,
+    /// Samples of the usage history that were compared with a tally.
+    Tallies,
+    /// Jobs that were rerun.
+    Reruns,
 }
 
 /// The counters of one or more runs.

@@ -50,6 +50,8 @@ pub(crate) enum Request {
     Snapshot,
     /// Removes a member.
     Remove(u64),
+    /// Reruns the first job under the second id.
+    Retry(String, String),
 }
 
 impl Request {
@@ -180,6 +182,7 @@ async fn handle(replica: &Replica, request: Request) -> Response {
     match request {
         Request::Propose(command) => propose(replica, command).await,
         Request::PutQuota(quota) => put_quota(replica, quota).await,
+        Request::Retry(job, id) => retry(replica, &job, &id).await,
         Request::Poll(holder) => poll(replica, holder).await,
         Request::Heartbeat(job) => match replica.caller_heard(&job).await {
             Ok(()) => show(replica, &job),
@@ -238,6 +241,22 @@ async fn put_quota(replica: &Replica, quota: Box<Quota>) -> Response {
         calendars,
     };
     propose(replica, command).await
+}
+
+async fn retry(replica: &Replica, job: &str, id: &str) -> Response {
+    if let Err(error) = replica.confirm().await {
+        return propose_error(&error);
+    }
+    let rerun = replica.read(|pool| {
+        let original = pool.job(job).ok_or(Refusal::UnknownJob)?;
+        pool.rerun_of(original.number, id)
+    });
+    match rerun {
+        Ok((launch, attributes)) => {
+            propose(replica, Command::Launch(Box::new(launch)).with(attributes)).await
+        }
+        Err(refusal) => Response::Refused(refusal),
+    }
 }
 
 fn propose_error(error: &ProposeError) -> Response {

@@ -161,6 +161,11 @@ impl Worker {
             let code = self.work(50..500).await;
             return quotas::complete(&self, &offer, code, seed).await;
         }
+        if quotas::reruns::tenant_of(&offer.job).is_some() {
+            let seed = self.lock().random.random();
+            let code = self.work(50..300).await;
+            return quotas::reruns::complete(&self, &offer, code, seed).await;
+        }
         self.begin(&offer);
         let code = self.work(50..1_500).await;
         self.lock()

@@ -3,6 +3,7 @@
 //! Nodes report each applied entry, their digest and their leadership. Clients and workers record
 //! what they see, and [`history`] checks those records.
 
+mod deduplication;
 mod formats;
 mod fresh_reads;
 mod history;
@@ -15,8 +16,10 @@ mod one_cluster;
 mod one_leader;
 mod quotas;
 mod rate_limits;
+mod rerun_once;
 mod same_state;
 mod timestamps;
+mod usage_history;
 
 use crate::clock;
 use crate::coverage::Coverage;
@@ -24,7 +27,7 @@ use crate::protocol::{Request, Response};
 use crate::quotas::fair::Timeline;
 use fermata_audit::{History, Record, quota};
 use fermata_pool::Pool;
-use fermata_pool::outcome::{Applied, Standing};
+use fermata_pool::outcome::{Applied, Move, Standing};
 use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,6 +69,7 @@ pub(crate) struct Observations {
     timelines: BTreeMap<&'static str, Timeline>,
     /// The last entry that the timelines have seen.
     timelines_index: u64,
+    usage_samples: Vec<usage_history::Sample>,
     coverage: Coverage,
     stopped: Vec<u64>,
     violations: Vec<String>,
@@ -125,7 +129,8 @@ impl Observer {
         access(&mut self.lock().timelines)
     }
 
-    /// Adds a node's state after an entry to the timelines, unless they are further already.
+    /// Adds a node's state after an entry to the timelines and usage samples, unless they are
+    /// further already.
     pub(crate) fn queues(&self, index: u64, pool: &Pool) {
         let mut observed = self.lock();
         if index > observed.timelines_index {
@@ -133,6 +138,7 @@ impl Observer {
             for timeline in observed.timelines.values_mut() {
                 timeline.record(index, pool);
             }
+            usage_history::observe(&mut observed, index, pool);
         }
     }
 
@@ -229,6 +235,10 @@ impl Observer {
         honest_health::check(&mut observed);
         history::check(&mut observed);
         quotas::check(&mut observed);
+        rerun_once::check(&mut observed);
+        deduplication::check(&mut observed);
+        // The next check consumes the requests that this one reads.
+        usage_history::check(&mut observed);
         named_quotas::check(&mut observed);
         for timeline in std::mem::take(&mut observed.timelines).values() {
             no_starvation::check(&mut observed, timeline);
@@ -255,6 +265,12 @@ impl Observations {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(what);
         }
+    }
+
+    /// Every change of a job's status in log order, with the index of its entry.
+    fn moves(&self) -> impl Iterator<Item = (u64, &Move)> {
+        let entries = self.entries.values().map(|(_, applied)| applied);
+        entries.flat_map(|applied| applied.moves.iter().map(|moved| (applied.index, moved)))
     }
 
     /// The true time at which an entry with this timestamp was first applied.

@@ -8,6 +8,7 @@ pub(crate) mod fair;
 mod named;
 mod operator;
 mod plan;
+pub(crate) mod reruns;
 mod tenants;
 
 pub(crate) use completions::complete;
@@ -24,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 /// Runs all clients of the workload. They share a host, because every host slows the simulation.
-pub(crate) async fn run(user: User) -> turmoil::Result {
+pub(crate) async fn run(user: User, has_reruns: bool) -> turmoil::Result {
     sleep(Duration::from_secs(3)).await;
     if !wait_for_format(&user, QUOTAS).await {
         return Ok(());
@@ -47,6 +48,9 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(operator::take(client()));
     clients.spawn(named::run(client()));
     clients.spawn(fair::run(client()));
+    if has_reruns {
+        clients.spawn(reruns::run(client()));
+    }
     while let Some(result) = clients.join_next().await {
         result?;
     }

@@ -5,7 +5,8 @@
 
 use std::process::Command;
 
-fn assert_passes(scenario: &str, seed: u64) {
+/// Returns the output.
+fn assert_passes(scenario: &str, seed: u64) -> String {
     // A range of seeds also checks that the workload exercised its features.
     let seeds = format!("{seed}..{}", seed + 1);
     let output = Command::new(env!("CARGO_BIN_EXE_fermata-sim"))
@@ -14,6 +15,7 @@ fn assert_passes(scenario: &str, seed: u64) {
         .expect("the simulation runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}");
+    stdout.into_owned()
 }
 
 /// F27: a cut-off leader served old state.
@@ -28,6 +30,12 @@ fn f27_deposed_leader_serves_no_stale_read() {
 #[test]
 fn costs_settlements_backoffs_and_turns_survive_failovers() {
     assert_passes("quotas", 2);
+}
+
+#[test]
+fn reruns_and_usage_count_once_across_failovers() {
+    let output = assert_passes("quotas", 1);
+    assert!(!output.contains(" reruns 0"), "{output}");
 }
 
 #[test]

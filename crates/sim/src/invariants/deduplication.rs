@@ -1,0 +1,30 @@
+//! No job is added while another with its `dedup_key` waits (S101). A requeued job may wait beside
+//! a later one.
+
+use super::Observations;
+use crate::quotas::reruns::tenant_of;
+use fermata_pool::outcome::Standing;
+use std::collections::BTreeMap;
+
+pub(super) fn check(observed: &mut Observations) {
+    let mut standings: BTreeMap<&str, &Standing> = BTreeMap::new();
+    let mut violations = Vec::new();
+    for (index, moved) in observed.moves() {
+        let Some(key) = tenant_of(&moved.job) else {
+            continue;
+        };
+        let is_twin = |job: &str, standing: &Standing| {
+            *standing == Standing::Queued && tenant_of(job) == Some(key)
+        };
+        if !standings.contains_key(&*moved.job)
+            && let Some((twin, _)) = standings.iter().find(|(job, it)| is_twin(job, it))
+        {
+            let job = &moved.job;
+            violations.push(format!("entry {index} added {job} while {twin} waited"));
+        }
+        standings.insert(&moved.job, &moved.standing);
+    }
+    for violation in violations {
+        observed.violate(violation);
+    }
+}
