@@ -20,7 +20,7 @@ impl Visibility {
         self.redact_job(pool, view.head_without_tenant.as_mut());
         self.redact_status(pool, &view.id, &mut view.status_detail);
         view.events.retain(|id| self.sees_event(pool, id));
-        self.redact_gate(pool, view.waits_for.as_mut());
+        self.redact_gate(pool, &mut view.waits_for);
         view
     }
 
@@ -33,16 +33,24 @@ impl Visibility {
 
     /// Drops the reason for a status if it names a bucket of another owner's job.
     pub(crate) fn redact_status(&self, pool: &Pool, id: &str, detail: &mut Option<String>) {
-        let stall = (!self.is_all()).then(|| pool.stall(id, pool.stamp().at));
-        let named = stall.as_ref().and_then(|it| scope_of(it.as_ref()?));
-        if named.is_some_and(|it| it.starts_with("rate:") && !self.sees_scope(pool, it)) {
+        let Some(text) = detail
+            .as_deref()
+            .filter(|it| !self.is_all() && it.contains("rate:"))
+        else {
+            return;
+        };
+        // The reason is from a later time than the state's, when another bucket may block the pool.
+        let stall = pool.stall(id, pool.stamp().at);
+        let named = stall.as_ref().and_then(scope_of);
+        let is_named = |scope: &str| text.split([' ', ',', ';']).any(|word| word == scope);
+        if !named.is_some_and(|it| is_named(it) && self.sees_scope(pool, it)) {
             *detail = None;
         }
     }
 
     pub(crate) fn redact_tenant(&self, pool: &Pool, mut view: TenantView) -> TenantView {
         self.redact_job(pool, Some(&mut view.head));
-        self.redact_gate(pool, view.waits_for.as_mut());
+        self.redact_gate(pool, &mut view.waits_for);
         view
     }
 
@@ -83,7 +91,7 @@ impl Visibility {
         view
     }
 
-    pub(crate) fn redact_gate(&self, pool: &Pool, gate: Option<&mut Gate>) {
+    pub(crate) fn redact_gate(&self, pool: &Pool, gate: &mut Option<Gate>) {
         if let Some(Gate::Rate { id }) = gate {
             redact_unless(self.sees_scope(pool, id), id);
         }

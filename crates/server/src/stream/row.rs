@@ -165,7 +165,7 @@ impl Row {
         visibility.redact_status(pool, &self.id, &mut self.status_detail);
         self.backoff_key
             .take_if(|id| !visibility.sees_key(pool, id));
-        visibility.redact_gate(pool, self.waits_for.as_mut());
+        visibility.redact_gate(pool, &mut self.waits_for);
         self
     }
 
