@@ -19,6 +19,9 @@ const UNRECORDED_EVENTS: u8 = 3;
 /// A flow has stopped after twice its longest gap, and at least this long.
 const SILENCE_US_MIN: i64 = 2 * SECOND_US;
 
+/// Fewer events in three periods are not yet a flow.
+const FLOW_EVENTS_MIN: f64 = 4.5;
+
 /// A pace is measured over at least this time and this many events, if there are as many.
 const PACE_US: i64 = 60 * SECOND_US;
 const PACE_EVENTS: u64 = 30;
@@ -96,6 +99,24 @@ impl Timeline {
         silence_us > (2 * gap_us.min(gap_us_max)).max(SILENCE_US_MIN)
     }
 
+    /// Whether the latest spans are well below a rate, and no lull since `from` was like that.
+    fn has_dropped(&self, from: Instant, per_s: f64) -> bool {
+        let expected = |length_us: i64| per_s * length_us as f64 / SECOND_US as f64;
+        let pairs = self.0.windows(2).rev();
+        let spans = pairs.take_while(|pair| pair[1].last > from).map(|pair| {
+            let length_us = pair[1].last.since_us(pair[0].last);
+            let is_quiet = 1.5 * (pair[1].events as f64) < expected(length_us);
+            (is_quiet, length_us, pair[1].gap_us)
+        });
+        let lull = spans.clone().take_while(|(is_quiet, ..)| *is_quiet);
+        let lull_us: i64 = lull.map(|(_, length_us, _)| length_us).sum();
+        let mut earlier = spans.skip_while(|(is_quiet, ..)| *is_quiet);
+        expected(lull_us) >= PACE_EVENTS as f64
+            && !earlier.any(|(is_quiet, length_us, gap_us)| {
+                (is_quiet && 8 * length_us >= lull_us) || 2 * gap_us >= lull_us
+            })
+    }
+
     /// The events per second that can be expected to continue, or 0.
     ///
     /// A flow continues if each of the last three periods has a part of it, which a single burst does
@@ -106,7 +127,7 @@ impl Timeline {
         };
         let periods = self.0.iter().map(|span| end.since_us(span.last));
         let periods = periods.filter(|period_us| *period_us >= SECOND_US);
-        let mut best = (0.0, 0.0);
+        let mut best = (f64::MIN, 0.0);
         for period_us in periods {
             // The margin keeps a burst that is a little late in its own period.
             let start = |periods: i64| end.plus_us(period_us / 16 - periods * period_us);
@@ -116,12 +137,18 @@ impl Timeline {
             let [one, two, three] = [1, 2, 3].map(|periods| self.events_after(start(periods)));
             let counts = [one, two - one, three - two];
             let least = counts.into_iter().fold(f64::MAX, f64::min);
-            let counts = counts.map(|count| count.min(least + noise(least)));
-            let events: f64 = counts.into_iter().sum();
-            let seconds = 3.0 * period_us as f64 / SECOND_US as f64;
+            // A period with a burst on top of the flow is left out.
+            let usual = counts.into_iter().filter(|it| *it <= least + noise(least));
+            let (sum, periods) =
+                usual.fold((0.0, 0.0), |(sum, periods), it| (sum + it, periods + 1.0));
+            let (events, seconds) = (
+                3.0 * sum / periods,
+                3.0 * period_us as f64 / SECOND_US as f64,
+            );
             // Short periods are noisy, and would otherwise win by chance.
             let certain = (events - noise(events)) / seconds;
-            if least > 0.5 && certain > best.0 {
+            let is_flow = least > 0.5 && events >= FLOW_EVENTS_MIN;
+            if is_flow && certain > best.0 && !self.has_dropped(start(2), events / seconds) {
                 best = (certain, events / seconds);
             }
         }
@@ -154,9 +181,9 @@ impl Timeline {
     }
 }
 
-/// Two standard deviations of a count of random events.
+/// Four standard deviations of a count of random events.
 fn noise(events: f64) -> f64 {
-    ((events * 400.0) as u64).isqrt() as f64 / 10.0
+    ((events * 1_600.0) as u64).isqrt() as f64 / 10.0
 }
 
 /// What a pool has seen.
