@@ -180,8 +180,8 @@ fn rows_of_both_formats_survive_a_snapshot_and_are_removed_with_their_owner() {
         assert!(pool.inherits_rates(id));
         accept(&mut pool, Command::Cancel { job: id.into() });
     }
-    let retention_s = pool.settings().retention_s;
-    apply_after(&mut pool, retention_s.into(), Command::ResetStats);
+    let retention_s = pool.failed_retention_s().unwrap();
+    apply_after(&mut pool, retention_s, Command::ResetStats);
     assert_eq!(rows(&pool), [0; 4]);
 }
 

@@ -12,6 +12,7 @@ mod credentials;
 mod definitions;
 mod exec;
 mod exec_quotas;
+mod failed_jobs;
 mod failover;
 mod getting_started;
 mod harness;

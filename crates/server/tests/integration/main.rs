@@ -14,6 +14,7 @@ mod dashboard;
 mod definitions;
 mod drains;
 mod excerpts;
+mod failed_jobs;
 mod forwarding;
 mod harness;
 mod http_details;

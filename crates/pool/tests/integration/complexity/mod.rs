@@ -2,6 +2,7 @@
 
 mod backfill;
 mod backlog;
+mod filters;
 mod named_quotas;
 mod tenants;
 mod workload;

@@ -120,6 +120,7 @@ impl Model {
     pub(crate) fn time_out_in_queue(&mut self, number: Number) {
         let head = || self.first_blocked(*self.ahead_of(&self.job(number)).first()?);
         let blocked = self.first_blocked(number).or_else(head);
+        self.facts.push(Fact::TimedOut(number));
         self.push(Fact::Ended {
             job: number,
             result: Err(blocked.map_or(Reason::ConcurrencyLimited, |it| it.reason())),
@@ -132,25 +133,6 @@ impl Model {
         for number in self.unfinished() {
             if matches!(self.job(number).phase, Phase::Delayed(due) if due <= now) {
                 self.consider_new(number);
-            }
-        }
-    }
-
-    /// Evicts the oldest finished jobs (S47).
-    pub(crate) fn evict_finished(&mut self) {
-        let settings = self.settings();
-        let mut kept: Vec<(Instant, Number)> = self
-            .jobs()
-            .iter()
-            .filter(|job| job.is_final() && !job.evicted)
-            .map(|job| (job.ended_at, job.number))
-            .collect();
-        kept.sort();
-        let too_many = kept.len().saturating_sub(settings.finished_max as usize);
-        for (nth, (ended_at, number)) in kept.into_iter().enumerate() {
-            let until = ended_at.plus_s(u64::from(settings.retention_s));
-            if nth < too_many || until <= self.now() {
-                self.push(Fact::Evicted(number));
             }
         }
     }

@@ -130,7 +130,7 @@ impl Model {
         options: &LaunchOptions,
         attributes: &[Attribute],
     ) -> JobResult {
-        if let Some(job) = self.job_named(&launch.id) {
+        if let Some(job) = self.holder_of(&launch.id) {
             let same = job.request == launch
                 && job.plan.options == *options
                 && job.plan.attributes == attributes
@@ -169,6 +169,7 @@ impl Model {
             return Err("invalid_request");
         }
         let resolves_now = !plan.first_start;
+        self.free_id(&launch.id);
         self.push(Fact::Launched {
             job: number,
             request: Box::new(launch.clone()),

@@ -8,6 +8,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::job::Note;
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
+use fermata_pool::query::{JobResult, JobSelector};
 use fermata_pool::scope as pool_scope;
 use fermata_pool::time::Instant;
 use std::fmt::Debug;
@@ -57,6 +58,7 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
     same("claim", model.claim(), pool.claim())?;
     same("takeovers", model.takeovers() as u64, pool.takeovers())?;
     jobs(model, pool)?;
+    filters(model, pool)?;
     queues(model, pool)?;
     windows(model, pool)?;
     quotas(model, pool)?;
@@ -75,6 +77,34 @@ fn next_deadline(model: &Model, pool: &Pool) -> Check {
         return Ok(());
     }
     same("next deadline", expected, found)
+}
+
+/// The indexes find the same jobs as a scan (S99).
+fn filters(model: &Model, pool: &Pool) -> Check {
+    let jobs = model.jobs();
+    let listed = jobs.iter().filter(|job| !job.evicted && !job.is_take());
+    let listed = Vec::from_iter(listed.map(|job| (job, model.result_of(job))));
+    let Some((last, _)) = listed.iter().rfind(|(_, result)| result.is_some()) else {
+        return Ok(());
+    };
+    for result in [JobResult::Failed, JobResult::Rejected] {
+        let mut selector = JobSelector::default();
+        selector.result = Some(result);
+        selector.event.clone_from(&last.plan.event);
+        selector.tenant = last.tenant().map(Box::from);
+        let expected = listed.iter().filter(|(job, it)| {
+            *it == Some(result)
+                && (last.plan.event.is_none() || job.plan.event == last.plan.event)
+                && (last.tenant().is_none() || job.tenant() == last.tenant())
+        });
+        let page = pool.select_jobs(&selector, None, usize::MAX, usize::MAX);
+        same(
+            format!("{selector:?}"),
+            Vec::from_iter(expected.map(|(job, _)| job.id())),
+            Vec::from_iter(page.jobs.iter().map(|it| &*it.job.id)),
+        )?;
+    }
+    Ok(())
 }
 
 fn jobs(model: &Model, pool: &Pool) -> Check {
@@ -134,7 +164,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
                         .warnings
                         .iter()
                         .find(|(what, _)| *what == &*difference.what);
-                    let named = |other: &usize| jobs[*other].id() == &*difference.job;
+                    let named = |other: &usize| *jobs[*other].request.id == *difference.job;
                     if !with.is_some_and(|(_, differing)| differing.iter().any(named)) {
                         return Err(format!(
                             "{id} warns of {difference:?}, which does not differ"

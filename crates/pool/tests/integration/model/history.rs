@@ -210,6 +210,10 @@ pub(crate) enum Fact {
         code: Option<i32>,
     },
     Evicted(Number),
+    /// A new job took the id of this retained one (S98).
+    Renamed(Number, Box<str>),
+    /// A job's queue timeout passed (S88).
+    TimedOut(Number),
     /// A window was removed.
     Reset(Scope),
 }
@@ -250,6 +254,7 @@ pub(crate) struct Job<'a> {
     pub(crate) code: Option<i32>,
     pub(crate) stop: Option<Reason>,
     pub(crate) evicted: bool,
+    renamed: Option<&'a str>,
     pub(crate) warnings: Vec<(&'static str, &'a [Number])>,
     pub(crate) lease: Lease,
 }
@@ -306,13 +311,14 @@ impl<'a> Job<'a> {
             code: None,
             stop: None,
             evicted: false,
+            renamed: None,
             warnings: Vec::new(),
             lease,
         }
     }
 
     pub(crate) fn id(&self) -> &str {
-        &self.request.id
+        self.renamed.unwrap_or(&self.request.id)
     }
 
     pub(crate) fn is_take(&self) -> bool {
@@ -499,6 +505,7 @@ impl Model {
                     (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Ended(*result), false);
                     jobs[*job].ended_at = now;
                 }
+                Fact::Renamed(job, id) => jobs[*job].renamed = Some(id),
                 Fact::Evicted(job) => jobs[*job].evicted = true,
                 _ => {}
             }

@@ -6,7 +6,7 @@
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
 //! [`turns`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
-//! [`apply`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
@@ -38,6 +38,7 @@ mod proposer;
 mod quota_scenarios;
 mod quotas;
 mod reservations;
+mod retention;
 mod run;
 mod scenarios;
 mod strategies;

@@ -409,7 +409,7 @@ impl Model {
         let mut identity = request.clone();
         identity.timeout_s = 0;
         let mut aborted = None;
-        if let Some(job) = request.id.as_deref().and_then(|id| self.job_named(id)) {
+        if let Some(job) = request.id.as_deref().and_then(|id| self.holder_of(id)) {
             match job.phase {
                 _ if job.plan.take.as_ref() != Some(&identity) => return Err("id_conflict"),
                 Phase::Ended(Err(_)) => aborted = Some(job.number),
@@ -454,6 +454,7 @@ impl Model {
             return Ok(None);
         }
         self.facts.extend(aborted.map(Fact::Evicted));
+        self.free_id(&launch.id);
         let limits = launch.limits.clone();
         self.push(Fact::Launched {
             job: number,

@@ -165,6 +165,8 @@ fn ordinal(command: &Command) -> usize {
         Command::SetCalendar(_) => 46,
         Command::UseQuota(_) => 47,
         Command::EndSession { .. } => 48,
+        Command::SetFailedRetention { .. } => 49,
+        Command::AuditBulk(_) => 50,
     }
 }
 

@@ -10,6 +10,7 @@ mod format_2;
 mod format_2_keys;
 mod format_2_quotas;
 mod format_3;
+mod format_3_jobs;
 mod format_3_keys;
 mod format_3_quotas;
 mod format_3_senders;

@@ -8,6 +8,7 @@ mod isolation;
 mod keys;
 mod ownership;
 mod quotas;
+mod reruns;
 mod restrictions;
 mod roles;
 mod rollout;

@@ -1,0 +1,117 @@
+//! `job list --failed`, `job retry`, `--dedup-key` and `failed_retention_s`.
+
+use crate::harness::{Cluster, words};
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::start();
+    let event =
+        r#"{"id": "e", "limits": [{"type": "job", "amount": 1}, {"type": "queue", "amount": 1}]}"#;
+    let file = cluster.file("event.json", event);
+    cluster.run(&["apply", "-f", &file]).assert_exit(0, "");
+    cluster
+}
+
+#[test]
+fn retry_reports_a_full_queue_and_waits_for_room() {
+    let cluster = cluster();
+    let worker = cluster.worker("w", &[], "exit 3");
+    for _ in 0..4 {
+        cluster
+            .run_line("job submit e --wait end")
+            .assert_exit(1, "code 3");
+    }
+    let failed = cluster.json(&words("job list --failed --since 1h"));
+    assert_eq!(failed["items"].as_array().map(Vec::len), Some(4));
+    cluster
+        .run_line("job retry --failed --event e --dry-run")
+        .assert_exit(0, "4 jobs would be rerun");
+    cluster
+        .run_line("override set event:e --amount 0")
+        .assert_exit(0, "");
+    cluster
+        .run_line("job retry --failed --since 1h")
+        .assert_exit(4, "1 job rerun\n3 jobs not rerun for lack of room\n");
+    cluster
+        .run_line("override clear event:e")
+        .assert_exit(0, "");
+    let total = cluster.json(&words("job retry --failed --wait"));
+    assert_eq!(
+        [
+            &total["retried"],
+            &total["already_retried"],
+            &total["rejected"]
+        ],
+        [3, 1, 0]
+    );
+    cluster
+        .run_line("job retry --failed")
+        .assert_exit(0, "0 jobs rerun\n4 jobs already rerun\n");
+    let first = failed["items"][0]["id"].as_str().expect("an id");
+    cluster
+        .run(&["job", "retry", first])
+        .assert_exit(0, &format!("(rerun of {first})"));
+    cluster.run_line("audit").assert_exit(0, "jobs rerun");
+    drop(worker);
+}
+
+#[test]
+fn retry_needs_ids_or_a_result() {
+    for (wrong, hint) in [
+        ("--event e", "--failed"),
+        ("j --failed", "cannot be used"),
+        ("--reason slow", "time_limit"),
+        ("--failed --since 12", "12h"),
+    ] {
+        crate::harness::run(&words(&format!("job retry {wrong}"))).assert_exit(2, hint);
+    }
+}
+
+#[test]
+fn dedup_key_returns_the_waiting_job() {
+    let cluster = cluster();
+    cluster
+        .run_line("job submit e --id first --dedup-key k --tenant acme")
+        .assert_exit(0, "");
+    let second = cluster.run_line("job submit e --dedup-key k");
+    assert_eq!(
+        second.stdout,
+        "first  queued  next in queue  (deduplicated)\n"
+    );
+    cluster
+        .run_line("job submit e --dedup-key k --dry-run")
+        .assert_exit(0, "nothing would be launched");
+    cluster
+        .run_line("job cancel --tenant acme --dry-run")
+        .assert_exit(0, "1 job would be cancelled");
+    cluster
+        .run_line("job cancel --tenant acme")
+        .assert_exit(0, "1 job cancelled");
+}
+
+#[test]
+fn failed_retention_is_set_exported_and_applied() {
+    let cluster = Cluster::start();
+    assert!(
+        !cluster
+            .run_line("export")
+            .stdout
+            .contains("failed_retention_s")
+    );
+    let shown = cluster.json(&words("settings set failed_retention_s=1d retention_s=2h"));
+    assert_eq!(
+        [&shown["failed_retention_s"], &shown["retention_s"]],
+        [86_400, 7_200]
+    );
+    let exported = cluster.json(&["export"]);
+    for (name, mut text) in [("export.json", exported), ("shown.json", shown)] {
+        text.as_object_mut().and_then(|it| it.remove("revision"));
+        cluster
+            .run_line("settings set failed_retention_s=5")
+            .assert_exit(0, "");
+        let file = cluster.file(name, &text.to_string());
+        cluster
+            .run(&["apply", "-f", &file])
+            .assert_exit(0, "retention");
+        assert_eq!(cluster.json(&["settings"])["failed_retention_s"], 86_400);
+    }
+}

@@ -1,0 +1,147 @@
+//! Reruns and the audit records of bulk actions (S100).
+
+use super::*;
+use crate::quotas::harness::{bucket, costs};
+use fermata_pool::attribute::find_attribute;
+use fermata_pool::audit::Value;
+use fermata_pool::limits::{Limit, LimitKind, Style};
+use fermata_pool::outcome::{Reason, Refusal};
+use fermata_pool::rerun::{BulkKind, BulkStep};
+
+impl Cluster {
+    fn retry(&mut self, original: &str, id: &str, sender: &[Attribute]) -> Outcome {
+        let number = self.pool.job(original).expect("a retained job").number;
+        match self.pool.rerun_of(number, id) {
+            Ok((launch, attributes)) => {
+                let attributes = [&attributes[..], sender].concat();
+                self.apply(Command::Launch(Box::new(launch)).with(attributes))
+            }
+            Err(refusal) => Outcome::Refused(refusal),
+        }
+    }
+}
+
+#[test]
+fn rerun_keeps_the_job_and_links_both_ways() {
+    let mut cluster = cluster();
+    cluster.define("e", vec![bucket("t", 100, 60, Style::Fixed)]);
+    let original = Command::Launch(Box::new(Launch {
+        priority: Some(7),
+        params: Some(b"[1]"[..].into()),
+        targets: Some(vec!["s".into()]),
+        ..request("j", "e")
+    }));
+    let attributes = vec![
+        key("a"),
+        Attribute::Tenant("acme".into()),
+        Attribute::Costs(costs("rate:t", 30)),
+    ];
+    cluster.apply_all([vec![original.with(attributes)], exit("j", 1)].concat());
+    assert_eq!(
+        cluster.retry("j", "r", &[key("b")]),
+        Outcome::Refused(Refusal::UnknownJob)
+    );
+    assert_eq!(
+        reported(&cluster.retry("j", "r", &[key("bootstrap")])),
+        ("r", false)
+    );
+    let pool = &cluster.pool;
+    let [old, new] = ["j", "r"].map(|id| pool.job(id).expect("a job"));
+    assert_eq!(
+        (new.job.priority, new.params, new.terms),
+        (7, old.params, old.terms)
+    );
+    assert_eq!(
+        pool.launch_options(new.number),
+        pool.launch_options(old.number)
+    );
+    assert_eq!(pool.job_owner(new.number), Some("a"));
+    let back = find_attribute!(pool.job_attributes(new.number), RetryOf);
+    let forth = find_attribute!(pool.job_attributes(old.number), RetriedAs);
+    assert_eq!(
+        [back, forth].map(|it| it.map(|it| &*it.id)),
+        [Some("j"), Some("r")]
+    );
+    assert_eq!(pool.recent_failures("event:e", cluster.now), 0);
+}
+
+#[test]
+fn job_is_rerun_once_even_after_its_rerun_is_evicted() {
+    let mut cluster = cluster();
+    cluster.run_job("j", 1);
+    cluster.retry("j", "r1", &[]);
+    cluster.restart();
+    assert_eq!(reported(&cluster.retry("j", "r2", &[])), ("r1", true));
+    cluster.apply_all(exit("r1", 0));
+    cluster.pass(3_600);
+    assert_eq!(
+        cluster.retry("j", "r3", &[]),
+        Outcome::Refused(Refusal::Final)
+    );
+    assert_eq!(cluster.starts, ["j", "r1"]);
+}
+
+#[test]
+fn rejected_rerun_leaves_no_job_and_stays_retryable() {
+    let mut cluster = cluster();
+    cluster.run_job("j1", 1);
+    cluster.run_job("j2", 1);
+    let kind = LimitKind::Job(JobLimit {
+        amount: 1,
+        ..JobLimit::default()
+    });
+    cluster.define(
+        "e",
+        vec![Limit {
+            enabled: true,
+            kind,
+        }],
+    );
+    cluster.retry("j1", "r1", &[]);
+    let reason = Reason::ConcurrencyLimited;
+    assert_eq!(
+        cluster.retry("j2", "r2", &[]),
+        Outcome::Refused(Refusal::NotAdmitted { reason })
+    );
+    assert_eq!(cluster.ids(|it| it.retried = Some(false)), ["j2", "r1"]);
+    cluster.apply_all(exit("r1", 0));
+    assert_eq!(reported(&cluster.retry("j2", "r2", &[])), ("r2", false));
+}
+
+#[test]
+fn only_unsuccessful_worker_jobs_are_rerun() {
+    let mut cluster = cluster();
+    cluster.run_job("good", 0);
+    cluster.apply(launch("running", "e"));
+    let permit = crate::quotas::harness::job("permit").launch();
+    cluster.apply_all([vec![permit], exit("permit", 1)].concat());
+    for id in ["good", "running", "permit"] {
+        let outcome = cluster.retry(id, "r", &[]);
+        assert!(
+            matches!(outcome, Outcome::Refused(Refusal::Invalid(_))),
+            "{id}"
+        );
+    }
+}
+
+#[test]
+fn steps_of_a_bulk_action_share_one_audit_record() {
+    let mut cluster = cluster();
+    for (filter, continues) in [
+        ("1", false),
+        ("2", false),
+        ("1", true),
+        ("1", true),
+        ("1", false),
+    ] {
+        let mut step = BulkStep::new(BulkKind::Retry, filter.as_bytes().into());
+        (step.jobs, step.continues) = (10, continues);
+        cluster.apply(Command::AuditBulk(Box::new(step)));
+    }
+    let pool = &cluster.pool;
+    let jobs = |(number, _)| Some(pool.audit_values(number)?.fields.last()?.after.clone());
+    assert_eq!(
+        Vec::from_iter(pool.audit(None).take(3).filter_map(jobs)),
+        [10, 10, 30].map(Value::Unsigned)
+    );
+}

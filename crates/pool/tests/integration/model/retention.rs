@@ -1,0 +1,103 @@
+//! Which finished jobs are kept, and when their ids are free (S47, S98).
+
+use super::history::{Fact, Job, Model, Phase};
+use fermata_pool::command::Executor;
+use fermata_pool::outcome::Reason;
+use fermata_pool::query::JobResult;
+
+const FAILED_RETENTION_S: u64 = 7 * 86_400;
+const GRACE_S: u64 = 60;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Tier {
+    Ordinary,
+    Dropped,
+    Failure,
+}
+
+impl Model {
+    pub(crate) fn result_of(&self, job: &Job<'_>) -> Option<JobResult> {
+        let Phase::Ended(result) = job.phase else {
+            return None;
+        };
+        let queued = |fact: &Fact| matches!(fact, Fact::Queued(it) if *it == job.number);
+        let is_new = || job.attempt == 0 && job.retries == 0 && !self.facts.iter().any(queued);
+        Some(match result {
+            Ok(0) => JobResult::Succeeded,
+            Err(Reason::Cancelled) => JobResult::Cancelled,
+            Err(Reason::NoServer) if job.request.delay_s.unwrap_or(0) > 0 => JobResult::Failed,
+            Err(
+                Reason::RateLimited
+                | Reason::ConcurrencyLimited
+                | Reason::QueueFull
+                | Reason::NoServer,
+            ) if is_new() => JobResult::Rejected,
+            _ => JobResult::Failed,
+        })
+    }
+
+    fn tier(&self, job: &Job<'_>) -> Tier {
+        if job.plan.executor == Executor::Caller || !self.has_format(3) {
+            return Tier::Ordinary;
+        }
+        let timed_out = |fact: &Fact| matches!(fact, Fact::TimedOut(it) if *it == job.number);
+        let is_skipped = job.phase == Phase::Ended(Err(Reason::RateLimited))
+            && job.attempt == 0
+            && !self.facts.iter().any(timed_out);
+        match self.result_of(job) {
+            None | Some(JobResult::Succeeded) => Tier::Ordinary,
+            Some(JobResult::Failed) if !is_skipped => Tier::Failure,
+            _ => Tier::Dropped,
+        }
+    }
+
+    fn is_older_than(&self, job: &Job<'_>, seconds: u64) -> bool {
+        job.is_final() && job.ended_at.plus_s(seconds) <= self.now()
+    }
+
+    pub(crate) fn evict_finished(&mut self) {
+        let (settings, jobs) = (self.settings(), self.jobs());
+        let retention_s = u64::from(settings.retention_s);
+        let finished = jobs.iter().filter(|job| job.is_final() && !job.evicted);
+        let (mut gone, mut kept): (Vec<_>, Vec<_>) = finished
+            .map(|job| (job, self.tier(job)))
+            .partition(|(job, tier)| {
+                self.is_older_than(job, retention_s)
+                    && (*tier == Tier::Ordinary || self.is_older_than(job, FAILED_RETENTION_S))
+            });
+        kept.sort_by_key(|(job, _)| (job.ended_at, job.number));
+        while kept.len() > settings.finished_max as usize {
+            let first = |tier: Tier| kept.iter().position(|it| it.1 == tier);
+            let count = |tier: Tier| kept.iter().filter(|it| it.1 == tier).count();
+            let past_grace = |at: &usize| self.is_older_than(kept[*at].0, GRACE_S);
+            let other = kept.iter().position(|it| it.1 != Tier::Failure);
+            let is_flooded =
+                first(Tier::Failure).is_some() && count(Tier::Dropped) > kept.len() / 10 + 1;
+            let victim = other
+                .filter(past_grace)
+                .or(first(Tier::Dropped).filter(|_| is_flooded))
+                .or(first(Tier::Failure)
+                    .filter(|at| past_grace(at) || count(Tier::Failure) * 2 > kept.len()))
+                .or(other);
+            gone.push(kept.remove(victim.expect("a finished job")));
+        }
+        let gone = Vec::from_iter(gone.into_iter().map(|(job, _)| job.number));
+        for number in gone {
+            self.push(Fact::Evicted(number));
+        }
+    }
+
+    /// The job that a launch with this id would repeat or conflict with.
+    pub(crate) fn holder_of(&self, id: &str) -> Option<Job<'_>> {
+        let retention_s = self.settings().retention_s.into();
+        self.job_named(id)
+            .filter(|job| !self.is_older_than(job, retention_s) || self.tier(job) == Tier::Ordinary)
+    }
+
+    /// Renames the retained job whose id a new job takes.
+    pub(crate) fn free_id(&mut self, id: &str) {
+        if let Some(number) = self.job_named(id).map(|job| job.number) {
+            self.push(Fact::Renamed(number, format!("{id}:{}", number + 1).into()));
+        }
+    }
+}
