@@ -82,6 +82,17 @@ fn job_is_rerun_once_even_after_its_rerun_is_evicted() {
 }
 
 #[test]
+fn failed_rerun_is_rerun_once() {
+    let mut cluster = cluster();
+    cluster.run_job("j", 1);
+    cluster.retry("j", "r1", &[]);
+    cluster.apply_all(exit("r1", 1));
+    assert_eq!(reported(&cluster.retry("j", "r2", &[])), ("r1", true));
+    assert_eq!(reported(&cluster.retry("r1", "r2", &[])), ("r2", false));
+    assert_eq!(reported(&cluster.retry("r1", "r3", &[])), ("r2", true));
+}
+
+#[test]
 fn rejected_rerun_leaves_no_job_and_stays_retryable() {
     let mut cluster = cluster();
     cluster.run_job("j1", 1);
