@@ -46,26 +46,26 @@ type Choice = fn(&mut JobSelector, Instant);
 
 const CHOICES: [(&str, Choice); 8] = [
     ("common failures", |it, _| {
-        it.result = Some(JobResult::Failed)
+        it.result = Some(JobResult::Failed);
     }),
     ("rare failures of an event", |it, _| {
-        (it.result, it.event) = (Some(JobResult::Failed), Some("good".into()))
+        (it.result, it.event) = (Some(JobResult::Failed), Some("good".into()));
     }),
     ("a rare reason in a pool", |it, _| {
-        (it.reason, it.pool) = (Some(Reason::Cancelled), Some("event:good".into()))
+        (it.reason, it.pool) = (Some(Reason::Cancelled), Some("event:good".into()));
     }),
     ("a rare tenant", |it, _| it.tenant = Some("rare".into())),
     ("a common tenant that is rare in a common event", |it, _| {
-        (it.tenant, it.event) = (Some("bad".into()), Some("good".into()))
+        (it.tenant, it.event) = (Some("bad".into()), Some("good".into()));
     }),
     ("the latest failures", |it, now| {
-        (it.result, it.since) = (Some(JobResult::Failed), Some(now.plus_us(-300_000)))
+        (it.result, it.since) = (Some(JobResult::Failed), Some(now.plus_us(-300_000)));
     }),
     ("a range of time", |it, now| {
-        (it.since, it.until) = (Some(now.plus_us(-1_500_000)), Some(now.plus_us(-1_000_000)))
+        (it.since, it.until) = (Some(now.plus_us(-1_500_000)), Some(now.plus_us(-1_000_000)));
     }),
     ("the earliest jobs", |it, _| {
-        it.until = Some(crate::quotas::harness::BEGIN.plus_us(300_000))
+        it.until = Some(crate::quotas::harness::BEGIN.plus_us(300_000));
     }),
 ];
 

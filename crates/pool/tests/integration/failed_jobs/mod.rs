@@ -108,7 +108,7 @@ impl Cluster {
         let mut restore = Restore::default();
         self.pool.begin_walk().expect("no other walk");
         while self.pool.walk(100, &mut |row| {
-            restore.push(row.clone()).expect("a consistent row")
+            restore.push(row.clone()).expect("a consistent row");
         }) {}
         self.pool = restore.finish().expect("a complete snapshot");
     }
