@@ -5,6 +5,7 @@
 mod administration;
 mod arguments;
 mod audit_log;
+mod backlogs;
 mod certificate_expiry;
 mod certificates;
 mod compatibility;

@@ -56,7 +56,8 @@ fn why_explains_each_blocked_gate() {
     cluster.run(&submit("g", rate)).assert_exit(0, "queued");
     why("g")
         .assert_exit(0, "; behind e")
-        .assert_exit(0, &format!("earliest start  not before {earliest}"));
+        .assert_exit(0, &format!("earliest start  not before {earliest}"))
+        .assert_exit(0, "estimated start in about ");
     let skip = r#"[{"type": "rate", "key": "mail", "count": 1, "per_seconds": 600, "style": "sliding", "mode": "skip"}]"#;
     let later = [&submit("h", skip)[..], &["--delay-s", "60"]].concat();
     cluster.run(&later).assert_exit(0, "delayed");

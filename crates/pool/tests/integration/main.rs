@@ -6,6 +6,7 @@ mod audit_log;
 mod boundary_values;
 mod cases;
 mod complexity;
+mod estimates;
 mod failed_jobs;
 mod fairness;
 mod leader_terms;

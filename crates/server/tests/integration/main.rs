@@ -26,6 +26,7 @@ mod network;
 mod openapi;
 mod peer_tls;
 mod poll;
+mod pool_status;
 mod quotas;
 mod repeated_rejections;
 mod retries;

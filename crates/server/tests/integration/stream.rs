@@ -270,6 +270,7 @@ async fn streams_are_limited_and_end_at_shutdown() {
 async fn a_stream_outlives_the_leader_and_reports_a_lost_quorum() {
     let nodes = harness::three_nodes().await;
     let mut stream = Stream::open(&nodes[2], "").await;
+    stream.until("status", |it| it["degraded"] == false).await;
     nodes[0].replica.shutdown().await.unwrap();
     let hold = json!({"amount": 0});
     nodes[1]
@@ -279,6 +280,9 @@ async fn a_stream_outlives_the_leader_and_reports_a_lost_quorum() {
         .until("pools", |it| it["rows"][0]["override"] == hold)
         .await;
     stream.until("status", |it| it["stale"] == false).await;
+    let down = json!(["node 1 is unreachable"]);
+    let status = stream.until("status", |it| it["problems"] == down).await;
+    assert_eq!(status["degraded"], true);
     nodes[1].replica.shutdown().await.unwrap();
     stream.until("status", |it| it["stale"] == true).await;
 }

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod backlog;
+mod estimates;
 mod filters;
 mod named_quotas;
 mod tenants;
