@@ -544,6 +544,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/jobs/{id}/retry": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Rerun a job that failed or was aborted
+         * @description Role: submitter.
+         */
+        post: operations["retry_job"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/jobs/{id}/started": {
         parameters: {
             query?: never;
@@ -884,6 +904,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/retry": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Rerun matching jobs
+         * @description Role: admin.
+         */
+        post: operations["retry_jobs"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/servers": {
         parameters: {
             query?: never;
@@ -1011,7 +1051,7 @@ export interface paths {
          */
         post: operations["login"];
         /**
-         * Remove the session cookie
+         * End the session on all nodes
          * @description Role: anyone.
          */
         delete: operations["logout"];
@@ -1092,6 +1132,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/settings/retention": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get how long failed jobs are kept
+         * @description Role: viewer.
+         */
+        get: operations["get_retention"];
+        /**
+         * Set how long failed jobs are kept
+         * @description Role: admin.
+         */
+        put: operations["put_retention"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/stats": {
         parameters: {
             query?: never;
@@ -1128,6 +1192,26 @@ export interface paths {
          * @description Role: viewer.
          */
         get: operations["stream"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/usage/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the usage history of a pool
+         * @description Role: viewer.
+         */
+        get: operations["get_usage"];
         put?: never;
         post?: never;
         delete?: never;
@@ -1289,7 +1373,7 @@ export interface components {
             omitted?: string[];
             /**
              * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key`,
-             *     `clear_backoff`, `put_quota` or `delete_quota`.
+             *     `clear_backoff`, `put_quota`, `delete_quota`, `retry_jobs` or `cancel_jobs`.
              */
             operation?: string | null;
         };
@@ -1318,7 +1402,7 @@ export interface components {
             index: number;
             /**
              * Format: int64
-             * @description Sequence number, starting at 1, without gaps.
+             * @description Sequence number, starting at 1. Dropped records leave gaps.
              */
             number: number;
             /**
@@ -1351,6 +1435,8 @@ export interface components {
         BackoffView: {
             /** @description The pool's id, or `rate:KEY`. */
             id: string;
+            /** @description The API key that set its end, if there was one. */
+            key?: string | null;
             /**
              * Format: int64
              * @description Milliseconds until it ends.
@@ -1382,18 +1468,24 @@ export interface components {
              */
             cancelled: number;
         };
-        /** @description One step of a bulk cancellation. It needs `pool` or `event`, and a job must match all fields. */
+        /** @description One step of a bulk cancellation. It needs `pool`, `event` or `tenant`. A job must match all filters. */
         CancelRequest: {
             /**
              * Format: int64
              * @description The cursor from the previous step.
              */
             before?: number | null;
+            /** @description Only counts the jobs. */
+            dry_run?: boolean;
             /** @description The event's id. */
             event?: string | null;
             /** @description The pool's id. */
             pool?: string | null;
+            since?: components["schemas"]["Timestamp"] | null;
             state?: components["schemas"]["JobState"] | null;
+            /** @description The tenant. */
+            tenant?: string | null;
+            until?: components["schemas"]["Timestamp"] | null;
         };
         /** @description A category, which supplies the limit types that its events do not set (S7). */
         Category: {
@@ -1434,6 +1526,8 @@ export interface components {
             /** @description The responding node's certificate and CA, and the certificates that its peers present. */
             certificates?: components["schemas"]["CertificateView"][];
             network?: components["schemas"]["NetworkView"] | null;
+            /** @description The nodes that run with `--auth optional` although the cluster requires keys. */
+            security_warnings?: components["schemas"]["SecurityWarning"][];
         };
         /**
          * @description One node's view of the cluster: `GET /v1/cluster`.
@@ -1537,6 +1631,11 @@ export interface components {
          */
         Denial: "unauthenticated" | "forbidden" | "foreign_origin" | "csrf";
         /**
+         * @description Whether a backlog is shrinking.
+         * @enum {string}
+         */
+        Drain: "draining" | "not_draining" | "unknown";
+        /**
          * @description The response to a batch dry run. Its status is 200 even if items failed.
          *
          *     Each job sees the capacity that earlier items would use. No time is marked exact if jobs compete
@@ -1620,6 +1719,21 @@ export interface components {
          * @enum {string}
          */
         Executor: "server" | "caller";
+        /** @description The jobs that enter and leave a pool, as estimated by the responding node. */
+        Flow: {
+            /**
+             * Format: double
+             * @description The arrivals that can be expected to continue. A single burst does not count.
+             */
+            arrivals_per_s: number;
+            drain?: components["schemas"]["Drain"] | null;
+            drains_at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * Format: double
+             * @description The recent starts. While jobs wait for a rate, at most what it allows in the long run.
+             */
+            starts_per_s: number;
+        };
         /** @description A node that holds the cluster's format back. */
         FormatBlocker: {
             /** @description The reason as a sentence. */
@@ -1691,7 +1805,8 @@ export interface components {
             opens_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-             *     under the current limits (S62, S81).
+             *     under the current limits (S62, S81). For the server gate, whether the weight exceeds the
+             *     capacity of every matching server.
              */
             oversized?: boolean;
             period?: components["schemas"]["Period"] | null;
@@ -1741,7 +1856,8 @@ export interface components {
             opens_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-             *     under the current limits (S62, S81).
+             *     under the current limits (S62, S81). For the server gate, whether the weight exceeds the
+             *     capacity of every matching server.
              */
             oversized?: boolean;
             period?: components["schemas"]["Period"] | null;
@@ -1783,7 +1899,8 @@ export interface components {
             opens_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-             *     under the current limits (S62, S81).
+             *     under the current limits (S62, S81). For the server gate, whether the weight exceeds the
+             *     capacity of every matching server.
              */
             oversized?: boolean;
             period?: components["schemas"]["Period"] | null;
@@ -1823,6 +1940,8 @@ export interface components {
         };
         /** @description What an override or reset of a pool or bucket would affect. */
         ImpactView: {
+            /** @description The events whose definitions use it, by id; at most 100. */
+            events?: string[];
             /** @description Whether any of those has a rate in it. */
             has_rate: boolean;
             /** @description Whether a job, an open window, an event or a quota uses it. */
@@ -1833,6 +1952,8 @@ export interface components {
              *     over 100,000 pools.
              */
             jobs: number;
+            /** @description Whether `events` is incomplete. */
+            more_events?: boolean;
             /** @description The quota to which it belongs. Resetting a quota's pool resets all its windows (S78). */
             quota?: string | null;
             /**
@@ -1849,6 +1970,8 @@ export interface components {
              * @description The units counted by the open window, if there is one.
              */
             used?: number | null;
+            /** @description Why the id looks wrong, or the override in the query cannot help, for humans. */
+            warnings?: string[];
         };
         /** @description Current jobs, by state. */
         JobCounts: {
@@ -1919,6 +2042,11 @@ export interface components {
             window?: number | null;
         };
         /**
+         * @description How a job ended (S98).
+         * @enum {string}
+         */
+        JobResult: "succeeded" | "failed" | "cancelled" | "rejected";
+        /**
          * @description A job's state. `complete` and `aborted` are final.
          * @enum {string}
          */
@@ -1945,6 +2073,10 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /** @description The key by which later launches join it while it waits (S101). */
+            dedup_key?: string | null;
+            /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
+            deduplicated?: boolean;
             /** @description The executor's description of the result. */
             description?: string | null;
             due_at?: components["schemas"]["Timestamp"] | null;
@@ -1973,6 +2105,8 @@ export interface components {
             limits?: components["schemas"]["SourcedLimit"][];
             /** @description Its meta log, oldest first; absent in lists. */
             meta?: components["schemas"]["MetaLine"][];
+            /** @description The owner of the API key that launched it (S59). */
+            owner?: string | null;
             params?: components["schemas"]["Params"] | null;
             /**
              * @description The pool (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`. Absent until the job's
@@ -1994,6 +2128,11 @@ export interface components {
             /** @description The quota that it names, or that governs its pool (S79, S80). */
             quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
+            result?: components["schemas"]["JobResult"] | null;
+            /** @description Its rerun, which may no longer be retained (S100). */
+            retried_as?: string | null;
+            /** @description The job that it reruns (S100). */
+            retry_of?: string | null;
             /** @description The server of the current or last attempt. */
             server?: string | null;
             start_index?: components["schemas"]["LogPlace"] | null;
@@ -2018,22 +2157,41 @@ export interface components {
         };
         /** @description The body of `POST /v1/keys`. */
         KeyRequest: {
+            /**
+             * Format: int64
+             * @description The longest backoff that the key can cause, in seconds.
+             */
+            backoff_max_s?: number | null;
             /** @description Binds a submitter to these capacity and rate keys. */
             capacity_keys?: string[];
             /** @description Binds a submitter to these events. */
             events?: string[];
             expires_at?: components["schemas"]["Timestamp"] | null;
+            /** @description The groups that a worker may join. */
+            groups?: string[] | null;
             /** @description The key's name in lists and in the audit log. */
             id: string;
             /** @description Lets a submitter set `limits` on a launch. */
             limits?: boolean;
             /** @description Keys with the same owner share their jobs and servers (S59). Defaults to `id`. */
             owner?: string | null;
+            priority_max?: components["schemas"]["Priority"] | null;
+            /** @description What the key can read. */
+            read?: components["schemas"]["ReadScope"];
             /** @description The role. */
             role: components["schemas"]["KeyRole"];
             secret?: components["schemas"]["Secret"] | null;
             /** @description Binds a worker to this server. */
             server?: string | null;
+            /** @description The servers and groups on which a submitter's jobs may run. Empty allows only permits. */
+            targets?: string[] | null;
+            /** @description The tenants that a submitter may use. The first is its default. */
+            tenants?: string[] | null;
+            /**
+             * Format: int64
+             * @description A submitter adds no job while its owner has this many unfinished ones.
+             */
+            unfinished_max?: number | null;
         };
         /**
          * @description What an API key may do. Every role can read.
@@ -2042,6 +2200,11 @@ export interface components {
         KeyRole: "viewer" | "submitter" | "worker" | "admin";
         /** @description An API key without its secret. */
         KeyView: {
+            /**
+             * Format: int64
+             * @description See `KeyRequest::backoff_max_s`.
+             */
+            backoff_max_s?: number | null;
             /** @description See `KeyRequest::capacity_keys`. */
             capacity_keys: string[];
             /** @description When the key was created. */
@@ -2051,16 +2214,30 @@ export interface components {
             /** @description Whether that time has passed. An expired key is listed until it is revoked. */
             expired: boolean;
             expires_at?: components["schemas"]["Timestamp"] | null;
+            /** @description See `KeyRequest::groups`. */
+            groups?: string[] | null;
             /** @description The key's name. */
             id: string;
             /** @description Whether the key may set `limits` on a launch. */
             limits: boolean;
             /** @description See `KeyRequest::owner`. */
             owner: string;
+            priority_max?: components["schemas"]["Priority"] | null;
+            /** @description See `KeyRequest::read`. */
+            read?: components["schemas"]["ReadScope"];
             /** @description The role. */
             role: components["schemas"]["KeyRole"];
             /** @description See `KeyRequest::server`. */
             server?: string | null;
+            /** @description See `KeyRequest::targets`. */
+            targets?: string[] | null;
+            /** @description See `KeyRequest::tenants`. */
+            tenants?: string[] | null;
+            /**
+             * Format: int64
+             * @description See `KeyRequest::unfinished_max`.
+             */
+            unfinished_max?: number | null;
         };
         KeyViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -2088,6 +2265,11 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /**
+             * @description While a job of the same event and owner with this key is delayed or queued, the launch returns
+             *     that job instead of creating one (S101).
+             */
+            dedup_key?: string | null;
             /**
              * Format: int64
              * @description Seconds for which the job is `delayed` before it is first considered.
@@ -2205,6 +2387,12 @@ export interface components {
         };
         /** @description The body of `POST /v1/session`. */
         LoginRequest: {
+            /**
+             * Format: int64
+             * @description How long the session lasts, from 60 seconds to 12 hours, which is the default. A viewer key
+             *     may ask for up to 365 days. A session never outlasts its key.
+             */
+            duration_s?: number | null;
             /** @description The secret of an API key, or the bootstrap key. */
             key: components["schemas"]["Secret"];
         };
@@ -2245,7 +2433,7 @@ export interface components {
             unfinished_bytes: number;
             /**
              * Format: int64
-             * @description The size of all jobs. Above the budget, the oldest finished jobs are evicted.
+             * @description The size of all jobs. Above the budget, finished jobs are evicted.
              */
             used_bytes: number;
         };
@@ -2263,6 +2451,8 @@ export interface components {
         };
         /** @description A launched job in a response to `Prefer: return=minimal`. */
         MinimalJob: {
+            /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
+            deduplicated?: boolean;
             /** @description The id. */
             id: string;
             /** @description The state when the request was applied. */
@@ -2537,6 +2727,16 @@ export interface components {
                 [key: string]: string;
             };
         };
+        /**
+         * @description The order of `GET /v1/pools`.
+         * @enum {string}
+         */
+        PoolSort: "id" | "status";
+        /**
+         * @description The state of a pool or bucket in one word. The most severe one applies, and sorts first.
+         * @enum {string}
+         */
+        PoolStatus: "blocked" | "no_server" | "paused" | "backing_off" | "failing" | "throttled" | "saturated" | "at_limit" | "ok";
         /** @description A pool in a response. */
         PoolView: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
@@ -2545,21 +2745,37 @@ export interface components {
              * @description Its jobs in `delayed`.
              */
             delayed: number;
+            /** @description The events of its unfinished jobs, by id; at most 16. */
+            events?: string[];
+            flow?: components["schemas"]["Flow"] | null;
             /** @description The head of the queue. */
             head?: string | null;
+            /** @description The first queued job that has no tenant. */
+            head_without_tenant?: string | null;
             /** @description The id (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`. */
             id: string;
             /** @description The effective limits of the queue's head, or else of the pool's latest job. */
             limits: components["schemas"]["LimitsInForce"];
+            /** @description Whether `events` may be incomplete. */
+            more_events?: boolean;
+            next_start_at?: components["schemas"]["Timestamp"] | null;
             override?: components["schemas"]["Override"] | null;
             period?: components["schemas"]["Period"] | null;
             /** @description The quota that governs the pool. `limits.rate` and `window` are then its first rate (S80). */
             quota?: string | null;
             /**
              * Format: int64
+             * @description Its worker jobs that failed in the last 24 hours and were not rerun.
+             */
+            recent_failures?: number;
+            /**
+             * Format: int64
              * @description Its jobs in `starting` and `active`.
              */
             running: number;
+            status?: components["schemas"]["PoolStatus"] | null;
+            /** @description The reason for a status other than `ok`, for humans. */
+            status_detail?: string | null;
             /**
              * Format: int64
              * @description The number of tenants with queued jobs; absent if there are none (S69).
@@ -2721,6 +2937,7 @@ export interface components {
         };
         /** @description The current usage of a quota. */
         QuotaUsage: {
+            flow?: components["schemas"]["Flow"] | null;
             /**
              * Format: int64
              * @description Waiting jobs and takes.
@@ -2730,9 +2947,17 @@ export interface components {
             rates: components["schemas"]["RateUsage"][];
             /**
              * Format: int64
+             * @description Its worker jobs that failed in the last 24 hours and were not rerun.
+             */
+            recent_failures?: number;
+            /**
+             * Format: int64
              * @description Jobs in `starting` and `active`.
              */
             running: number;
+            status?: components["schemas"]["PoolStatus"] | null;
+            /** @description The reason for a status other than `ok`, for humans. */
+            status_detail?: string | null;
         };
         /** @description An effective rate limit. */
         RateInForce: {
@@ -2802,6 +3027,23 @@ export interface components {
              */
             throttled: number;
         };
+        /** @description The usage of a rate when it was closest to its limit (S103). */
+        RatePeak: {
+            /**
+             * Format: int64
+             * @description The capacity at that time, including an override.
+             */
+            limit: number;
+            /** @description The rate's unit and length, such as `tokens/60s` or `requests/month`. */
+            rate: string;
+            /** @description What the rate counts. */
+            unit: string;
+            /**
+             * Format: int64
+             * @description The units in use.
+             */
+            used: number;
+        };
         /** @description The current usage of one rate. */
         RateUsage: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
@@ -2816,6 +3058,7 @@ export interface components {
              */
             remaining: number;
             resets_at?: components["schemas"]["Timestamp"] | null;
+            runs_out_at?: components["schemas"]["Timestamp"] | null;
             /** @description What the rate counts. */
             unit: string;
             /**
@@ -2827,10 +3070,23 @@ export interface components {
             window: string;
         };
         /**
+         * @description What an API key can read.
+         * @enum {string}
+         */
+        ReadScope: "all" | "own";
+        /**
          * @description When a job's limits are resolved (S8).
          * @enum {string}
          */
         ResolveLimits: "launch" | "first_start";
+        /** @description The body of `GET` and `PUT /v1/settings/retention` (S98). */
+        Retention: {
+            /**
+             * Format: int64
+             * @description How long worker jobs that did not succeed are kept, in seconds, if that exceeds `retention_s`.
+             */
+            failed_retention_s: number;
+        };
         /** @description The `retry` limit (S49). */
         RetryLimit: {
             /**
@@ -2856,6 +3112,82 @@ export interface components {
              */
             type: "retry";
         };
+        /** @description Why a job was not rerun. */
+        RetryProblem: {
+            /** @description The error code that retrying it alone would give. */
+            code: components["schemas"]["ErrorCode"];
+            /** @description A human-readable message. */
+            detail: string;
+            /** @description The job's id. */
+            job: string;
+        };
+        /** @description The result of one step of a bulk retry. Each matching job is in one count. */
+        RetryProgress: {
+            /**
+             * Format: int64
+             * @description The cursor for the next step; absent after the last.
+             */
+            after?: number | null;
+            /**
+             * Format: int64
+             * @description The jobs that were rerun before.
+             */
+            already_retried: number;
+            /**
+             * Format: int64
+             * @description Reruns that were started and did not succeed either. They need `again`.
+             */
+            failed_again: number;
+            /**
+             * Format: int64
+             * @description The jobs that cannot be rerun, for example because their event is disabled.
+             */
+            not_retryable: number;
+            /** @description Why jobs were rejected or not retryable: one example for each error code. */
+            problems?: components["schemas"]["RetryProblem"][];
+            /**
+             * Format: int64
+             * @description The jobs for which there was no room, for example in the queue. They can be retried later.
+             */
+            rejected: number;
+            /**
+             * Format: int64
+             * @description The jobs that this step reran.
+             */
+            retried: number;
+            /**
+             * Format: int64
+             * @description The last launch number to consider, so that the action does not reach its own reruns.
+             */
+            through: number;
+        };
+        /** @description One step of a bulk retry (S100). A job must match all filters. */
+        RetryRequest: {
+            /**
+             * Format: int64
+             * @description The cursor from the previous step.
+             */
+            after?: number | null;
+            /** @description Includes reruns that were started and did not succeed either. */
+            again?: boolean;
+            /** @description Only counts the jobs. `retried` then includes those for which there is no room. */
+            dry_run?: boolean;
+            /** @description The event's id. */
+            event?: string | null;
+            /** @description The pool's id. */
+            pool?: string | null;
+            reason?: components["schemas"]["AbortReason"] | null;
+            result?: components["schemas"]["JobResult"] | null;
+            since?: components["schemas"]["Timestamp"] | null;
+            /** @description The tenant. */
+            tenant?: string | null;
+            /**
+             * Format: int64
+             * @description The last launch number to consider, from the previous step.
+             */
+            through?: number | null;
+            until?: components["schemas"]["Timestamp"] | null;
+        };
         /**
          * @description What must change to retry an aborted launch, whose id stays in use (S40).
          * @enum {string}
@@ -2868,6 +3200,18 @@ export interface components {
         Role: "leader" | "follower" | "candidate" | "learner" | "unreachable";
         /** @description The secret of an API key. `Debug` hides it. */
         Secret: string;
+        /** @description A node whose settings weaken the cluster's access control. */
+        SecurityWarning: {
+            /** @description A human-readable message. */
+            detail: string;
+            /**
+             * Format: int64
+             * @description The affected node.
+             */
+            node: number;
+            /** @description Whether it has lasted longer than a rolling restart should, which degrades the cluster. */
+            overdue: boolean;
+        };
         /**
          * @description The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
          *     defaults.
@@ -2962,18 +3306,39 @@ export interface components {
         SessionView: {
             /** @description Whether this node asks for keys. */
             auth: components["schemas"]["AuthStatus"];
+            /**
+             * Format: int64
+             * @description See `KeyRequest::backoff_max_s`.
+             */
+            backoff_max_s?: number | null;
             /** @description See `KeyRequest::capacity_keys`. */
             capacity_keys: string[];
             /** @description See `KeyRequest::events`. */
             events: string[];
             expires_at?: components["schemas"]["Timestamp"] | null;
+            /** @description See `KeyRequest::groups`. */
+            groups?: string[] | null;
             /** @description The id of the sender's key. */
             key?: string | null;
             /** @description Whether the sender may set `limits` on a launch. */
             limits: boolean;
+            /** @description See `KeyRequest::owner`. */
+            owner?: string | null;
+            priority_max?: components["schemas"]["Priority"] | null;
+            /** @description See `KeyRequest::read`. */
+            read?: components["schemas"]["ReadScope"];
             role?: components["schemas"]["KeyRole"] | null;
             /** @description See `KeyRequest::server`. */
             server?: string | null;
+            /** @description See `KeyRequest::targets`. */
+            targets?: string[] | null;
+            /** @description See `KeyRequest::tenants`. */
+            tenants?: string[] | null;
+            /**
+             * Format: int64
+             * @description See `KeyRequest::unfinished_max`.
+             */
+            unfinished_max?: number | null;
         };
         /** @description Cluster-wide settings. A `PUT` replaces all of them; absent fields take their defaults. */
         Settings: {
@@ -3194,6 +3559,11 @@ export interface components {
              */
             remaining: number;
         };
+        /** @description The sums of one tenant. */
+        TenantCounts: components["schemas"]["UsageCounts"] & {
+            /** @description The tenant. */
+            tenant: string;
+        };
         /** @description The limits of each tenant of a quota (S84). */
         TenantLimits: {
             /**
@@ -3209,6 +3579,11 @@ export interface components {
             /** @description The rates, at most `QUOTA_RATES_MAX`. */
             rates?: components["schemas"]["QuotaRate"][];
         };
+        /**
+         * @description The order of the tenants of a pool or quota.
+         * @enum {string}
+         */
+        TenantSort: "name" | "backlog";
         /** @description A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`. */
         TenantUsage: {
             /**
@@ -3295,6 +3670,13 @@ export interface components {
              */
             to?: number | null;
         };
+        /** @description The queue whose turn it is. */
+        Turn: {
+            /** @description Its head. */
+            job: string;
+            /** @description Its tenant; absent for the jobs without one. */
+            tenant?: string | null;
+        };
         /** @description Fallback limits for the types that no other source sets (S7). */
         UniversalLimits: {
             /** @description For jobs of events, at most `LIMITS_MAX`. */
@@ -3302,6 +3684,109 @@ export interface components {
             /** @description For jobs of workflows, at most `LIMITS_MAX`. */
             workflow?: components["schemas"]["Limit"][];
         };
+        /** @description The sums of a period (S102). */
+        UsageCounts: {
+            /**
+             * Format: int64
+             * @description Attempts that their executor reported as throttled.
+             */
+            backoffs: number;
+            /**
+             * Format: int64
+             * @description Jobs that ended with the result `failed`.
+             */
+            failures: number;
+            /**
+             * Format: int64
+             * @description Confirmed attempts, granted takes and charges.
+             */
+            starts: number;
+            /**
+             * Format: int64
+             * @description Jobs that a rate queued or aborted on arrival, and takes that it queued.
+             */
+            throttles: number;
+            /**
+             * @description Their costs by unit, with actual costs in place of estimates. Without a quota, the only
+             *     unit is `units`.
+             */
+            units: {
+                [key: string]: number;
+            };
+            /**
+             * Format: int64
+             * @description The longest time that one of them was queued.
+             */
+            wait_max_ms: number;
+            /**
+             * Format: int64
+             * @description The mean time that the starts were queued.
+             */
+            wait_mean_ms: number;
+        };
+        /** @description The sums and peaks of a period. */
+        UsageFigures: components["schemas"]["UsageCounts"] & {
+            /**
+             * Format: int64
+             * @description The most queued jobs and takes.
+             */
+            peak_queued: number;
+            /**
+             * Format: int64
+             * @description The most jobs in `starting` and `active`.
+             */
+            peak_running: number;
+            /** @description How close each rate came to its limit. */
+            peaks: components["schemas"]["RatePeak"][];
+        };
+        /**
+         * @description The form of a response.
+         * @enum {string}
+         */
+        UsageFormat: "json" | "csv";
+        /**
+         * @description What a total is divided by.
+         * @enum {string}
+         */
+        UsageGroup: "tenant";
+        /** @description The response to `GET /v1/usage/{id}`. */
+        UsageHistory: {
+            other?: components["schemas"]["UsageCounts"] | null;
+            /** @description Every recorded period that overlaps the range, oldest first. At most 1,441. */
+            points: components["schemas"]["UsagePoint"][];
+            /** @description The id of the pool or bucket. */
+            pool: string;
+            /** @description The quota that governs the pool. */
+            quota?: string | null;
+            /** @description The current usage of the quota's rates. Empty without a quota. */
+            rates: components["schemas"]["RateUsage"][];
+            recorded_since?: components["schemas"]["Timestamp"] | null;
+            /** @description The start of the first point, or the requested start if there is none. */
+            since: components["schemas"]["Timestamp"];
+            /** @description The length of a point. */
+            step: components["schemas"]["UsageStep"];
+            /**
+             * Format: int64
+             * @description The same in seconds.
+             */
+            step_s: number;
+            /** @description With `by=tenant`: the largest tenants of the range, largest first. At most 100. */
+            tenants?: components["schemas"]["TenantCounts"][] | null;
+            /** @description All points together. */
+            total: components["schemas"]["UsageFigures"];
+            /** @description The end of the last point, or the requested end if there is none. */
+            until: components["schemas"]["Timestamp"];
+        };
+        /** @description One period of a history. */
+        UsagePoint: components["schemas"]["UsageFigures"] & {
+            /** @description The start of the period. */
+            at: components["schemas"]["Timestamp"];
+        };
+        /**
+         * @description The length of a point.
+         * @enum {string}
+         */
+        UsageStep: "minute" | "hour" | "day";
         /**
          * @description The point that a long poll waits for. A final state ends every wait.
          * @enum {string}
@@ -3339,12 +3824,14 @@ export interface components {
              * @description The exit code of a `complete` job.
              */
             code?: number | null;
+            /** @description Whether the launch of a dry run would join a waiting job, which this then explains (S101). */
+            deduplicated?: boolean;
             earliest_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the job waits only for time, and so starts at `earliest_at`. Absent without that
              *     field.
              *
-             *     Otherwise the time is a lower bound, shared by all jobs behind the same head, and the job
+             *     Otherwise the time is a lower bound that counts the costs ahead in the job's queue, and the job
              *     may still be aborted. That is the case if:
              *
              *     - other jobs are ahead in its queue (`behind`);
@@ -3354,6 +3841,7 @@ export interface components {
              *     - its limits are not resolved yet (S8).
              */
             earliest_is_exact?: boolean | null;
+            estimated_at?: components["schemas"]["Timestamp"] | null;
             /** @description The gates in evaluation order (S12). Empty once the job has started or ended. */
             gates?: components["schemas"]["GateView"][];
             /** @description The job's id. A dry run without an id gets a generated one. */
@@ -3375,6 +3863,7 @@ export interface components {
             /** @description The tenant. `position` and `behind` then refer to the tenant's own queue (S69). */
             tenant?: string | null;
             times_out_at?: components["schemas"]["Timestamp"] | null;
+            turn?: components["schemas"]["Turn"] | null;
         };
         /** @description An active window or bucket (S30). */
         WindowView: {
@@ -3406,6 +3895,7 @@ export interface components {
             quota?: string | null;
             /** @description Whether some jobs in the pool have different settings than the open window (S26). */
             settings_differ: boolean;
+            status?: components["schemas"]["PoolStatus"] | null;
             /** @description The rate limit algorithm. */
             style: components["schemas"]["Style"];
             /** @description The tenant, if it is a per-tenant rate (S84). */
@@ -4646,12 +5136,24 @@ export interface operations {
                 limit?: number;
                 /** @description Jobs of this pool. */
                 pool?: string;
+                /** @description Jobs that were aborted for this reason. */
+                reason?: components["schemas"]["AbortReason"];
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Jobs whose current attempt is on this server. */
+                /** @description Jobs that ended like this. */
+                result?: components["schemas"]["JobResult"];
+                /** @description Jobs that were rerun, or were not. */
+                retried?: boolean;
+                /** @description Jobs whose current or last attempt is on this server. */
                 server?: string;
+                /** @description Jobs that ended at this time or later. For an unfinished job, its launch counts. */
+                since?: components["schemas"]["Timestamp"];
                 /** @description Jobs in this state. */
                 state?: components["schemas"]["JobState"];
+                /** @description Jobs of this tenant. */
+                tenant?: string;
+                /** @description Likewise, jobs before this time. */
+                until?: components["schemas"]["Timestamp"];
             };
             header?: never;
             path?: never;
@@ -4949,6 +5451,53 @@ export interface operations {
             413: components["responses"]["Status413"];
             415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    retry_job: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The job was rerun before. The body has that rerun. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobView"];
+                };
+            };
+            /** @description The rerun. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            429: components["responses"]["Status429"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];
         };
@@ -5321,10 +5870,12 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to `PAGE_ITEMS_MAX`. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description The order. A cursor is valid only in the order that returned it. */
+                sort?: components["schemas"]["PoolSort"];
             };
             header?: never;
             path?: never;
@@ -5392,10 +5943,16 @@ export interface operations {
     get_impact: {
         parameters: {
             query?: {
-                /** @description The read consistency. Applies to reads only. */
+                /** @description The override's `amount`. */
+                amount?: number;
+                /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
+                /** @description The override's `count`. */
+                count?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description The override's `window_s`. */
+                window_s?: number;
             };
             header?: never;
             path: {
@@ -5433,10 +5990,12 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to `PAGE_ITEMS_MAX`. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description The order. A cursor is valid only in the order that returned it. */
+                sort?: components["schemas"]["TenantSort"];
             };
             header?: never;
             path: {
@@ -5770,10 +6329,12 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to `PAGE_ITEMS_MAX`. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description The order. A cursor is valid only in the order that returned it. */
+                sort?: components["schemas"]["TenantSort"];
             };
             header?: never;
             path: {
@@ -5852,6 +6413,50 @@ export interface operations {
             415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];
             429: components["responses"]["Status429"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    retry_jobs: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "event": "sync",
+                 *       "result": "failed"
+                 *     }
+                 */
+                "application/json": components["schemas"]["RetryRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RetryProgress"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];
         };
@@ -6503,6 +7108,84 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    get_retention: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. Applies to reads only. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Retention"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    put_retention: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "failed_retention_s": 259200
+                 *     }
+                 */
+                "application/json": components["schemas"]["Retention"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Retention"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     get_stats: {
         parameters: {
             query?: {
@@ -6583,16 +7266,28 @@ export interface operations {
                 order?: string;
                 /** @description The subject of the `pool` topic. Also filters jobs. */
                 pool?: string;
-                /** @description Part of a pool's id or event. */
+                /** @description Filters jobs by abort reason. */
+                reason?: string;
+                /** @description Filters jobs by result, such as `failed`. */
+                result?: string;
+                /** @description Filters jobs by whether they were rerun: `true` or `false`. */
+                retried?: string;
+                /** @description Part of a pool's id or events. */
                 search?: string;
                 /** @description Filters jobs by server. */
                 server?: string;
-                /** @description `id`, `event`, `usage`, `window`, `expires`, `running` or `queued`. */
+                /** @description Filters jobs by their earliest end, or launch if unfinished (RFC 3339). */
+                since?: string;
+                /** @description `id`, `status`, `event`, `usage`, `window`, `expires`, `running` or `queued`. */
                 sort?: string;
                 /** @description Filters jobs by state. */
                 state?: string;
+                /** @description Filters jobs by tenant. */
+                tenant?: string;
                 /** @description Any of `pools`, `pool`, `jobs` and `stats`, separated by commas. */
                 topics?: string;
+                /** @description Filters jobs by the time before which they ended, or were launched. */
+                until?: string;
             };
             header?: never;
             path?: never;
@@ -6614,6 +7309,58 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    get_usage: {
+        parameters: {
+            query?: {
+                /** @description Also divides the total of the range. */
+                by?: components["schemas"]["UsageGroup"];
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The form of the response; JSON by default. */
+                format?: components["schemas"]["UsageFormat"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description The start of the range; 24 hours before its end by default. */
+                since?: components["schemas"]["Timestamp"];
+                /**
+                 * @description The length of a point. By default a minute if `since` is within the last 3 hours, and
+                 *     otherwise an hour.
+                 */
+                step?: components["schemas"]["UsageStep"];
+                /** @description The end of the range; the present by default. */
+                until?: components["schemas"]["Timestamp"];
+            };
+            header?: never;
+            path: {
+                /** @example cap:salesforce */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UsageHistory"];
+                    "text/csv": string;
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
