@@ -1,6 +1,6 @@
 //! `pool list`, `pool show` and `job why` say why a queue grows, whose it is, and when it drains.
 
-use crate::harness::{Cluster, words};
+use crate::harness::Cluster;
 
 fn output(cluster: &Cluster, line: &str) -> String {
     cluster.run_line(line).assert_exit(0, "").stdout
@@ -9,7 +9,8 @@ fn output(cluster: &Cluster, line: &str) -> String {
 /// The first two cells of each row.
 fn rows(table: &str) -> Vec<String> {
     let rows = table.lines().skip(1);
-    rows.map(|row| words(row)[..2].join(" ")).collect()
+    rows.map(|row| Vec::from_iter(row.split_whitespace().take(2)).join(" "))
+        .collect()
 }
 
 #[test]
@@ -17,8 +18,8 @@ fn backlog_is_explained_at_a_glance() {
     let cluster = Cluster::start();
     output(&cluster, "quota set llm --rate tokens=30000/1h");
     output(&cluster, "quota set idle --max 1");
-    let submit = "job submit --quota llm --caller --lease-s 3600 --cost tokens";
-    output(&cluster, &format!("{submit}=29700 --id first"));
+    let submit = "job submit --quota llm --executor caller --cost tokens";
+    output(&cluster, "quota charge llm --cost tokens=29700");
     output(&cluster, &format!("{submit}=3000 --tenant acme --id acme"));
     let flood = "--tenant zeta --id zeta --count 30";
     output(&cluster, &format!("{submit}=3000 {flood}"));

@@ -160,13 +160,10 @@ async fn pool_with_only_failures_left_is_listed() {
     node.poll(json!({})).await;
     let job = json!({"limits": slots("crm", 5), "targets": ["s1"]});
     launch(&node, "f", 1, job).await;
-    let from = json!({"attempt": 1, "server": "s1", "incarnation": 1});
-    let mut failure = from.clone();
-    failure["code"] = 3.into();
-    for (step, body) in [("started", from), ("completed", failure)] {
-        let response = node.post(&format!("/v1/jobs/f0/{step}"), body).await;
-        assert_eq!(response.status, 200, "{}", response.json());
-    }
+    let held = json!([{"job": "f0", "attempt": 1}]);
+    node.poll(json!({"holds": held, "started": held})).await;
+    let failed = json!([{"job": "f0", "attempt": 1, "code": 3}]);
+    node.poll(json!({"holds": held, "completed": failed})).await;
     let pool = get(&node, "pools/cap:crm").await;
     assert_eq!(pool["status"], "failing");
     assert_eq!(pool["recent_failures"], 1);
