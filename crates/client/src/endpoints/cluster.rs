@@ -2,7 +2,8 @@
 
 use fermata_api::audit::AuditRecord;
 use fermata_api::cluster::{
-    CertificateView, ClusterStatus, ClusterView, MemberBody, NetworkView, TransferRequest,
+    CertificateView, ClusterStatus, ClusterView, MemberBody, NetworkView, SecurityWarning,
+    TransferRequest,
 };
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -49,6 +50,8 @@ impl Client {
             network: Option<NetworkView>,
             #[serde(default)]
             certificates: Vec<CertificateView>,
+            #[serde(default)]
+            security_warnings: Vec<SecurityWarning>,
         }
 
         // Decoded in two parts, because `flatten` would bypass the fallbacks for unknown values.
@@ -57,9 +60,11 @@ impl Client {
         let Additions {
             network,
             certificates,
+            security_warnings,
         } = response.value()?;
         let mut status = ClusterStatus::new(response.value()?, network);
         status.certificates = certificates;
+        status.security_warnings = security_warnings;
         Ok(status)
     }
 
