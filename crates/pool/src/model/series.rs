@@ -184,7 +184,7 @@ impl Counts {
     /// One size for all sums, which is additive.
     pub(crate) fn weight(&self) -> u64 {
         let units = self.units.iter().map(|(_, amount)| *amount);
-        let events = self.starts + self.failures + self.throttles;
+        let events = self.starts + self.failures + self.throttles + self.backoffs;
         units.fold(events, u64::saturating_add)
     }
 
