@@ -214,8 +214,8 @@ fn authorize_targets(
     let targets = match definition.is_callers(launch) {
         true => launch.targets.as_deref().unwrap_or_default(),
         false if allowed.is_empty() => {
-            let allowed = "`caller`, because the key has no targets and so gets only permits";
-            return Err(InvalidField::new("executor", "`server`", allowed));
+            let allowed = "a permit (executor `caller`), because the key's `targets` are empty";
+            return Err(InvalidField::new("executor", "a job for a worker", allowed));
         }
         false => match definition.targets(launch) {
             [] => return Err(InvalidField::new("targets", "any server", one_of(allowed))),

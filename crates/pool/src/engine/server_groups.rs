@@ -54,7 +54,11 @@ impl Pool {
         match joined.find(|group| self.is_server_name(group)) {
             Some(group) => {
                 let allowed = "a group that is not the id of another server";
-                Err(InvalidField::new("groups", format!("\"{group}\""), allowed))
+                Err(InvalidField::new(
+                    "groups",
+                    format!("group \"{group}\""),
+                    allowed,
+                ))
             }
             None => Ok(()),
         }

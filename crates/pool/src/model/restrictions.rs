@@ -85,7 +85,11 @@ impl Restrictions {
         match self.priority_max {
             Some(max) if priority > max => {
                 let allowed = format!("at most {max}, the key's `priority_max`");
-                Err(InvalidField::new("priority", priority, allowed))
+                Err(InvalidField::new(
+                    "priority",
+                    format!("priority {priority}"),
+                    allowed,
+                ))
             }
             _ => Ok(()),
         }
@@ -150,7 +154,7 @@ pub(crate) fn check_listed<T: Deref<Target = str>>(
         true => Ok(()),
         false => Err(InvalidField::new(
             field,
-            format!("{name:?}"),
+            format!("{} {name:?}", field.trim_end_matches('s')),
             one_of(listed),
         )),
     }
