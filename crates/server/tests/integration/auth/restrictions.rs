@@ -52,7 +52,9 @@ async fn restrictions_are_validated_listed_and_audited() {
     node.expect(409, ROOT, "POST /v1/keys", weaker).await;
     let listed = node.expect(200, ROOT, "GET /v1/keys", json!({})).await;
     let session = node.expect(200, &key, "GET /v1/session", json!({})).await;
-    let audit = node.expect(200, ROOT, "GET /v1/audit", json!({})).await;
+    let audit = node
+        .expect(200, ROOT, "GET /v1/audit?values=true", json!({}))
+        .await;
     let mut records = audit["items"].as_array().unwrap().iter();
     let record = records.find(|it| it["target"] == "key:k").unwrap();
     for view in [&listed["items"][0], &session, &record["after"]] {
