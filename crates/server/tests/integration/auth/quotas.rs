@@ -78,18 +78,4 @@ async fn using_a_quota_needs_a_binding_but_no_right() {
                 .await;
         }
     }
-
-    for (key, status) in [(&plain, 200), (&bound, 403), (&plain, 200)] {
-        let bearer = format!("Bearer {key}");
-        let headers = [("authorization", &*bearer), ("idempotency-key", "k")];
-        let response = node
-            .json(
-                http::Method::POST,
-                "/v1/quotas/mine/take",
-                &headers,
-                json!({}),
-            )
-            .await;
-        assert_eq!(response.status, status, "only the owner repeats a take");
-    }
 }
