@@ -34,7 +34,7 @@ pub(super) fn scopes(team: &str) -> Vec<String> {
         format!("event:{team}-solo"),
         format!("event:{team}-event"),
         format!("job:{team}-running"),
-        format!("quota:shared%2Frequests%2F86400%2F{team}-tenant"),
+        format!("quota:shared%2Frequests%2F86400s%2F{team}-tenant"),
     ]
 }
 

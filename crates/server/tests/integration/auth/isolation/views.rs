@@ -32,7 +32,7 @@ async fn list(node: &Node, key: &str, path: &str, field: &str) -> Vec<String> {
 #[tokio::test]
 async fn lists_have_exactly_the_keys_own_resources() {
     let node = populated().await;
-    let tenant_window = "quota:shared/requests/86400/alpha-tenant";
+    let tenant_window = "quota:shared/requests/86400s/alpha-tenant";
     let windows = format!("cap:alpha-quota cap:shared event:alpha-solo {tenant_window}");
     for (path, field, expected) in [
         (

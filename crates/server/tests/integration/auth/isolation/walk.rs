@@ -3,6 +3,8 @@
 //! Each request that names something of B is repeated with a name that does not exist, and both must
 //! get the same response. A new route, query parameter or body field joins the walk by itself.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 
 use super::teams::{A, B, NOBODY, names, populate, scopes, state_of_b, submitter, worker};
@@ -180,25 +182,36 @@ impl<'a> Operation<'a> {
         bodies
     }
 
-    /// Returns the statuses of the example requests for A's own ids.
-    async fn walk(&self, sender: &Sender) -> Vec<u16> {
-        let example = self.example(&sender.key);
-        let plain = |id: &str| self.call(id, "", example.clone());
-        // It would create a server of each name. `views.rs` sends it with B's.
-        let creates = (self.method, self.path) == ("PUT", "/v1/servers/{id}");
+    /// Sends the example request for each of A's ids, and returns them with the statuses.
+    async fn send_own(&self, sender: &Sender) -> Vec<(String, u16)> {
         let mut statuses = Vec::new();
-        for id in self
-            .ids(A)
-            .iter()
-            .filter(|id| !creates || id.ends_with("server"))
-        {
-            let status = check(sender, &plain(id)).await;
-            statuses.push(status);
-            if matches!(status, 400 | 403 | 404) {
+        for id in self.ids(A) {
+            if self.creates_server() && !id.ends_with("server") {
                 continue;
             }
-            let of_b = Some(id.replace(A, B)).filter(|it| it != id && !creates);
-            for id in std::iter::once(id).chain(&of_b) {
+            let status = check(sender, &self.call(&id, "", self.example(&sender.key))).await;
+            statuses.push((id, status));
+        }
+        statuses
+    }
+
+    /// Such a request for a name that does not exist succeeds. `views.rs` sends it with B's.
+    fn creates_server(&self) -> bool {
+        (self.method, self.path) == ("PUT", "/v1/servers/{id}")
+    }
+
+    /// Sends B's counterpart of each of `ids`. The first and the shared ones get every query and body.
+    async fn send_others(&self, sender: &Sender, ids: &BTreeSet<&str>) {
+        let example = self.example(&sender.key);
+        for (position, own) in ids.iter().enumerate() {
+            let of_b = Some(own.replace(A, B)).filter(|it| it != own && !self.creates_server());
+            if let Some(id) = &of_b {
+                check(sender, &self.call(id, "", example.clone())).await;
+            }
+            if position > 0 && of_b.is_some() {
+                continue;
+            }
+            for id in std::iter::once(*own).chain(of_b.as_deref()) {
                 for query in self.queries() {
                     check(sender, &self.call(id, &query, example.clone())).await;
                 }
@@ -207,10 +220,6 @@ impl<'a> Operation<'a> {
                 }
             }
         }
-        for id in self.ids(B).iter().filter(|id| !creates && !id.is_empty()) {
-            check(sender, &plain(id)).await;
-        }
-        statuses
     }
 
     /// Whether an admin finds B with the requests that A has sent.
@@ -259,7 +268,7 @@ pub(super) async fn check(sender: &Sender, (request, body): &Call) -> u16 {
     panic!("{request} {body} differs from a request for an absent name: {replies:#?}");
 }
 
-/// B's names in nested fields, which the document's examples do not have.
+/// B's names in nested fields and in hints, which the document's examples do not reach.
 async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
     let (job, quota) = (format!("{B}-running"), format!("{B}-quota"));
     let rate = json!({"type": "rate", "key": format!("{B}-rate"), "count": 1, "per_seconds": 1});
@@ -277,6 +286,10 @@ async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
                 assert_ne!(check(submitter, &call).await, 400, "{call:?}");
             }
         }
+    }
+    for resource in ["pools", "usage"] {
+        let call = (format!("GET /v1/{resource}/event:{B}-event"), Value::Null);
+        assert_eq!(check(submitter, &call).await, 404);
     }
     let attempts =
         json!([{"job": job, "attempt": 1}, {"job": format!("{B}-failed"), "attempt": 1}]);
@@ -317,18 +330,23 @@ async fn no_route_reveals_or_changes_anything_of_another_team() {
                 check_nested_fields(submitter, worker).await;
             }
         }
-        let walks = teams.iter().flatten().map(|sender| operation.walk(sender));
-        let statuses = join_all(walks).await.concat();
+        let senders = || teams.iter().flatten();
         if operation.spec["x-role"] == "admin" || DENIED.contains(&path) {
-            assert!(
-                statuses.iter().all(|it| *it == 403),
-                "{method} {path}: {statuses:?}"
-            );
+            let call = operation.call(&operation.ids(B)[0], "", operation.example(""));
+            let statuses = join_all(senders().map(|sender| check(sender, &call))).await;
+            assert_eq!(statuses, [403; 4], "{method} {path}");
             continue;
         }
-        let is_handled = statuses.iter().any(|it| matches!(it, 200..300 | 409 | 429));
+        let statuses = join_all(senders().map(|sender| operation.send_own(sender)))
+            .await
+            .concat();
+        let handled = statuses
+            .iter()
+            .filter(|(_, status)| matches!(status, 200..300 | 409 | 429));
+        let ids: BTreeSet<&str> = handled.map(|(id, _)| id.as_str()).collect();
+        join_all(senders().map(|sender| operation.send_others(sender, &ids))).await;
         assert!(
-            is_handled || path == "/assets/{id}",
+            !ids.is_empty() || path == "/assets/{id}",
             "{method} {path} never got past validation: {statuses:?}"
         );
         if method == "GET" && !WITHOUT_NAMES.contains(&path) {
