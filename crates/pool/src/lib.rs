@@ -60,6 +60,8 @@ mod explain;
 mod memory_tests;
 mod model;
 pub mod query;
+#[cfg(test)]
+mod series_tests;
 pub mod state;
 
 pub use collections::steps;
