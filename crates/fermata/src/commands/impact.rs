@@ -60,10 +60,10 @@ impl Impact {
     }
 }
 
-/// A lookup that the server refuses must not prevent the change itself.
+/// A lookup that the server refuses, or that the key may not make, must not fail the command.
 pub(super) fn unless_refused<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match result {
-        Err(error) if error.is_refused() => Ok(None),
+        Err(error) if error.is_refused() || error.is_forbidden() => Ok(None),
         result => result.map(Some),
     }
 }

@@ -78,6 +78,28 @@ fn isolated_sets_restrictions_that_options_replace() {
 }
 
 #[test]
+fn read_commands_work_with_an_isolated_key() {
+    let cluster = start();
+    for quota in ["ours", "theirs"] {
+        run(&cluster, ADMIN, &format!("quota set {quota} --rate 9/1h")).assert_exit(0, quota);
+    }
+    let key = create(&cluster, "team --quota ours --isolated");
+    for command in [
+        "quota take ours",
+        "quota list",
+        "quota show ours",
+        "pool list",
+        "pool show cap:ours",
+        "usage ours",
+        "export",
+    ] {
+        let outcome = run(&cluster, &key, command).assert_exit(0, "ours");
+        assert!(!outcome.stdout.contains("theirs"), "{command}");
+    }
+    run(&cluster, &key, "stats").assert_exit(4, "covers all owners");
+}
+
+#[test]
 fn keys_are_created_listed_and_revoked() {
     let cluster = start();
     run(&cluster, "", "job list").assert_exit(4, "FERMATA_API_KEY");
