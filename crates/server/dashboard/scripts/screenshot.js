@@ -3,16 +3,18 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { button, launchBrowser, logIn, newPage, see, visit } from "../tests/harness/browser.js";
+import {
+  button,
+  captureLooks,
+  launchBrowser,
+  logIn,
+  newPage,
+  see,
+  visit,
+} from "../tests/harness/browser.js";
 import { Cluster } from "../tests/harness/cluster.js";
 
 const README_IMAGE = join(import.meta.dirname, "../../../../docs/images/dashboard.png");
-const DESKTOP = { width: 1440, height: 900 };
-const LOOKS = [
-  ["light", "light", DESKTOP],
-  ["dark", "dark", DESKTOP],
-  ["phone", "light", { width: 390, height: 844 }],
-];
 
 // ID, title, initial jobs, job limit.
 const EVENTS = [
@@ -57,6 +59,8 @@ const PAGES = [
   ["quota-new", "quotas?view=new", "Rate 1"],
   ["quota-pool", "pools/cap:openai", "Next job"],
   ["job-quota", "jobs/chat-acme", "Concurrency of tenant"],
+  ["quota-month", "quotas/openai?range=30d", "Peak usage"],
+  ["overrides", "overrides", "Vendor incident"],
   ["jobs", "jobs", "cap:sendgrid"],
   ["jobs-cost", "jobs?event=summarize", "initech"],
   ["job-waiting", "jobs/sync-acme", "Why it waits"],
@@ -70,6 +74,7 @@ const PAGES = [
   ["settings", "system/settings", "Timeouts"],
   ["audit", "system/audit", "Save event"],
   ["keys", "system/keys", "billing"],
+  ["key-new", "system/keys", "Restrictions", "New key"],
   ["empty", "pools?search=nothing", "No pools match"],
 ];
 
@@ -103,7 +108,7 @@ async function seed(cluster) {
     limits: [{ type: "rate", key: "cdn-purge", count: 5, per_seconds: 3600 }],
   });
   await cluster.launch("warm-cache", 9);
-  await cluster.key("billing", "submitter", { events: ["charge"] });
+  await cluster.key("billing", "submitter", { events: ["charge"], read: "own", priority_max: 0 });
 }
 
 async function seedTenants(cluster) {
@@ -142,20 +147,6 @@ async function seedQuotas(cluster) {
   await cluster.launch("chat", 1, { ...permit, tenant: "globex" });
   await cluster.launch("chat", 3, { ...permit, tenant: "acme" });
   await cluster.launch("chat", 1, { ...permit, tenant: "acme", id: "chat-acme", priority: -10 });
-}
-
-async function captureLooks(page, directory, name) {
-  for (const [look, colorScheme, viewport] of LOOKS) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize(viewport);
-    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
-    await page.screenshot({
-      path: join(directory, `${name}-${look}.png`),
-      fullPage: true,
-      caret: "initial",
-    });
-  }
-  await page.setViewportSize(DESKTOP);
 }
 
 const directory = process.argv[2];

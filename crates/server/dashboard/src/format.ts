@@ -36,6 +36,31 @@ export function duration(seconds: number) {
   return s < 86400 ? pair(3600, "h", 60, "m") : pair(86400, "d", 3600, "h");
 }
 
+const rounded = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+const PACES = [
+  [1, "s"],
+  [60, "min"],
+  [3600, "h"],
+  [86400, "day"],
+] as const;
+
+/** Formats rates per second in one unit: the shortest in which each is zero or at least 1. */
+export function paces(...rates: number[]) {
+  const [seconds, unit] =
+    PACES.find(([seconds]) => rates.every((rate) => !rate || rate * seconds >= 0.995)) ?? PACES[3];
+  return rates.map((rate) => (rate ? `${rounded.format(rate * seconds)}/${unit}` : "0"));
+}
+
+export const milliseconds = (ms: number) => (ms < 1000 ? `${number(ms)}ms` : duration(ms / 1000));
+
+/** Rounds down, so that only a full share is 100%. */
+export const percent = (part: number, whole: number) =>
+  whole ? `${Math.floor((100 * part) / whole)}%` : "–";
+
+/** Starts a message from the server with a capital, unless its first word is an ID. */
+export const sentence = (text: string) =>
+  text.replace(/^[a-z](?=[a-z]* )/, (it) => it.toUpperCase());
+
 export const WINDOWS = new Map([
   [1, "second"],
   [60, "minute"],

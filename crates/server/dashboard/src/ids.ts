@@ -8,3 +8,6 @@ export function parseQuotaBucket(id: string) {
   const [, name, tenant] = /^quota:([^/]+)\/[^/]+\/[^/]+(?:\/(.+))?$/s.exec(id) ?? [];
   return name ? { quota: name.replaceAll("%2F", "/").replaceAll("%25", "%"), tenant } : undefined;
 }
+
+/** Whether `GET /v1/usage` accepts the ID. A quota's further rates are recorded under its pool. */
+export const hasHistory = (id: string) => /^(cap|event|rate):/.test(id);

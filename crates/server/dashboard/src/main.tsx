@@ -10,13 +10,14 @@ import { Shell } from "./components/shell";
 import { usePoll } from "./state/poll";
 import { route } from "./state/route";
 import { refreshSession, session } from "./state/session";
-import { useStream } from "./state/stream";
+import { Heartbeat } from "./state/stream";
 import { ClusterView } from "./views/cluster";
 import { EventView } from "./views/event";
 import { EventsView } from "./views/events";
 import { JobView } from "./views/job";
 import { JobsView } from "./views/jobs";
 import { LoginView } from "./views/login";
+import { OverridesView } from "./views/overrides";
 import { PoolView } from "./views/pool";
 import { PoolsView } from "./views/pools";
 import { QuotaView } from "./views/quota";
@@ -31,6 +32,8 @@ function View({ section, id }: { section: string; id: string }) {
       return id ? <PoolView id={id} /> : <PoolsView />;
     case "quotas":
       return id ? <QuotaView id={id} /> : <QuotasView />;
+    case "overrides":
+      return <OverridesView />;
     case "jobs":
       return id ? <JobView id={id} /> : <JobsView />;
     case "events":
@@ -48,12 +51,6 @@ function View({ section, id }: { section: string; id: string }) {
   }
 }
 
-/** Feeds the clock and the stale banner on pages without a stream of their own. */
-function Heartbeat() {
-  useStream(["stats"]);
-  return null;
-}
-
 function Connecting() {
   return (
     <main>
@@ -67,10 +64,10 @@ function App() {
   const { section, id, path } = route.use();
   if (!current) return <Connecting />;
   if (!current.role || section === "login") return <LoginView />;
-  const hasStream = section === "pools" || (["jobs", "system"].includes(section) && !id);
+  const streams = id ? ["pools", "quotas"] : ["pools", "jobs", current.read !== "own" && "system"];
   return (
     <Shell>
-      {!hasStream && <Heartbeat />}
+      {!streams.includes(section) && <Heartbeat />}
       <View key={path} section={section} id={id} />
     </Shell>
   );

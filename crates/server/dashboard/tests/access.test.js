@@ -1,5 +1,18 @@
 import assert from "node:assert/strict";
-import { button, card, confirm, field, gone, logIn, row, see, visit } from "./harness/browser.js";
+import {
+  button,
+  capture,
+  card,
+  cells,
+  confirm,
+  field,
+  gone,
+  link,
+  logIn,
+  row,
+  see,
+  visit,
+} from "./harness/browser.js";
 import { Cluster } from "./harness/cluster.js";
 import { cluster, hasTexts, hourly, pageTest, proxy } from "./harness/fixture.js";
 
@@ -50,6 +63,9 @@ pageTest(
       pools: "event:viewed",
       "pools/event:viewed": "Running jobs",
       "jobs/waiting": "Why it waits",
+      overrides: "No backoffs",
+      "jobs?event=viewed&state=queued": "waiting",
+      "jobs?result=failed": "No jobs match",
       events: "1 per hour",
       cluster: "Follower",
       system: "Job outcomes",
@@ -107,6 +123,180 @@ pageTest(
     await button(page, "Log in").waitFor();
   },
 );
+
+pageTest(
+  "logout ends a copied cookie, and reports a failure",
+  { failures: /status of (401|409|503)/ },
+  async (page, open) => {
+    const failLogout = (status, detail) =>
+      page.route(
+        "**/v1/session",
+        async (route) => {
+          if (status === 409) await page.context().clearCookies();
+          await route.fulfill({ status, json: { detail } });
+        },
+        { times: 1 },
+      );
+    await open("events");
+    const copy = await page.context().cookies();
+    await failLogout(503, "there is no leader");
+    await button(page, "Log out").click();
+    await see(page.getByRole("dialog"), "You may still be logged in");
+    await capture(page, "logout-failed");
+    await confirm(page, "Try again");
+    await page.context().addCookies(copy);
+    assert.equal(await send(page, "GET", "stats"), 401);
+
+    await logIn(page, cluster.adminKey);
+    await failLogout(409, "copies of the cookie still work");
+    await button(page, "Log out").click();
+    await see(page, "Copies of the cookie still work");
+    await button(page, "Log in").waitFor();
+    await capture(page, "logout-partial");
+  },
+);
+
+pageTest(
+  "only a viewer stays logged in for a year",
+  { failures: /status of 400/ },
+  async (page, open) => {
+    await open("pools", { key: null });
+    await field(page, "Stay logged in").selectOption("1 year");
+    await field(page, "API key").fill(cluster.adminKey);
+    await button(page, "Log in").click();
+    await page.locator("[name=duration_s][aria-invalid=true]").waitFor();
+    await capture(page, "login-long");
+    await logIn(page, await cluster.key("lobby", "viewer"));
+    const [{ expires }] = await page.context().cookies();
+    assert(expires > Date.now() / 1000 + 364 * 86400);
+  },
+);
+
+pageTest("the isolated preset equals the CLI's, and keeps edits", {}, async (page, open) => {
+  async function create(id, role, fields) {
+    await button(page, "New key").click();
+    await field(page, "Role").selectOption(role);
+    await field(page, "Isolated from other teams").check();
+    for (const [label, value] of Object.entries({ ...fields, ID: id, Owner: "team" })) {
+      await field(page, label).fill(value);
+    }
+    await capture(page, `key-${id}`);
+    await button(page, "Create").click();
+    await confirm(page, "Done");
+  }
+  await open("system/keys");
+  for (const [id, role, fields, ...flags] of [
+    ["permits", "submitter", { "Quotas and capacity keys": "crm" }, "--quota=crm"],
+    [
+      "jobs",
+      "submitter",
+      { "Max priority": "7", Events: "sync" },
+      "--event=sync",
+      "--priority-max=7",
+    ],
+    ["runs", "worker", {}],
+    ["looks", "viewer", { Events: "sync" }, "--event=sync"],
+  ]) {
+    await create(id, role, fields);
+    cluster.cli(
+      "key",
+      "create",
+      `${id}-cli`,
+      `--role=${role}`,
+      "--owner=team",
+      "--isolated",
+      ...flags,
+    );
+    const { items } = await cluster.api("GET", "keys");
+    const rights = (name) => ({ ...items.find((key) => key.id === name), id, created_at: null });
+    assert.deepEqual(rights(id), rights(`${id}-cli`));
+  }
+  await hasTexts(cells(row(page, "permits"), "Restrictions"), [
+    "Reads only its own work · Only permits · Tenants team · Priority up to 0 · Up to 1,000 unfinished jobs · Backoff up to 1m",
+  ]);
+  await capture(page, "keys");
+});
+
+pageTest(
+  "a key that reads its own work sees no errors and nothing of others",
+  {},
+  async (page, open) => {
+    await cluster.api("PUT", "quotas/shared", { rates: [{ count: 1, per_seconds: 3600 }] });
+    await cluster.api("PUT", "events/report", { quota: "shared" });
+    await cluster.api("PUT", "events/secret-event", { quota: "shared" });
+    for (const id of ["secret-1", "secret-2"]) {
+      await cluster.launch("secret-event", 1, { id, tenant: "secret-tenant" });
+    }
+    await cluster.api("PUT", "overrides/cap:shared", { amount: 9 });
+    await cluster.api("PUT", "overrides/cap:secret-pool", { amount: 9 });
+    const fields = { read: "own", events: ["report"], tenants: ["blue", "green"], priority_max: 0 };
+    await open("events", { key: await cluster.key("blue", "submitter", fields) });
+    await button(page, "Launch").click();
+    await field(page, "Tenant").selectOption("green");
+    await confirm(page, "Launch");
+    await see(card(page, "Launch"), "green");
+    await button(page, "Cancel job").waitFor();
+    const job = new URL(page.url()).hash.slice(2);
+    for (const [path, text] of Object.entries({
+      pools: "cap:shared",
+      "pools/cap:shared": "Backlog by tenant",
+      "pools/cap:shared?range=30d": "Peak usage",
+      quotas: "1 / 1 requests",
+      "quotas/shared": "Peak usage",
+      overrides: "9 at once",
+      jobs: "Queued",
+      [job]: "Why it waits",
+      "jobs?state=queued": "cap:shared",
+      "events/report": "Definition",
+      cluster: "Follower",
+      system: "Timeouts",
+    })) {
+      await visit(page, path);
+      await see(page.locator("main"), text);
+      await gone(page.getByText("Loading…").first());
+      assert.doesNotMatch(await page.locator("body").innerText(), /secret-|redacted|stale/, path);
+      assert.equal(await page.locator("main [role=alert]").count(), 0, path);
+      await capture(page, `own-${path.replace(/\W/g, "-").slice(0, 30)}`);
+    }
+    await gone(link(page, "Statistics"));
+  },
+);
+
+pageTest("actions that a key lacks are hidden", {}, async (page, open) => {
+  await cluster.event("listed", { amount: 1, cap_key: "granted" }, { targets: ["nowhere"] });
+  await cluster.event("unlisted", {});
+  await cluster.launch("listed", 1, { id: "foreign" });
+  await open("events", {
+    key: await cluster.key("bound", "submitter", { capacity_keys: ["granted"] }),
+  });
+  await button(row(page, "listed"), "Launch").waitFor();
+  await hasTexts(page.locator("main button"), ["Launch"]);
+  await visit(page, "jobs/foreign");
+  await card(page, "Launch").waitFor();
+  await hasTexts(page.locator("main button"), []);
+
+  await button(page, "Log out").click();
+  await button(page, "Log in").waitFor();
+  const fields = { limits: true, targets: [], backoff_max_s: 0 };
+  await logIn(page, await cluster.key("permits-only", "submitter", fields));
+  for (const [path, text] of [
+    ["events", "unlisted"],
+    ["pools/cap:granted", "Running jobs"],
+  ]) {
+    await visit(page, path);
+    await see(page, text);
+    await hasTexts(page.locator("main button"), []);
+  }
+});
+
+pageTest("a node with optional authentication is reported", {}, async (page, open, t) => {
+  const mixed = new Cluster();
+  t.after(() => mixed.stop());
+  await mixed.start({ size: 2, flagsOf: { 2: ["--auth=optional"] } });
+  await open("", { url: mixed.nodes[0].url, key: mixed.adminKey });
+  await see(page.locator(".notice", { hasText: "Security warning" }), /node 2.*--auth optional/);
+  await capture(page, "auth-optional");
+});
 
 pageTest(
   "markup stays text, and pages fit a phone",
@@ -189,7 +379,8 @@ pageTest(
     for (const [path, text] of Object.entries({
       "pools?sort=x&page=-1": "fermata exec",
       quotas: "Select New quota",
-      jobs: "No jobs yet",
+      overrides: "No overrides",
+      "jobs?result=x&since=x&until=9": "No jobs yet",
       events: "Select New event",
       cluster: "fermata worker",
       "system/keys": "FERMATA_BOOTSTRAP_KEY",

@@ -1,9 +1,19 @@
 import assert from "node:assert/strict";
-import { button, card, cells, confirm, field, gone, row, see, visit } from "./harness/browser.js";
+import {
+  button,
+  card,
+  cells,
+  confirm,
+  field,
+  gone,
+  link,
+  row,
+  see,
+  visit,
+} from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
 
-const link = (scope, name) => scope.getByRole("link", { name, exact: true });
 const group = (scope, name) => scope.getByRole("group", { name, exact: true });
 const invalid = (page, name) => page.locator(`[name="${name}"][aria-invalid=true]`).waitFor();
 const tokens = (count, per_seconds = 3600) => ({ unit: "tokens", count, per_seconds });
@@ -162,7 +172,7 @@ pageTest("a job explains its tenant's slots, reserve and timeout", {}, async (pa
   const fields = { priority: -1, cost: { tokens: 30 }, queue_timeout_s: 1800 };
   await permit("crm", { id: "second", tenant: "acme", ...fields });
   await open("pools/cap:crm");
-  await see(card(page, "Tenants"), "Tenant's slots full");
+  await see(card(page, "Backlog by tenant"), "Tenant's slots full");
   await link(card(page, "Queue"), "second").click();
   const why = card(page, "Why it waits");
   await see(why, "Concurrency of tenant acme: 1 running, 1 allowed");

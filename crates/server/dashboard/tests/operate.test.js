@@ -46,6 +46,7 @@ pageTest("pools can be searched and sorted, and show mismatches", {}, async (pag
   for (const event of ["one", "two", "three", "other"]) await cluster.launch(event, 2);
   await open("pools");
   await page.getByRole("searchbox").fill("SORT-");
+  await button(page, "Pool or key").click();
   await hasTexts(cells(page, "Pool or key"), ["cap:sort-a", "cap:sort-b"]);
   await button(page, "Queued").click();
   await hasTexts(cells(page, "Pool or key"), ["cap:sort-b", "cap:sort-a"]);
@@ -229,6 +230,10 @@ pageTest(
     await button(page, "Save").click();
     await see(page, /^Saved$/);
     assert.equal((await cluster.api("GET", "settings")).retention_s, 7200);
+    await button(page, "Change retention").click();
+    await field(page, "Failed retention (seconds)").fill("259200");
+    await confirm(page, "Set retention");
+    await see(card(page, "Failed jobs"), "3d");
     await button(page, "Change budget").click();
     await field(page, "Budget (bytes)").fill(String(2 ** 29));
     await confirm(page, "Set budget");

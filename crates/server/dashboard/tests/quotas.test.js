@@ -72,9 +72,9 @@ pageTest(
     await open("pools");
     await see(row(page, "event:turns"), "2 tenants");
     await visit(page, "pools/event:turns");
-    const tenants = card(page, "Tenants");
-    await hasTexts(cells(tenants, "Tenant"), [markup, "acme"]);
-    await hasTexts(cells(tenants, "Queued"), ["1", "3"]);
+    const tenants = card(page, "Backlog by tenant");
+    await hasTexts(cells(tenants, "Tenant"), ["acme", markup]);
+    await hasTexts(cells(tenants, "Queued"), ["3", "1"]);
     await see(tenants, "Throttled");
     await check(tenants);
     await tenants.getByRole("link", { name: "marked" }).click();

@@ -1,9 +1,25 @@
 // The events of `GET /v1/stream`, which OpenAPI does not describe. See `src/stream` in the server.
-import type { Job, Override, Period, Schemas, Stats, TenantQueue, WaitsFor } from "./types";
+import type {
+  Flow,
+  Job,
+  Override,
+  Period,
+  PoolStatus,
+  Schemas,
+  Stats,
+  TenantQueue,
+  WaitsFor,
+} from "./types";
 
 export interface Pool {
   id: string;
   event: string | null;
+  events?: string[];
+  more_events?: boolean;
+  status: PoolStatus;
+  status_detail?: string;
+  flow?: Flow;
+  recent_failures?: number;
   running: number;
   queued: number;
   delayed: number;
@@ -17,6 +33,7 @@ export interface Pool {
   } | null;
   waits_for: WaitsFor | null;
   backoff_until?: string;
+  backoff_key?: string;
   tenants?: number;
   quota?: string;
   unit?: string;
@@ -55,6 +72,8 @@ export interface Topics {
   pools: {
     total: number;
     matched: number;
+    in_trouble: number;
+    recent_failures?: number;
     truncated: boolean;
     starts_after_reset: number;
     rows: Pool[];
@@ -76,4 +95,6 @@ export interface StreamStatus {
   age_ms: number | null;
   has_leader: boolean;
   stale: boolean;
+  degraded: boolean;
+  problems?: string[];
 }

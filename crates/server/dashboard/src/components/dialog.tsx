@@ -13,7 +13,7 @@ export const notify = (text: string) => toast.set({ text });
 export function Overlays() {
   const message = toast.use();
   useEffect(() => {
-    const timer = setTimeout(() => toast.set(undefined), 5000);
+    const timer = setTimeout(() => toast.set(undefined), 5000 + 40 * (message?.text.length ?? 0));
     return () => clearTimeout(timer);
   }, [message]);
   return (
@@ -40,18 +40,19 @@ export function Dialog({ title, children }: { title: string; children: Component
   );
 }
 
-/** A form that closes and shows the message `done` when it succeeds. */
+/** A form that closes and shows the message `done`, or one that it returns, when it succeeds. */
 export function FormDialog({
   title,
   done,
   onSubmit,
   ...form
-}: FormProps & { title: string; done: string }) {
+}: FormProps & { title: string; done?: string }) {
   async function submit() {
     const opened = dialog.get();
-    await onSubmit();
+    const result = await onSubmit();
     if (dialog.get() === opened) closeDialog();
-    notify(done);
+    const message = typeof result === "string" ? result : done;
+    if (message) notify(message);
   }
   return (
     <Dialog title={title}>

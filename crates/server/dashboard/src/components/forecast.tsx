@@ -62,6 +62,7 @@ function GateUsage({ gate }: { gate: Gate }) {
       return (
         <>
           <b>Server</b>: {servers.join(", ") || "none matches the job's targets"}
+          {gate.oversized && <small>The job's weight exceeds the capacity of each server</small>}
         </>
       );
     }
@@ -88,6 +89,7 @@ function Outcome({ forecast }: { forecast: Forecast }) {
     return <p class="notice good">The job starts now{server && ` on ${server}`}.</p>;
   }
   const ahead = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
+  const estimate = !earliest_is_exact && forecast.estimated_at;
   const place = forecast.tenant ? `${ahead} of tenant ${forecast.tenant}` : ahead;
   return (
     <p class="notice warn">
@@ -98,7 +100,15 @@ function Outcome({ forecast }: { forecast: Forecast }) {
           {earliest_is_exact ? "." : " at the earliest."}
         </>
       ) : (
-        "Its start depends on other jobs, a server or an override."
+        !estimate && "Its start depends on other jobs, a server or an override."
+      )}
+      {estimate && (
+        <>
+          {" "}
+          <b>
+            Estimated start: in <Countdown at={estimate} />.
+          </b>
+        </>
       )}
     </p>
   );
@@ -109,6 +119,12 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
   return (
     <div class="stack">
       <Outcome forecast={forecast} />
+      {forecast.turn && (
+        <p>
+          Another queue of the pool goes first, with <Link to="jobs" id={forecast.turn.job} />
+          {forecast.turn.tenant && ` of tenant ${forecast.turn.tenant}`}.
+        </p>
+      )}
       {forecast.times_out_at && !forecast.reason && (
         <p>
           Its queue timeout ends in <Countdown at={forecast.times_out_at} />.

@@ -1,7 +1,8 @@
 import type { Pool } from "../api/stream-types";
-import type { WaitsFor } from "../api/types";
-import { describeOverride, words } from "../format";
-import { Badge, Countdown } from "./values";
+import type { PoolStatus as Status, WaitsFor } from "../api/types";
+import { describeOverride, plural, sentence, words } from "../format";
+import { failuresHref } from "../state/route";
+import { Badge, Countdown, type Tone } from "./values";
 
 const WAITS: Record<string, string> = {
   slot: "Slots full",
@@ -24,32 +25,49 @@ export function WaitBadge({
   );
 }
 
-function State({ pool }: { pool: Pool }) {
-  const { override, waits_for, window } = pool;
-  if (override?.amount === 0 || (override?.count === 0 && pool.limits.rate)) {
-    return <Badge tone="bad">Paused</Badge>;
-  }
-  if (pool.backoff_until) return <Badge tone="warn">Backing off</Badge>;
-  if (waits_for) return <WaitBadge {...pool} />;
-  if (window && window.used >= window.max) return <Badge tone="warn">At limit</Badge>;
-  return <Badge tone="good">OK</Badge>;
+const STATUSES: Record<Status, [label: string, tone: Tone]> = {
+  blocked: ["Blocked", "bad"],
+  no_server: ["No free server", "bad"],
+  paused: ["Paused", "bad"],
+  backing_off: ["Backing off", "warn"],
+  failing: ["Failing", "bad"],
+  throttled: ["Throttled", "warn"],
+  saturated: ["Slots full", "warn"],
+  at_limit: ["At limit", "warn"],
+  ok: ["OK", "good"],
+};
+
+export function StatusBadge({ status }: { status: Status }) {
+  const [label, tone] = STATUSES[status] ?? [words(status), "warn"];
+  return <Badge tone={tone}>{label}</Badge>;
+}
+
+export function FailuresLink({ pool, count }: { pool: string; count?: number }) {
+  return count ? (
+    <small>
+      <a href={failuresHref(pool)}>{plural(count, "failed job")}</a> in 24 hours
+    </small>
+  ) : null;
 }
 
 export function PoolStatus({ pool }: { pool: Pool }) {
-  const { backoff_until, override, mismatches, waits_for } = pool;
+  const { status, status_detail, backoff_until, backoff_key, override, mismatches } = pool;
+  // These have a line of their own below.
+  const detail = !["failing", "backing_off", "paused"].includes(status) && status_detail;
   return (
     <>
       <div class="badges">
-        <State pool={pool} />
+        <StatusBadge status={status} />
         {override && <Badge tone="info">Override</Badge>}
         {mismatches.length > 0 && <Badge tone="bad">Mismatch</Badge>}
       </div>
-      {backoff_until ? (
+      {detail && <small>{sentence(detail)}</small>}
+      <FailuresLink pool={pool.id} count={pool.recent_failures} />
+      {backoff_until && (
         <small>
           Backoff ends in <Countdown at={backoff_until} />
+          {backoff_key && `, caused by key ${backoff_key}`}
         </small>
-      ) : (
-        waits_for?.gate === "rate" && <small>by {waits_for.id}</small>
       )}
       {override && (
         <small>
@@ -64,6 +82,18 @@ export function PoolStatus({ pool }: { pool: Pool }) {
       )}
       {mismatches.map((text) => (
         <small key={text}>{text}</small>
+      ))}
+    </>
+  );
+}
+
+export function OverrideWarnings({ warnings = [] }: { warnings?: string[] }) {
+  return (
+    <>
+      {warnings.map((text) => (
+        <p key={text} class="notice warn">
+          {sentence(text)}
+        </p>
       ))}
     </>
   );

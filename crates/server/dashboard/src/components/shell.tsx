@@ -1,67 +1,47 @@
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { request, toApiError } from "../api/http";
-import { duration, words } from "../format";
-import { useNow } from "../state/clock";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { type ApiError, request, toApiError } from "../api/http";
+import { words } from "../format";
 import { route } from "../state/route";
-import { refreshSession, session } from "../state/session";
-import { heartbeat, rejection, resetHeartbeat, visible } from "../state/stream";
+import { logoutWarning, refreshSession, session } from "../state/session";
+import { resetHeartbeat } from "../state/stream";
 import { theme, toggleTheme } from "../state/theme";
-import { closeDialog, notify, Overlays } from "./dialog";
-import { Badge } from "./values";
+import { HealthBanner, LiveBadge, LogoutWarning, SecurityWarnings } from "./banners";
+import { closeDialog, dialog, FormDialog, Overlays } from "./dialog";
 
-const STALE_AFTER_MS = 5000;
+const SECTIONS = ["pools", "quotas", "overrides", "jobs", "events", "cluster", "system"];
 
-function useStaleness() {
-  useNow();
-  const { at, status } = heartbeat.use();
-  const silentMs = performance.now() - at;
-  const ageMs = silentMs + (status?.age_ms ?? 0);
-  const rejected = rejection.use();
-  // A tab that returns from the background needs a moment to reconnect.
-  const isVisible = visible.use();
-  const shownAt = useMemo(() => performance.now(), [isVisible]);
-  if (!isVisible || performance.now() - shownAt < 1000) return undefined;
-  if (rejected) return { ageMs, reason: `The node rejected live updates: ${rejected.detail}.` };
-  if (silentMs > STALE_AFTER_MS)
-    return { ageMs, reason: "The node is not responding. Reconnecting…" };
-  if (!status?.stale) return undefined;
-  return {
-    ageMs,
-    reason: status.has_leader ? "This node is behind the leader." : "This node has no leader.",
-  };
+async function logOut() {
+  try {
+    await request("DELETE", "session");
+  } catch (cause) {
+    const error = toApiError(cause);
+    // An older state format cannot end a session, so the node only removes the cookie.
+    if (error.status !== 409) throw error;
+    logoutWarning.set(error.message);
+  }
+  await refreshSession();
 }
 
-function LiveBadge() {
-  if (useStaleness()) return <Badge tone="bad">● Stale</Badge>;
-  return heartbeat.get().status ? <Badge tone="good">● Live</Badge> : <Badge>Connecting</Badge>;
-}
-
-function StaleBanner() {
-  const stale = useStaleness();
-  return stale ? (
-    <p class="banner bad">
-      <span role="alert">
-        <b>Data is stale.</b> {stale.reason}
-      </span>{" "}
-      Last current {duration(stale.ageMs / 1000)} ago.
-    </p>
-  ) : null;
+function LogoutFailed({ error }: { error: ApiError }) {
+  return (
+    <FormDialog title="Logout failed" submit="Try again" onSubmit={logOut} error={error}>
+      <p>You may still be logged in. Try again before you leave this browser.</p>
+    </FormDialog>
+  );
 }
 
 function Account() {
-  const { key, role, auth } = session.use() ?? {};
+  const { key, role, auth, read } = session.use() ?? {};
   if (!key) return auth === "optional" ? <a href="#/login">Log in</a> : null;
-  const logOut = () =>
-    void request("DELETE", "session")
-      .then(refreshSession)
-      .catch((error) => notify(toApiError(error).message));
+  const report = (error: unknown) => dialog.set(<LogoutFailed error={toApiError(error)} />);
   return (
     <>
       <span class="account muted">
         {key} · {role}
+        {read === "own" && " · own work only"}
       </span>
-      <button class="small" onClick={logOut}>
+      <button class="small" onClick={() => void logOut().catch(report)}>
         Log out
       </button>
     </>
@@ -98,7 +78,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
             fermata
           </a>
           <nav class="tabs" aria-label="Main">
-            {["pools", "quotas", "jobs", "events", "cluster", "system"].map((name) => (
+            {SECTIONS.map((name) => (
               <a key={name} href={`#/${name}`} aria-current={name === section ? "page" : undefined}>
                 {words(name)}
               </a>
@@ -110,9 +90,11 @@ export function Shell({ children }: { children: ComponentChildren }) {
             <Account />
           </div>
         </header>
-        <StaleBanner />
+        <HealthBanner />
       </div>
       <main ref={main} tabIndex={-1} class="stack">
+        <SecurityWarnings />
+        <LogoutWarning />
         {children}
       </main>
       <Overlays />

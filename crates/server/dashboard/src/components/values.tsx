@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import type { Cost, Job } from "../api/types";
+import type { Cost, Job, RateUsage } from "../api/types";
 import { abbreviate, duration, isLarge, number, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { useNow } from "../state/clock";
@@ -31,7 +31,12 @@ export function JobState({ job }: { job: Pick<Job, "state" | "code" | "reason" |
   return <Badge tone={waits ? "warn" : "info"}>{words(job.state)}</Badge>;
 }
 
+/** What the server sends in place of a name that the key may not see. */
+const REDACTED = "<redacted>";
+const hidden = () => <i class="muted">hidden</i>;
+
 export function Link({ to, id }: { to: string; id?: string | null }) {
+  if (id === REDACTED) return hidden();
   return id ? (
     <a class="id" href={href(to, id)}>
       {id}
@@ -43,6 +48,7 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
 
 /** Links to a window's page. A tenant's window has none, and is shown by its quota. */
 export function WindowLink({ id }: { id: string }) {
+  if (id === REDACTED) return hidden();
   const bucket = parseQuotaBucket(id);
   return (
     <a class="id" href={bucket?.tenant ? href("quotas", bucket.quota) : href("pools", id)}>
@@ -147,6 +153,22 @@ export function Ago({ at }: At) {
     </time>
   ) : (
     <>–</>
+  );
+}
+
+/** When a calendar rate is used up at the current pace, if that is before its reset. */
+export function RunsOut({ runs_out_at, remaining }: Pick<RateUsage, "runs_out_at" | "remaining">) {
+  if (!runs_out_at) return null;
+  return (
+    <small class="warn toned">
+      {remaining ? (
+        <>
+          Runs out in <Countdown at={runs_out_at} /> at the current pace
+        </>
+      ) : (
+        "Used up"
+      )}
+    </small>
   );
 }
 

@@ -2,12 +2,16 @@ import { useState } from "preact/hooks";
 import { request, resource } from "../api/http";
 import { Confirm, DialogButton, FormDialog } from "../components/dialog";
 import { Fields, integer } from "../components/form";
-import { useCanBackOff, useIsAdmin } from "../state/session";
+import { duration } from "../format";
+import { session, useCanBackOff, useIsAdmin } from "../state/session";
+
+const BACKOFF_S_MAX = 32 * 86400;
 
 const path = (id: string) => `${resource("windows", id)}/backoff`;
 
 function BackoffDialog({ id }: { id: string }) {
-  const [draft, setDraft] = useState({ for_s: 60 });
+  const max = session.use()?.backoff_max_s ?? BACKOFF_S_MAX;
+  const [draft, setDraft] = useState({ for_s: Math.min(60, max) });
   return (
     <FormDialog
       title={`Back off ${id}`}
@@ -25,12 +29,26 @@ function BackoffDialog({ id }: { id: string }) {
         specs={{
           for_s: {
             ...integer("Duration (seconds)"),
-            hint: "Up to 2764800 (32 days)",
+            hint: `Up to ${max} (${duration(max)})`,
             required: true,
           },
         }}
       />
     </FormDialog>
+  );
+}
+
+export function ClearBackoff({ id }: { id: string }) {
+  return (
+    <Confirm
+      label="Clear backoff"
+      title={`Clear the backoff of ${id}?`}
+      done="Backoff cleared"
+      onSubmit={() => request("DELETE", path(id))}
+    >
+      Queued jobs may start immediately, although the service behind the limit may still reject
+      them.
+    </Confirm>
   );
 }
 
@@ -44,17 +62,7 @@ export function BackoffButtons({ id, until }: { id: string; until?: string }) {
           <BackoffDialog id={id} />
         </DialogButton>
       )}
-      {admin && until && (
-        <Confirm
-          label="Clear backoff"
-          title={`Clear the backoff of ${id}?`}
-          done="Backoff cleared"
-          onSubmit={() => request("DELETE", path(id))}
-        >
-          Queued jobs may start immediately, although the service behind the limit may still reject
-          them.
-        </Confirm>
-      )}
+      {admin && until && <ClearBackoff id={id} />}
     </>
   );
 }

@@ -1,13 +1,13 @@
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { ApiError, request } from "../api/http";
 import type { EventDefinition, Forecast, Job, Scalar } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
-import { Fields, integer, QUEUE_TIMEOUT } from "../components/form";
+import { Fields, type FieldSpec, integer, type Options, QUEUE_TIMEOUT } from "../components/form";
 import { INHERIT_RATES } from "../components/limit-editor";
-import { usePoll } from "../state/poll";
+import { usePoll, useSettled } from "../state/poll";
 import { href } from "../state/route";
-import { useCanSetLimits, useCanSubmit } from "../state/session";
+import { session, useCanLaunch, useCanSetLimits } from "../state/session";
 
 interface Draft {
   event: string;
@@ -62,15 +62,19 @@ function CostFields({
   ) : null;
 }
 
+/** A key that lists tenants uses the first by default. */
+function tenantSpec(tenants?: string[] | null): FieldSpec | false {
+  if (!tenants) return { label: "Tenant", placeholder: "None" };
+  const options: Options = tenants.map((name, index) => [index ? name : undefined, name]);
+  return options.length > 0 && { label: "Tenant", options };
+}
+
 function LaunchDialog({ event }: { event: EventDefinition }) {
   const [draft, setDraft] = useState<Draft>({ event: event.id });
-  const [settled, setSettled] = useState(draft);
+  const settled = useSettled(draft);
+  const { tenants, priority_max } = session.use() ?? {};
   const canSetLimits = useCanSetLimits();
   const key = useRef(newKey());
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(draft), 400);
-    return () => clearTimeout(timer);
-  }, [draft]);
   const preview = usePoll(JSON.stringify(settled), async () =>
     request<Forecast>("POST", "jobs?dry_run=true", body(settled)),
   );
@@ -103,9 +107,13 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
         value={draft}
         onChange={setDraft}
         specs={{
-          priority: integer("Priority", "From the event"),
+          priority: integer(
+            "Priority",
+            "From the event",
+            priority_max == null ? undefined : `Up to ${priority_max}`,
+          ),
           delay_s: integer("Delay (seconds)", "0"),
-          tenant: { label: "Tenant", placeholder: "None" },
+          tenant: tenantSpec(tenants),
           quota: { label: "Quota", placeholder: "From the event" },
           queue_timeout_s: { ...QUEUE_TIMEOUT, placeholder: "From the event" },
           inherit_rates: canSetLimits && INHERIT_RATES,
@@ -130,7 +138,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
 }
 
 export function LaunchButton({ event }: { event: EventDefinition }) {
-  return useCanSubmit(event.id) && event.enabled ? (
+  return useCanLaunch(event) && event.enabled ? (
     <DialogButton label="Launch">
       <LaunchDialog event={event} />
     </DialogButton>

@@ -1,10 +1,13 @@
 import { useState } from "preact/hooks";
-import { ApiError, request, resource } from "../api/http";
-import type { Override } from "../api/types";
+import { ApiError, get, request, resource } from "../api/http";
+import type { Impact, Override } from "../api/types";
 import { Confirm, FormDialog } from "../components/dialog";
 import { Fields, integer, type Options, windowOptions } from "../components/form";
+import { OverrideWarnings } from "../components/pool-status";
 import { isBucket } from "../ids";
 import { inSeconds } from "../state/clock";
+import { impactPath, useImpact } from "../state/impact";
+import { useSettled } from "../state/poll";
 import { useStream } from "../state/stream";
 
 const CONFLICT = new ApiError("The override changed after you opened this. Close and reopen it.");
@@ -12,9 +15,22 @@ const CONFLICT = new ApiError("The override changed after you opened this. Close
 /** A numeric expiry is in seconds from the time of saving. */
 type Draft = Omit<Override, "expires_at"> & { expires_at?: string | number | null };
 
+export function ClearOverride({ id }: { id: string }) {
+  return (
+    <Confirm
+      label="Clear override"
+      title={`Clear the override of ${id}?`}
+      done="Override cleared"
+      onSubmit={() => request("DELETE", resource("overrides", id))}
+    >
+      The limits of the quota or the jobs apply again immediately, which may release queued jobs.
+    </Confirm>
+  );
+}
+
 export function OverrideDialog({ id, current }: { id: string; current?: Override | null }) {
   const [draft, setDraft] = useState<Draft>(current ?? {});
-  const path = resource("overrides", id);
+  const impact = useImpact(id, useSettled(draft));
   const expiries: Options = [
     [undefined, "When cleared"],
     [900, "In 15 minutes"],
@@ -31,21 +47,14 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
   async function save() {
     if (changed) throw CONFLICT;
     const expiry = draft.expires_at;
-    return request("PUT", path, {
+    // The form's warnings lag behind the typing. A failed lookup must not prevent the change.
+    const latest = await get<Impact>(impactPath(id, draft)).catch(() => undefined);
+    await request("PUT", resource("overrides", id), {
       ...draft,
       expires_at: typeof expiry === "number" ? inSeconds(expiry) : expiry,
     });
+    return latest?.warnings?.length ? `Override set, but ${latest.warnings.join("; ")}` : undefined;
   }
-  const clear = (
-    <Confirm
-      label="Clear override"
-      title={`Clear the override of ${id}?`}
-      done="Override cleared"
-      onSubmit={() => request("DELETE", path)}
-    >
-      The limits of the quota or the jobs apply again immediately, which may release queued jobs.
-    </Confirm>
-  );
   return (
     <FormDialog
       title={`Override ${id}`}
@@ -53,7 +62,7 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
       done="Override set"
       onSubmit={save}
       error={changed ? CONFLICT : undefined}
-      buttons={current && clear}
+      buttons={current && <ClearOverride id={id} />}
     >
       <p class="muted">Applies immediately, also to queued jobs. Running jobs continue.</p>
       <Fields
@@ -71,6 +80,7 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}
       />
+      <OverrideWarnings warnings={impact?.warnings} />
     </FormDialog>
   );
 }

@@ -10,15 +10,22 @@ const generation = createStore(0);
 /** Reloads all polled data now. */
 export const refresh = () => generation.set(generation.get() + 1);
 
-/** Loads `path` repeatedly. After a failure, the last data stays next to the error. */
-export function usePoll<T>(path: string, load: (path: string) => Promise<T> = get) {
-  const [state, setState] = useState<{ path: string; data?: T; error?: ApiError }>({ path });
+/**
+ * Loads `path` repeatedly, or nothing without one. After a failure, the last data stays next to
+ * the error.
+ */
+export function usePoll<T>(
+  path: string | undefined,
+  load: (path: string) => Promise<T> = get,
+  intervalMs = INTERVAL_MS,
+) {
+  const [state, setState] = useState<{ path?: string; data?: T; error?: ApiError }>({ path });
   const isVisible = visible.use();
   useEffect(() => {
-    if (!isVisible) return;
+    if (!isVisible || !path) return;
     let active = true;
     let timer = 0;
-    async function poll() {
+    const poll = async () => {
       const began = performance.now();
       const result = await load(path).then(
         (data) => ({ data, error: undefined }),
@@ -29,9 +36,10 @@ export function usePoll<T>(path: string, load: (path: string) => Promise<T> = ge
       if (result.error?.status === 401 && path !== "session") refreshSession().catch(() => {});
       setState((old) => ({ ...(old.path === path ? old : { path }), ...result }));
       // Expensive reads are repeated less often.
-      const pause = result.error ? 0 : 5 * (performance.now() - began);
-      timer = setTimeout(() => void poll(), Math.min(Math.max(INTERVAL_MS, pause), 15_000));
-    }
+      const pause = Math.max(intervalMs, Math.min(5 * (performance.now() - began), 15_000));
+      const retry = result.error && (result.error.status < 400 || result.error.status >= 500);
+      timer = setTimeout(() => void poll(), retry ? INTERVAL_MS : pause);
+    };
     void poll();
     return () => {
       active = false;
@@ -39,4 +47,14 @@ export function usePoll<T>(path: string, load: (path: string) => Promise<T> = ge
     };
   }, [path, isVisible, generation.use()]);
   return state.path === path ? state : { path };
+}
+
+/** Follows `value` once it has stopped changing, so that typing sends few requests. */
+export function useSettled<T>(value: T) {
+  const [settled, setSettled] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), 400);
+    return () => clearTimeout(timer);
+  }, [value]);
+  return settled;
 }

@@ -17,6 +17,10 @@ addEventListener("hashchange", () => route.set(parse()));
 
 export const href = (section: string, id: string) => `#/${resource(section, id)}`;
 
+/** The jobs that a pool's `recent_failures` counts, or those of all pools. */
+export const failuresHref = (pool?: string) =>
+  withQuery("#/jobs", { pool, result: "failed", retried: "false", since: "24h" });
+
 /** Keeps filters in the URL, so that a view can be bookmarked. */
 export function setQuery(changes: Query) {
   const { path, query } = route.get();

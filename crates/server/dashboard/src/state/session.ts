@@ -1,5 +1,5 @@
 import { get } from "../api/http";
-import type { Session } from "../api/types";
+import type { EventDefinition, Job, Session } from "../api/types";
 import { parseQuotaBucket } from "../ids";
 import { createStore } from "./store";
 
@@ -9,7 +9,13 @@ export async function refreshSession() {
   session.set(await get<Session>("session"));
 }
 
+/** Why the last logout did not end the session everywhere. */
+export const logoutWarning = createStore<string | undefined>(undefined);
+
 export const useIsAdmin = () => session.use()?.role === "admin";
+
+/** Cluster-wide counts are denied to a key that reads only its own work. */
+export const useReadsAll = () => session.use()?.read !== "own";
 
 export function useCanSetLimits() {
   const { role, limits } = session.use() ?? {};
@@ -18,18 +24,37 @@ export function useCanSetLimits() {
 
 /** A bound key may back off only the events and keys that it lists. */
 export function useCanBackOff(pool: string) {
-  const { events = [], capacity_keys = [] } = session.use() ?? {};
+  const { events = [], capacity_keys = [], backoff_max_s } = session.use() ?? {};
   const listed = [
     ...events.map((event) => `event:${event}`),
     ...capacity_keys.flatMap((key) => [`cap:${key}`, `rate:${key}`]),
   ];
   const quota = parseQuotaBucket(pool)?.quota;
-  return useCanSetLimits() && (!listed.length || listed.includes(quota ? `cap:${quota}` : pool));
+  const covered = !listed.length || listed.includes(quota ? `cap:${quota}` : pool);
+  return useCanSetLimits() && covered && backoff_max_s !== 0;
 }
 
-export function useCanSubmit(event?: string | null) {
-  const { role, events = [] } = session.use() ?? {};
-  return (
-    role === "admin" || (role === "submitter" && (!events.length || events.includes(event ?? "")))
-  );
+function isBoundTo(event: string | null | undefined, capacityKey: unknown) {
+  const { events = [], capacity_keys = [] } = session.get() ?? {};
+  if (!events.length && !capacity_keys.length) return true;
+  return events.some((id) => id === event) || capacity_keys.some((key) => key === capacityKey);
+}
+
+export function useCanLaunch({ id, type, quota, category, limits }: EventDefinition) {
+  const { role, targets, capacity_keys = [] } = session.use() ?? {};
+  if (role !== "submitter") return role === "admin";
+  // Without targets, a key launches only what the caller runs.
+  if (targets?.length === 0 && type !== "workflow") return false;
+  const limit = limits.find((it) => it.type === "job" && it.enabled);
+  // The server decides about a capacity key that the event may inherit from its category.
+  const mayInherit = !quota && !limit && Boolean(category) && capacity_keys.length > 0;
+  return mayInherit || isBoundTo(id, quota ?? limit?.cap_key);
+}
+
+/** Whether the key may cancel or retry a job. */
+export function useOwnsJob(job?: Job) {
+  const { role, owner, read } = session.use() ?? {};
+  if (!job || role !== "submitter") return role === "admin";
+  if (read === "own") return true;
+  return job.owner ? job.owner === owner : isBoundTo(job.event, job.pool?.replace(/^cap:/, ""));
 }

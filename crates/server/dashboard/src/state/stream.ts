@@ -2,7 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Query, withQuery } from "../api/http";
 import type { StreamStatus, Topics } from "../api/stream-types";
 import { syncClock } from "./clock";
-import { refreshSession } from "./session";
+import { refreshSession, useReadsAll } from "./session";
 import { createStore } from "./store";
 
 const SILENCE_MS_MAX = 15_000;
@@ -81,4 +81,10 @@ export function useStream<K extends keyof Topics>(topics: K[], query: Query = {}
     };
   }, [url, isVisible]);
   return data;
+}
+
+/** Feeds the clock and the banners on pages without a stream of their own. */
+export function Heartbeat() {
+  useStream([useReadsAll() ? "stats" : "pools"], { limit: 1 });
+  return null;
 }

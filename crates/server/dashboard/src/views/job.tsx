@@ -8,7 +8,8 @@ import { Table } from "../components/table";
 import { Badge, Costs, JobState, Link, Time } from "../components/values";
 import { describeLimit, describeQueueTimeout, words } from "../format";
 import { usePoll } from "../state/poll";
-import { useCanSubmit } from "../state/session";
+import { href } from "../state/route";
+import { useOwnsJob } from "../state/session";
 
 async function load(path: string) {
   const { data: job, text } = await request<Job>("GET", path);
@@ -27,8 +28,10 @@ function Details({ job, params }: { job: Job; params?: string }) {
               Event: <Link to="events" id={job.event} />,
               Pool: <Link to="pools" id={job.pool} />,
               Quota: <Link to="quotas" id={job.quota} />,
+              Owner: job.owner,
               Priority: job.priority,
               Tenant: job.tenant,
+              "Deduplication key": job.dedup_key,
               Cost: job.cost && <Costs cost={job.cost} />,
               Launched: <Time at={job.launched_at} />,
               Due: <Time at={job.due_at} />,
@@ -107,11 +110,37 @@ function Details({ job, params }: { job: Job; params?: string }) {
   );
 }
 
+const isRetryable = ({ result, executor, retried_as }: Job) =>
+  Boolean(result) && result !== "succeeded" && executor !== "caller" && !retried_as;
+
+function Reruns({ job: { retry_of, retried_as } }: { job: Job }) {
+  return retry_of || retried_as ? (
+    <p class="notice info">
+      {retry_of && (
+        <>
+          This job is a rerun of <Link to="jobs" id={retry_of} />.{" "}
+        </>
+      )}
+      {retried_as && (
+        <>
+          It was retried as <Link to="jobs" id={retried_as} />.
+        </>
+      )}
+    </p>
+  ) : null;
+}
+
 export function JobView({ id }: { id: string }) {
   const path = resource("jobs", id);
   const state = usePoll(path, load);
   const { job, why, params } = state.data ?? {};
-  const canCancel = useCanSubmit(job?.event) && job && !job.ended_at && !job.cancel;
+  const owned = useOwnsJob(job) && job;
+  const canCancel = owned && !job.ended_at && !job.cancel;
+  const canRetry = owned && isRetryable(job);
+  async function retry() {
+    const { data } = await request<Job>("POST", `${path}/retry`);
+    location.hash = href("jobs", data.id);
+  }
   return (
     <>
       <PageHeader title={id} parent="jobs" subtitle={job && <JobState job={job} />}>
@@ -126,7 +155,13 @@ export function JobView({ id }: { id: string }) {
             does.
           </Confirm>
         )}
+        {canRetry && (
+          <Confirm label="Retry" title={`Retry ${id}?`} done="Job retried" onSubmit={retry}>
+            A new job runs with the same parameters, and obeys all limits.
+          </Confirm>
+        )}
       </PageHeader>
+      {job && <Reruns job={job} />}
       {state.error?.status === 404 ? (
         <Empty title="Job not found">
           Finished jobs are removed after the retention period. Check the ID, or{" "}

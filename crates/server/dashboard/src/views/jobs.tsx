@@ -2,16 +2,15 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { Query } from "../api/http";
 import type { Job } from "../api/types";
-import { Filter } from "../components/filter";
+import { DialogButton } from "../components/dialog";
+import { type JobFilter, JobFilters, UNFINISHED, useJobFilter } from "../components/job-filters";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
 import { Ago, Costs, JobState, Link } from "../components/values";
-import { words } from "../format";
-import { href, route, setQuery } from "../state/route";
-import { useStream } from "../state/stream";
-
-const UNFINISHED = ["delayed", "queued", "starting", "active"];
-const STATES = [...UNFINISHED, "complete", "aborted"];
+import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
+import { href, route } from "../state/route";
+import { useIsAdmin } from "../state/session";
+import { Heartbeat, useStream } from "../state/stream";
 
 function describeServer({ take, server, executor }: Job) {
   if (take) return "Take or charge";
@@ -20,7 +19,24 @@ function describeServer({ take, server, executor }: Job) {
 
 const COLUMNS: Column<Job>[] = [
   { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
-  { title: "State", cell: (job) => <JobState job={job} /> },
+  {
+    title: "State",
+    cell: (job) => (
+      <>
+        <JobState job={job} />
+        {job.retry_of && (
+          <small>
+            <a href={href("jobs", job.retry_of)}>Original job</a>
+          </small>
+        )}
+        {job.retried_as && (
+          <small>
+            <a href={href("jobs", job.retried_as)}>Rerun</a>
+          </small>
+        )}
+      </>
+    ),
+  },
   { title: "Event", cell: (job) => <Link to="events" id={job.event} /> },
   { title: "Pool", cell: (job) => <Link to="pools" id={job.pool} /> },
   { title: "Quota", optional: true, cell: ({ quota }) => quota && <Link to="quotas" id={quota} /> },
@@ -30,6 +46,12 @@ const COLUMNS: Column<Job>[] = [
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
   { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
   { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
+  {
+    title: "Ended",
+    kind: "numeric",
+    optional: true,
+    cell: ({ ended_at }) => ended_at && <Ago at={ended_at} />,
+  },
 ];
 
 interface ListProps {
@@ -64,9 +86,12 @@ function NewestFirst({ query, empty }: ListProps) {
 }
 
 function OldestFirst(props: ListProps) {
-  // Only for the clock and the stale banner.
-  useStream(["stats"]);
-  return <PagedTable {...props} path="jobs" columns={COLUMNS} rowKey={byId} />;
+  return (
+    <>
+      <Heartbeat />
+      <PagedTable {...props} path="jobs" columns={COLUMNS} rowKey={byId} />
+    </>
+  );
 }
 
 function openJob(event: Event) {
@@ -75,13 +100,32 @@ function openJob(event: Event) {
   location.hash = href("jobs", id.trim());
 }
 
+/** Offers an action only if its route has all the filters in use, so that it matches the list. */
+function BulkAction({ state, result, reason, retried, server, ...shared }: JobFilter) {
+  if (server) return null;
+  if (!state && retried !== "true" && (result ? result !== "succeeded" : reason)) {
+    return (
+      <DialogButton label="Retry all" primary>
+        <RetryJobsDialog filter={{ ...shared, result, reason }} />
+      </DialogButton>
+    );
+  }
+  const narrowed = shared.pool || shared.event || shared.tenant;
+  return narrowed && state && UNFINISHED.includes(state) && !(result ?? reason ?? retried) ? (
+    <DialogButton label="Cancel all">
+      <CancelJobsDialog filter={{ ...shared, state }} />
+    </DialogButton>
+  ) : null;
+}
+
 export function JobsView() {
-  const { event, pool, server, ...params } = route.use().query;
-  const state = STATES.find((name) => name === params.state);
+  const admin = useIsAdmin();
+  const query = useJobFilter();
+  const { state } = query;
   // Behind a large backlog, the jobs that run or start next are the old ones.
-  const order = params.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");
+  const order =
+    route.use().query.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");
   const List = order === "oldest" ? OldestFirst : NewestFirst;
-  const query = { state, event, pool, server };
   const empty = Object.values(query).some(Boolean) ? (
     <Empty title="No jobs match">
       Filters match whole IDs. Change them, or <a href="#/jobs">show all jobs</a>.
@@ -98,33 +142,10 @@ export function JobsView() {
           <input name="id" aria-label="Job ID" placeholder="Job ID" required />
           <button>Open</button>
         </form>
+        {admin && <BulkAction {...query} />}
       </PageHeader>
       <div class="card">
-        <div class="filters">
-          <select
-            aria-label="State"
-            value={state ?? ""}
-            onChange={({ currentTarget }) => setQuery({ state: currentTarget.value })}
-          >
-            <option value="">All states</option>
-            {STATES.map((name) => (
-              <option key={name} value={name}>
-                {words(name)}
-              </option>
-            ))}
-          </select>
-          <Filter name="event" label="Event" />
-          <Filter name="pool" label="Pool" />
-          <Filter name="server" label="Server" />
-          <select
-            aria-label="Order"
-            value={order}
-            onChange={({ currentTarget }) => setQuery({ order: currentTarget.value })}
-          >
-            <option value="newest">Newest first</option>
-            <option value="oldest">Oldest first</option>
-          </select>
-        </div>
+        <JobFilters filter={query} order={order} />
         <List key={JSON.stringify(query)} query={query} empty={empty} />
       </div>
     </>

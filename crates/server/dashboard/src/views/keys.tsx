@@ -1,21 +1,28 @@
-import { useState } from "preact/hooks";
 import { request, resource } from "../api/http";
 import type { ApiKey } from "../api/types";
-import {
-  closeDialog,
-  Confirm,
-  Dialog,
-  dialog,
-  DialogButton,
-  FormDialog,
-} from "../components/dialog";
-import { Fields } from "../components/form";
+import { Confirm, DialogButton } from "../components/dialog";
 import { Card, Empty } from "../components/layout";
 import { byId, type Column, PagedTable } from "../components/table";
 import { Badge, Time } from "../components/values";
-import { list, words } from "../format";
-import { serverNow } from "../state/clock";
+import { NewKeyDialog } from "../dialogs/new-key";
+import { duration, list, number, words } from "../format";
 import { session } from "../state/session";
+
+function describeRestrictions(key: ApiKey) {
+  const names = (label: string, values: string[] | null | undefined, none: string) =>
+    values && (values.length ? `${label} ${values.join(", ")}` : none);
+  return [
+    key.read === "own" && "Reads only its own work",
+    names("Targets", key.targets, "Only permits"),
+    names("Groups", key.groups, "No groups"),
+    names("Tenants", key.tenants, "No tenants"),
+    key.priority_max != null && `Priority up to ${key.priority_max}`,
+    key.unfinished_max != null && `Up to ${number(key.unfinished_max)} unfinished jobs`,
+    key.backoff_max_s != null && `Backoff up to ${duration(key.backoff_max_s)}`,
+  ]
+    .filter(Boolean)
+    .join(" · ");
+}
 
 const COLUMNS: Column<ApiKey>[] = [
   {
@@ -45,6 +52,7 @@ const COLUMNS: Column<ApiKey>[] = [
         server && `server ${server}`,
       ) || "–",
   },
+  { title: "Restrictions", kind: "wide", optional: true, cell: describeRestrictions },
   { title: "Created", cell: (key) => <Time at={key.created_at} /> },
   {
     title: "Expires",
@@ -66,99 +74,6 @@ const COLUMNS: Column<ApiKey>[] = [
     ),
   },
 ];
-
-function SecretDialog({ secret }: { secret: string }) {
-  return (
-    <Dialog title="Copy the key now">
-      <div class="stack">
-        <p>It is shown only once. The cluster stores a hash of it.</p>
-        <textarea
-          aria-label="Secret"
-          readOnly
-          value={secret}
-          onFocus={(event) => event.currentTarget.select()}
-        />
-        <div class="actions end">
-          <button class="primary" onClick={closeDialog}>
-            Done
-          </button>
-        </div>
-      </div>
-    </Dialog>
-  );
-}
-
-interface Draft {
-  role: string;
-  events?: string;
-  capacity_keys?: string;
-  limits?: boolean;
-  server?: string;
-  /** Days from now. */
-  expires_at?: number;
-}
-
-const split = (text?: string) => text?.split(",").map((item) => item.trim());
-
-function newSecret() {
-  const bytes = [...crypto.getRandomValues(new Uint8Array(32))];
-  return `fermata_${bytes.map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
-}
-
-function NewKeyDialog() {
-  // A fixed secret and expiry make it safe to submit again after a lost response.
-  const [secret] = useState(newSecret);
-  const [openedAt] = useState(serverNow);
-  const [draft, setDraft] = useState<Draft>({ role: "viewer" });
-  const submitter = draft.role === "submitter";
-  const worker = draft.role === "worker";
-  async function create() {
-    const { events, capacity_keys, limits, server, expires_at, ...rest } = draft;
-    await request("POST", "keys", {
-      secret,
-      ...rest,
-      ...(submitter && { events: split(events), capacity_keys: split(capacity_keys), limits }),
-      ...(worker && { server }),
-      expires_at: expires_at && new Date(openedAt + expires_at * 86_400_000),
-    });
-    dialog.set(<SecretDialog secret={secret} />);
-  }
-  const many = { placeholder: "Any", hint: "Separated by commas" };
-  return (
-    <FormDialog title="New API key" submit="Create" done="Key created" onSubmit={create}>
-      <Fields
-        value={draft}
-        onChange={setDraft}
-        specs={{
-          id: { label: "ID", required: true },
-          role: {
-            label: "Role",
-            options: ["viewer", "submitter", "worker", "admin"].map((role) => [role, words(role)]),
-          },
-          expires_at: {
-            label: "Expires",
-            options: [
-              [undefined, "Never"],
-              [1, "In 1 day"],
-              [30, "In 30 days"],
-              [90, "In 90 days"],
-              [365, "In 1 year"],
-            ],
-          },
-          owner: {
-            label: "Owner",
-            placeholder: "Same as the ID",
-            hint: "To rotate a key, reuse its owner",
-          },
-          events: submitter && { label: "Events", ...many },
-          capacity_keys: submitter && { label: "Quotas and capacity keys", ...many },
-          limits: submitter && { label: "May set limits on a launch", kind: "checkbox" },
-          server: worker && { label: "Server", placeholder: "Any" },
-        }}
-      />
-    </FormDialog>
-  );
-}
 
 export function KeysView() {
   const { auth, key } = session.use() ?? {};

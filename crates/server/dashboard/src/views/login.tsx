@@ -1,18 +1,30 @@
 import { useState } from "preact/hooks";
 import { ApiError, request, toApiError } from "../api/http";
-import { Fields, Form } from "../components/form";
+import { LogoutWarning } from "../components/banners";
+import { Fields, type FieldSpec, Form } from "../components/form";
 import { route } from "../state/route";
-import { refreshSession, session } from "../state/session";
+import { logoutWarning, refreshSession, session } from "../state/session";
+
+const DURATION: FieldSpec = {
+  label: "Stay logged in",
+  options: [
+    [undefined, "12 hours"],
+    [30 * 86400, "30 days"],
+    [365 * 86400, "1 year"],
+  ],
+  hint: "Only a viewer key can stay longer, as for a wall display",
+};
 
 export function LoginView() {
-  const [draft, setDraft] = useState({ key: "" });
+  const [draft, setDraft] = useState<{ key?: string; duration_s?: number }>({});
   async function logIn() {
     try {
-      await request("POST", "session", { key: draft.key.trim() });
+      await request("POST", "session", { ...draft, key: draft.key?.trim() });
     } catch (error) {
       if (toApiError(error).status !== 401) throw error;
       throw new ApiError("This key is unknown, expired or revoked.", 401, "key");
     }
+    logoutWarning.set(undefined);
     await refreshSession();
     if (!session.get()?.role) throw new ApiError("Allow cookies for this site and try again.");
     if (route.get().section === "login") location.hash = "#/pools";
@@ -23,11 +35,15 @@ export function LoginView() {
         <img src="assets/icon.svg" alt="" />
         fermata
       </h1>
+      <LogoutWarning />
       <Form submit="Log in" onSubmit={logIn}>
         <Fields
           value={draft}
           onChange={setDraft}
-          specs={{ key: { label: "API key", kind: "password", required: true } }}
+          specs={{
+            key: { label: "API key", kind: "password", required: true },
+            duration_s: DURATION,
+          }}
         />
       </Form>
       <small>Ask an administrator for a key. On a new cluster, use the bootstrap key.</small>

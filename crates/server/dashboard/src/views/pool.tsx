@@ -1,16 +1,20 @@
 import { withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
-import { Chart, type Series } from "../components/chart";
+import type { Impact } from "../api/types";
 import { DialogButton } from "../components/dialog";
+import { FlowTiles } from "../components/flow";
+import { History } from "../components/history";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
-import { PoolStatus, WaitBadge } from "../components/pool-status";
+import { OverrideWarnings, PoolStatus } from "../components/pool-status";
 import { byId, Table } from "../components/table";
-import { Ago, Costs, Countdown, JobState, Link, Ratio, WindowLink } from "../components/values";
+import { TenantQueues } from "../components/tenant-queues";
+import { Ago, Costs, Countdown, JobState, Link, Ratio } from "../components/values";
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, number, per, words } from "../format";
 import { isBucket, parseQuotaBucket } from "../ids";
+import { useImpact } from "../state/impact";
 import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -21,110 +25,74 @@ function Summary({ pool }: { pool: Pool }) {
   const { window, limits, unit, period } = pool;
   const rate = window ?? limits.rate;
   return (
-    <>
-      <div>
-        <PoolStatus pool={pool} />
-      </div>
-      <div class="tiles">
-        <Tile
-          label="Usage"
-          value={
-            rate && (
-              <Ratio
-                value={window?.used ?? 0}
-                max={window?.max ?? limits.rate?.burst ?? limits.rate?.count}
-                unit={unit}
-              />
-            )
-          }
-        >
-          {rate
-            ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s, period)}`
-            : noRate(pool.id)}
-        </Tile>
-        <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
-          {window ? "until the full allowance is back" : "No open window"}
-        </Tile>
-        <Tile
-          label="Running"
-          value={isBucket(pool.id) ? undefined : <Ratio value={pool.running} max={limits.amount} />}
-        />
-        <Tile label="Queued" value={<Ratio value={pool.queued} max={limits.queue} />}>
-          {number(pool.delayed)} delayed
-        </Tile>
-      </div>
-    </>
-  );
-}
-
-function Charts({ history, row }: Topics["pool"]) {
-  const series: Series[] = [
-    { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
-    { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
-  ];
-  const rate = row?.window ?? row?.limits.rate;
-  const counted = row?.unit ?? (rate?.style === "token_bucket" && "tokens");
-  // One sample per second says nothing about a one-second window.
-  if (rate?.window_s !== 1) {
-    series.unshift({
-      label: counted ? `${words(counted)} used` : "Used in window",
-      values: history.used,
-      tone: "info",
-      shape: "area",
-    });
-  }
-  return (
-    <div class="columns">
-      <Card title="Usage against the limit" aside="Up to 5 minutes">
-        <Chart label="Chart of usage against the limit" times={history.at_s} series={series} />
-      </Card>
-      <Card title="Backlog">
-        <Chart
-          label="Chart of queued and running jobs"
-          times={history.at_s}
-          series={[
-            { label: "Queued", values: history.queued, tone: "warn", shape: "area" },
-            { label: "Running", values: history.running, tone: "info", shape: "area" },
-          ]}
-        />
-      </Card>
+    <div class="tiles">
+      <Tile
+        label="Usage"
+        value={
+          rate && (
+            <Ratio
+              value={window?.used ?? 0}
+              max={window?.max ?? limits.rate?.burst ?? limits.rate?.count}
+              unit={unit}
+            />
+          )
+        }
+      >
+        {rate
+          ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s, period)}`
+          : noRate(pool.id)}
+      </Tile>
+      <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
+        {window ? "until the full allowance is back" : "No open window"}
+      </Tile>
+      <Tile
+        label="Running"
+        value={isBucket(pool.id) ? undefined : <Ratio value={pool.running} max={limits.amount} />}
+      />
+      <Tile label="Queued" value={<Ratio value={pool.queued} max={limits.queue} />}>
+        {number(pool.delayed)} delayed
+      </Tile>
+      <FlowTiles pool={pool.id} flow={pool.flow} failures={pool.recent_failures} />
     </div>
   );
 }
 
-function Tenants({ tenant_queues: queues = [], row }: Topics["pool"]) {
-  if (!queues.length) return null;
-  const total = row?.tenants ?? 0;
+function Events({ row, impact }: { row?: Pool | null; impact?: Impact }) {
+  // Definitions cover idle events, and the row covers jobs that brought their own limits.
+  const events = [...new Set([...(impact?.events ?? []), ...(row?.events ?? [])])].sort();
+  return events.length ? (
+    <p class="actions">
+      <span class="muted">{events.length > 1 ? "Events" : "Event"}</span>
+      {events.map((id) => (
+        <Link key={id} to="events" id={id} />
+      ))}
+      {(impact ?? row)?.more_events && <span class="muted">and others</span>}
+    </p>
+  ) : null;
+}
+
+function Overview({ id, pool }: { id: string; pool: Topics["pool"] }) {
+  const { row } = pool;
+  const impact = useImpact(id, row?.override);
+  if (!row && parseQuotaBucket(id)?.tenant) {
+    return <p class="notice info">The quota's page shows the usage of its tenants.</p>;
+  }
   return (
-    <Card
-      title="Tenants"
-      aside={total > queues.length && `First ${queues.length} of ${number(total)}`}
-    >
-      <Table
-        rows={queues}
-        rowKey={(queue) => queue.tenant}
-        columns={[
-          { title: "Tenant", cell: (queue) => queue.tenant },
-          { title: "Queued", kind: "numeric", cell: (queue) => number(queue.waiting) },
-          { title: "Next job", cell: (queue) => <Link to="jobs" id={queue.head} /> },
-          {
-            title: "Status",
-            kind: "wide",
-            cell: ({ waits_for, waits_for_tenant_slot }) => (
-              <>
-                <WaitBadge waits_for={waits_for} waits_for_tenant_slot={waits_for_tenant_slot} />
-                {waits_for?.gate === "rate" && (
-                  <span>
-                    {" "}
-                    by <WindowLink id={waits_for.id} />
-                  </span>
-                )}
-              </>
-            ),
-          },
-        ]}
-      />
-    </Card>
+    <>
+      <div class="page-header">
+        <div>{row && <PoolStatus pool={row} />}</div>
+        <Events row={row} impact={impact} />
+      </div>
+      {row?.override && <OverrideWarnings warnings={impact?.warnings} />}
+      {row ? (
+        <Summary pool={row} />
+      ) : (
+        <p class="notice info">
+          This pool has no window, jobs, override or backoff now.{" "}
+          <a href="#/events">Launch an event</a> that uses it.
+        </p>
+      )}
+    </>
   );
 }
 
@@ -169,8 +137,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
 export function PoolView({ id }: { id: string }) {
   const admin = useIsAdmin();
   const { pool } = useStream(["pool"], { pool: id, limit: JOBS_MAX });
-  const bucket = parseQuotaBucket(id);
-  const quota = pool?.row?.quota ?? bucket?.quota;
+  const quota = pool?.row?.quota ?? parseQuotaBucket(id)?.quota;
   return (
     <>
       <PageHeader title={id} parent="pools">
@@ -199,18 +166,9 @@ export function PoolView({ id }: { id: string }) {
       <LoadState data={pool} />
       {pool && (
         <>
-          {pool.row ? (
-            <Summary pool={pool.row} />
-          ) : bucket?.tenant ? (
-            <p class="notice info">The quota's page shows the usage of its tenants.</p>
-          ) : (
-            <p class="notice info">
-              This pool has no window, jobs, override or backoff now.{" "}
-              <a href="#/events">Launch an event</a> that uses it.
-            </p>
-          )}
-          <Charts {...pool} />
-          <Tenants {...pool} />
+          <Overview id={id} pool={pool} />
+          <TenantQueues {...pool} />
+          <History id={id} live={pool} initial="live" />
           {isBucket(id) ? (
             <Card title="Waiting pools">
               <Table

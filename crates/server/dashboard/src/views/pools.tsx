@@ -1,7 +1,8 @@
-import type { Pool } from "../api/stream-types";
+import type { Pool, Topics } from "../api/stream-types";
 import type { Stats } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { Filter } from "../components/filter";
+import { FlowLines } from "../components/flow";
 import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { PoolStatus } from "../components/pool-status";
 import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table";
@@ -10,11 +11,31 @@ import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, number, per, plural, words } from "../format";
 import { isBucket } from "../ids";
-import { route, setQuery } from "../state/route";
-import { useIsAdmin } from "../state/session";
+import { failuresHref, href, route, setQuery } from "../state/route";
+import { useIsAdmin, useReadsAll } from "../state/session";
 import { useStream } from "../state/stream";
 
 const SEARCH_BYTES_MAX = 256;
+const EVENTS_MAX = 3;
+
+function Events({ id, event, events = event ? [event] : [], more_events }: Pool) {
+  if (!events.length) return <span class="muted">–</span>;
+  const hidden = events.length - EVENTS_MAX;
+  return (
+    <>
+      {events.slice(0, EVENTS_MAX).map((name) => (
+        <div key={name}>
+          <Link to="events" id={name} />
+        </div>
+      ))}
+      {hidden > 0 && (
+        <small>
+          <a href={href("pools", id)}>and {more_events ? "others" : `${hidden} more`}</a>
+        </small>
+      )}
+    </>
+  );
+}
 
 const COLUMNS: Column<Pool>[] = [
   {
@@ -31,7 +52,7 @@ const COLUMNS: Column<Pool>[] = [
       </>
     ),
   },
-  { title: "Event", sort: "event", cell: (pool) => <Link to="events" id={pool.event} /> },
+  { title: "Event", sort: "event", cell: (pool) => <Events {...pool} /> },
   {
     title: "Usage",
     sort: "usage",
@@ -50,7 +71,7 @@ const COLUMNS: Column<Pool>[] = [
     cell(pool) {
       const rate = pool.window ?? pool.limits.rate;
       return rate ? (
-        <span class="nowrap">
+        <span>
           {words(per(rate.window_s, pool.period))}
           {!pool.period && <small>{words(rate.style)}</small>}
         </span>
@@ -83,7 +104,12 @@ const COLUMNS: Column<Pool>[] = [
       </>
     ),
   },
-  { title: "Status", kind: "wide", cell: (pool) => <PoolStatus pool={pool} /> },
+  {
+    title: "Drains in",
+    optional: true,
+    cell: ({ flow }) => flow?.drain && <FlowLines flow={flow} />,
+  },
+  { title: "Status", sort: "status", kind: "wide", cell: (pool) => <PoolStatus pool={pool} /> },
 ];
 
 const ACTIONS: Column<Pool> = {
@@ -103,11 +129,11 @@ const ACTIONS: Column<Pool> = {
   ),
 };
 
-function Totals({ pools, stats }: { pools?: number; stats?: Stats }) {
+function Totals({ pools, stats }: { pools?: Topics["pools"]; stats?: Stats }) {
   return (
     <div class="tiles">
-      <Tile label="Active pools" value={pools}>
-        with a window, jobs, an override or a backoff
+      <Tile label="Active pools" value={pools?.total}>
+        {number(pools?.in_trouble)} in trouble
       </Tile>
       <Tile label="Running" value={stats && stats.jobs.active + stats.jobs.starting}>
         {number(stats?.jobs.starting)} starting
@@ -124,9 +150,10 @@ function Totals({ pools, stats }: { pools?: number; stats?: Stats }) {
 
 export function PoolsView() {
   const admin = useIsAdmin();
+  const readsAll = useReadsAll();
   const { query } = route.use();
   // The URL can hold anything, and EventSource cannot report a rejected query.
-  const sort = COLUMNS.find((column) => column.sort === query.sort)?.sort ?? "id";
+  const sort = COLUMNS.find(({ sort }) => sort && sort === query.sort)?.sort ?? "status";
   const order = query.order === "desc" ? "desc" : "asc";
   const page = /^\d{1,3}$/.test(query.page ?? "") ? Number(query.page) : 0;
   const typed = query.search?.trim() ?? "";
@@ -135,7 +162,7 @@ export function PoolsView() {
     new TextEncoder().encodeInto(typed, new Uint8Array(SEARCH_BYTES_MAX)).read,
   );
   const offset = page * PAGE_SIZE;
-  const { pools, stats } = useStream(["pools", "stats"], {
+  const { pools, stats } = useStream(readsAll ? ["pools", "stats"] : ["pools"], {
     search,
     sort,
     order,
@@ -160,7 +187,13 @@ export function PoolsView() {
       <PageHeader title="Rate limit pools">
         <Filter name="search" label="Search pools and events" />
       </PageHeader>
-      <Totals pools={pools?.total} stats={stats} />
+      {readsAll && <Totals pools={pools} stats={stats} />}
+      {pools?.recent_failures ? (
+        <p class="notice bad">
+          {plural(pools.recent_failures, "job")} failed in the last 24 hours.{" "}
+          <a href={failuresHref()}>Show failed jobs</a>
+        </p>
+      ) : null}
       {pools?.truncated && (
         <p class="notice warn">
           There are too many pools to search and sort them all. Use <code>fermata pool list</code>{" "}

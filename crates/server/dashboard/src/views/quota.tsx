@@ -1,20 +1,27 @@
 import { request, resource, withQuery } from "../api/http";
+import type { Topics } from "../api/stream-types";
 import type { Quota, RateUsage, StoredQuota, TenantUsage } from "../api/types";
 import { Confirm } from "../components/dialog";
 import { DocumentForm } from "../components/document-form";
+import { FlowTiles } from "../components/flow";
+import { History } from "../components/history";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
+import { PoolStatus, StatusBadge } from "../components/pool-status";
 import { QuotaEditor } from "../components/quota-editor";
 import { type Column, PagedTable, Table } from "../components/table";
-import { Count, Countdown, Link, Ratio, Usage } from "../components/values";
-import { describeRate, describeRateOptions, describeTenantLimits, words } from "../format";
+import { TenantQueues } from "../components/tenant-queues";
+import { Count, Countdown, Link, Ratio, RunsOut, Usage } from "../components/values";
+import { describeRate, describeRateOptions, describeTenantLimits, number, words } from "../format";
 import { usePoll } from "../state/poll";
 import { href, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
+import { useStream } from "../state/stream";
 
 function RateMeter({ label, usage }: { label: string; usage: RateUsage }) {
   return (
     <>
       <Usage label={label} value={usage.used} max={usage.limit} unit={usage.unit} />
+      <RunsOut {...usage} />
       {usage.backoff_until && (
         <small>
           Backoff ends in <Countdown at={usage.backoff_until} />
@@ -108,20 +115,31 @@ function Tenants({ quota }: { quota: StoredQuota }) {
   );
 }
 
-function Overview({ quota }: { quota: StoredQuota }) {
+function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }) {
+  const { pool, usage } = quota;
+  const overridden = live?.row?.override?.amount;
   return (
     <>
+      <div>
+        {live?.row ? <PoolStatus pool={live.row} /> : <StatusBadge status={usage.status ?? "ok"} />}
+      </div>
       <div class="tiles">
-        <Tile label="Running" value={<Ratio value={quota.usage.running} max={quota.max} />} />
-        <Tile label="Queued" value={<Ratio value={quota.usage.queued} max={quota.queue} />}>
+        <Tile label="Running" value={<Ratio value={usage.running} max={overridden ?? quota.max} />}>
+          {overridden != null &&
+            `Overridden; the quota allows ${quota.max == null ? "any number" : number(quota.max)}`}
+        </Tile>
+        <Tile label="Queued" value={<Ratio value={usage.queued} max={quota.queue} />}>
           jobs and takes
         </Tile>
         <Tile label="Reserve" value={`${quota.reserve_percent ?? 0}%`}>
           left unused by work of negative priority
         </Tile>
         <Tile label="Revision" value={quota.revision} />
+        <FlowTiles pool={pool} flow={usage.flow} failures={usage.recent_failures} />
       </div>
       <Rates quota={quota} />
+      {live && <TenantQueues {...live} />}
+      <History id={pool} live={live} initial="24h" />
       <Tenants quota={quota} />
     </>
   );
@@ -168,6 +186,7 @@ function Actions({ quota: { name, pool } }: { quota: StoredQuota }) {
 export function QuotaView({ id }: { id: string }) {
   const path = resource("quotas", id);
   const state = usePoll<StoredQuota>(path);
+  const live = useStream(["pool"], { pool: `cap:${id}`, limit: 1 }).pool;
   const view = route.use().query.view === "limits" ? "limits" : undefined;
   if (state.error?.status === 404) {
     return (
@@ -196,7 +215,7 @@ export function QuotaView({ id }: { id: string }) {
         ))}
       </nav>
       <LoadState {...state} />
-      {state.data && (view ? <Editor path={path} /> : <Overview quota={state.data} />)}
+      {state.data && (view ? <Editor path={path} /> : <Overview quota={state.data} live={live} />)}
     </>
   );
 }

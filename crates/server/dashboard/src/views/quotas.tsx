@@ -4,9 +4,10 @@ import type { Quota, StoredQuota } from "../api/types";
 import { notify } from "../components/dialog";
 import { Fields, Form } from "../components/form";
 import { Card, Empty, PageHeader } from "../components/layout";
+import { FailuresLink, StatusBadge } from "../components/pool-status";
 import { NEW_RATE, QuotaEditor } from "../components/quota-editor";
 import { type Column, PagedTable } from "../components/table";
-import { Link, Ratio, Usage } from "../components/values";
+import { Link, Ratio, RunsOut, Usage } from "../components/values";
 import { describeRate, describeTenantLimits, ratePer } from "../format";
 import { href, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
@@ -24,6 +25,7 @@ function Rates({ rates, usage }: StoredQuota) {
               {rate.style === "token_bucket" ? describeRate(rate) : ratePer(rate)}
               {backoff_until && ", backing off"}
             </small>
+            <RunsOut {...usage.rates[index]!} />
           </div>
         );
       })}
@@ -43,6 +45,15 @@ const COLUMNS: Column<StoredQuota>[] = [
     title: "Queued",
     kind: "numeric",
     cell: ({ usage, queue }) => <Ratio value={usage.queued} max={queue} />,
+  },
+  {
+    title: "Status",
+    cell: ({ pool, usage }) => (
+      <>
+        <StatusBadge status={usage.status ?? "ok"} />
+        <FailuresLink pool={pool} count={usage.recent_failures} />
+      </>
+    ),
   },
   {
     title: "Reserve",

@@ -1,12 +1,13 @@
 import { useState } from "preact/hooks";
-import { request } from "../api/http";
-import type { Memory, Settings } from "../api/types";
+import { get, request } from "../api/http";
+import type { Memory, Retention, Settings } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { DocumentForm } from "../components/document-form";
 import { Fields, integer } from "../components/form";
 import { Card } from "../components/layout";
 import { LimitEditor } from "../components/limit-editor";
 import { Usage } from "../components/values";
+import { duration } from "../format";
 import { usePoll } from "../state/poll";
 import { useIsAdmin } from "../state/session";
 
@@ -22,7 +23,7 @@ const GROUPS = {
     max_clock_step_s: setting("Max clock step (seconds)", "Larger jumps need a majority"),
   },
   "Retention and size": {
-    retention_s: setting("Retention (seconds)", "How long finished jobs are kept"),
+    retention_s: setting("Retention (seconds)", "How long finished jobs and their IDs are kept"),
     finished_max: setting("Max finished jobs", "Older ones are removed"),
     unfinished_max: setting("Max unfinished jobs", "Further launches are rejected"),
     params_bytes_max: setting("Max parameters (bytes)", "For each job"),
@@ -107,11 +108,62 @@ function Memory() {
   );
 }
 
+function RetentionDialog({ current }: { current: Retention }) {
+  const [draft, setDraft] = useState(current);
+  return (
+    <FormDialog
+      title="Retention of failed jobs"
+      submit="Set retention"
+      done="Retention set"
+      onSubmit={() => request("PUT", "settings/retention", draft)}
+    >
+      <Fields
+        value={draft}
+        onChange={setDraft}
+        specs={{
+          failed_retention_s: {
+            ...integer("Failed retention (seconds)"),
+            hint: "604800 is 7 days",
+            required: true,
+          },
+        }}
+      />
+    </FormDialog>
+  );
+}
+
+function FailedRetention() {
+  const admin = useIsAdmin();
+  // Clusters below state format 3 reject this.
+  const { data } = usePoll<Retention>("settings/retention", get, 15_000);
+  if (!data) return null;
+  return (
+    <Card
+      title="Failed jobs"
+      aside={
+        admin && (
+          <DialogButton label="Change retention">
+            <RetentionDialog current={data} />
+          </DialogButton>
+        )
+      }
+    >
+      <p class="body">
+        Failed and aborted worker jobs are kept for <b>{duration(data.failed_retention_s)}</b>, so
+        that they can be retried. When space runs out, successes are removed first.
+      </p>
+    </Card>
+  );
+}
+
 export function SettingsView() {
   return (
     <>
       <DocumentForm path="settings">{editor}</DocumentForm>
-      <Memory />
+      <div class="columns">
+        <FailedRetention />
+        <Memory />
+      </div>
     </>
   );
 }

@@ -1,12 +1,12 @@
 import { Empty, PageHeader } from "../components/layout";
-import { useIsAdmin } from "../state/session";
+import { useIsAdmin, useReadsAll } from "../state/session";
 import { AuditView } from "./audit";
 import { KeysView } from "./keys";
 import { SettingsView } from "./settings";
 import { StatisticsView } from "./statistics";
 
 const TABS = [
-  { id: "", title: "Statistics", View: StatisticsView },
+  { id: "", title: "Statistics", View: StatisticsView, readsAll: true },
   { id: "settings", title: "Settings", View: SettingsView },
   { id: "audit", title: "Audit log", View: AuditView, adminOnly: true },
   { id: "keys", title: "API keys", View: KeysView, adminOnly: true },
@@ -14,8 +14,9 @@ const TABS = [
 
 export function SystemView({ id }: { id: string }) {
   const admin = useIsAdmin();
-  const tabs = TABS.filter((tab) => admin || !tab.adminOnly);
-  const current = tabs.find((tab) => tab.id === id);
+  const readsAll = useReadsAll();
+  const tabs = TABS.filter((tab) => (admin || !tab.adminOnly) && (readsAll || !tab.readsAll));
+  const current = id ? tabs.find((tab) => tab.id === id) : tabs[0];
   return (
     <>
       <PageHeader title="System">

@@ -4,6 +4,13 @@ import { basename, delimiter, join } from "node:path";
 import { chromium } from "playwright-core";
 import { TIMEOUT_MS } from "./cluster.js";
 
+const DESKTOP = { width: 1440, height: 900 };
+const LOOKS = [
+  ["light", "light", DESKTOP],
+  ["dark", "dark", DESKTOP],
+  ["phone", "light", { width: 390, height: 844 }],
+];
+
 export function launchBrowser() {
   const executablePath = process.env.PATH.split(delimiter)
     .flatMap((directory) => ["chromium", "chromium-browser"].map((name) => join(directory, name)))
@@ -14,7 +21,7 @@ export function launchBrowser() {
 
 /** Opens a page with its own cookies, and collects its console errors. */
 export async function newPage(browser, options) {
-  const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, ...options });
+  const page = await browser.newPage({ viewport: DESKTOP, ...options });
   page.setDefaultTimeout(TIMEOUT_MS);
   const errors = [];
   page.on("pageerror", (error) => errors.push(error.stack));
@@ -43,6 +50,7 @@ export const visit = (page, path) =>
 export const see = (scope, text) => scope.getByText(text).first().waitFor();
 export const gone = (locator) => locator.waitFor({ state: "detached" });
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+export const link = (scope, name) => scope.getByRole("link", { name, exact: true });
 export const field = (scope, label) => scope.getByLabel(label, { exact: true });
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
 export const cells = (scope, label) => scope.locator(`td[data-label="${label}"]`);
@@ -53,4 +61,26 @@ export const row = (page, text) =>
 export async function confirm(page, name) {
   await button(page.getByRole("dialog"), name).click();
   await gone(page.getByRole("dialog"));
+}
+
+/** Saves the page in light, dark and phone size. */
+export async function captureLooks(page, directory, name) {
+  for (const [look, colorScheme, viewport] of LOOKS) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(viewport);
+    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+    await page.screenshot({
+      path: join(directory, `${name}-${look}.png`),
+      fullPage: true,
+      caret: "initial",
+    });
+  }
+  await page.emulateMedia({ colorScheme: "light" });
+  await page.setViewportSize(DESKTOP);
+}
+
+/** Saves a step of a test if `DASHBOARD_SCREENSHOTS` names a directory. */
+export async function capture(page, name) {
+  const directory = process.env.DASHBOARD_SCREENSHOTS;
+  if (directory) await captureLooks(page, directory, name);
 }

@@ -1,6 +1,6 @@
 // Real nodes and workers on loopback, with authentication on.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
@@ -50,7 +50,8 @@ export class Cluster {
     return child;
   }
 
-  async start({ size = 3, flags = [], auth = true } = {}) {
+  /** `flagsOf` has further flags by node ID. */
+  async start({ size = 3, flags = [], flagsOf = {}, auth = true } = {}) {
     for (let id = 1; id <= size; id++) {
       const data = join(this.#directory, `node-${id}`);
       const origin = id === 1 ? "--bootstrap" : `--join=${this.nodes[0].peer}`;
@@ -66,6 +67,7 @@ export class Cluster {
           "--profile=standard",
           origin,
           ...flags,
+          ...(flagsOf[id] ?? []),
         ],
         auth ? { FERMATA_BOOTSTRAP_KEY: this.adminKey } : {},
       );
@@ -118,6 +120,12 @@ export class Cluster {
 
   async api(method, path, body) {
     return JSON.parse((await this.text(method, path, body)) || "null");
+  }
+
+  /** Runs a command as the administrator, and returns its output. */
+  cli(...args) {
+    const env = { FERMATA_URL: this.nodes[0].url, FERMATA_API_KEY: this.adminKey };
+    return execFileSync(BINARY, args, { env, encoding: "utf8", timeout: TIMEOUT_MS });
   }
 
   /** Defines an event with a `job` limit and a queue. */

@@ -1,0 +1,79 @@
+import { useMemo } from "preact/hooks";
+import { get } from "../api/http";
+import type { Cluster } from "../api/types";
+import { duration, sentence } from "../format";
+import { useNow } from "../state/clock";
+import { usePoll } from "../state/poll";
+import { logoutWarning } from "../state/session";
+import { heartbeat, rejection, visible } from "../state/stream";
+import { Badge } from "./values";
+
+const STALE_AFTER_MS = 5000;
+
+function useStaleness() {
+  useNow();
+  const { at, status } = heartbeat.use();
+  const silentMs = performance.now() - at;
+  const ageMs = silentMs + (status?.age_ms ?? 0);
+  const rejected = rejection.use();
+  // A tab that returns from the background needs a moment to reconnect.
+  const isVisible = visible.use();
+  const shownAt = useMemo(() => performance.now(), [isVisible]);
+  if (!isVisible || performance.now() - shownAt < 1000) return undefined;
+  if (rejected) return { ageMs, reason: `The node rejected live updates: ${rejected.detail}.` };
+  if (silentMs > STALE_AFTER_MS)
+    return { ageMs, reason: "The node is not responding. Reconnecting…" };
+  if (!status?.stale) return undefined;
+  return {
+    ageMs,
+    reason: status.has_leader ? "This node is behind the leader." : "This node has no leader.",
+  };
+}
+
+export function LiveBadge() {
+  if (useStaleness()) return <Badge tone="bad">● Stale</Badge>;
+  return heartbeat.get().status ? <Badge tone="good">● Live</Badge> : <Badge>Connecting</Badge>;
+}
+
+export function HealthBanner() {
+  const stale = useStaleness();
+  const { degraded, problems = [] } = heartbeat.get().status ?? {};
+  if (stale) {
+    return (
+      <p class="banner bad">
+        <span role="alert">
+          <b>Data is stale.</b> {stale.reason}
+        </span>{" "}
+        Last current {duration(stale.ageMs / 1000)} ago.
+      </p>
+    );
+  }
+  return degraded ? (
+    <p class="banner warn">
+      <b role="alert">The cluster is degraded.</b> {problems.map((it) => `${sentence(it)}. `)}
+      <a href="#/cluster">Show the nodes</a>
+    </p>
+  ) : null;
+}
+
+export function SecurityWarnings() {
+  const warnings = usePoll<Cluster>("cluster", get, 60_000).data?.security_warnings ?? [];
+  return (
+    <>
+      {warnings.map(({ detail }) => (
+        <p key={detail} class="notice bad">
+          <b>Security warning:</b> {detail}
+        </p>
+      ))}
+    </>
+  );
+}
+
+export function LogoutWarning() {
+  const detail = logoutWarning.use();
+  return detail ? (
+    <p class="notice warn" role="alert">
+      <b>Only this browser is logged out.</b> {sentence(detail)}
+    </p>
+  ) : null;
+}

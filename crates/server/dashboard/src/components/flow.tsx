@@ -1,0 +1,65 @@
+import type { Flow } from "../api/types";
+import { number, paces } from "../format";
+import { failuresHref } from "../state/route";
+import { Tile } from "./layout";
+import { Countdown, Time } from "./values";
+
+const rates = (flow?: Flow | null) => paces(flow?.arrivals_per_s ?? 0, flow?.starts_per_s ?? 0);
+
+const NOT_DRAINING = <span class="bad toned">Not draining</span>;
+
+/** Where a backlog is heading, for a table cell. */
+export function FlowLines({ flow }: { flow?: Flow | null }) {
+  if (!flow?.drain) return null;
+  const [arrivals, starts] = rates(flow);
+  return (
+    <span class="nowrap">
+      {flow.drain === "not_draining" ? NOT_DRAINING : <Countdown at={flow.drains_at} />}
+      <small>In {arrivals}</small>
+      <small>Out {starts}</small>
+    </span>
+  );
+}
+
+function DrainTile({ flow }: { flow?: Flow | null }) {
+  if (flow?.drain === "not_draining") {
+    return (
+      <Tile label="Time to drain" value={NOT_DRAINING}>
+        {flow.starts_per_s ? "jobs arrive at least as fast as they start" : "no jobs start"}
+      </Tile>
+    );
+  }
+  return (
+    <Tile label="Time to drain" value={<Countdown at={flow?.drains_at} />}>
+      {flow?.drains_at ? (
+        <>
+          around <Time at={flow.drains_at} />
+        </>
+      ) : flow?.drain ? (
+        "unknown until more jobs start"
+      ) : (
+        "nothing is queued"
+      )}
+    </Tile>
+  );
+}
+
+export function FlowTiles(props: { pool: string; flow?: Flow | null; failures?: number }) {
+  const { pool, flow, failures = 0 } = props;
+  const [arrivals, starts] = rates(flow);
+  return (
+    <>
+      <Tile label="Arrival rate" value={arrivals}>
+        sustained, without bursts
+      </Tile>
+      <Tile label="Start rate" value={starts} />
+      <DrainTile flow={flow} />
+      <Tile
+        label="Failed"
+        value={failures ? <a href={failuresHref(pool)}>{number(failures)}</a> : 0}
+      >
+        in 24 hours, and not retried
+      </Tile>
+    </>
+  );
+}

@@ -1,0 +1,77 @@
+import { get, resource, withQuery } from "../api/http";
+import type { Topics } from "../api/stream-types";
+import type { UsageHistory } from "../api/types";
+import { hasHistory } from "../ids";
+import { clockSteps, inSeconds, serverNow } from "../state/clock";
+import { usePoll } from "../state/poll";
+import { route } from "../state/route";
+import { Empty, LoadState } from "./layout";
+import { LiveCharts } from "./live-charts";
+import { UsageReport } from "./usage-report";
+
+const last = (hours: number, step: string) => () => ({ since: inSeconds(-3600 * hours), step });
+
+function yesterday() {
+  const date = new Date(serverNow());
+  date.setHours(0, 0, 0, 0);
+  const until = date.toISOString();
+  date.setDate(date.getDate() - 1);
+  return { since: date.toISOString(), until, step: "hour" };
+}
+
+const RANGES = [
+  { id: "live", title: "Live" },
+  { id: "1h", title: "1 hour", query: last(1, "minute"), intervalMs: 5000 },
+  { id: "24h", title: "24 hours", query: last(24, "minute"), intervalMs: 30_000 },
+  { id: "yesterday", title: "Yesterday", query: yesterday, intervalMs: 300_000 },
+  { id: "30d", title: "30 days", query: last(30 * 24, "hour"), intervalMs: 60_000 },
+];
+
+function Recorded({ id, range }: { id: string; range: (typeof RANGES)[0] }) {
+  const load = () =>
+    get<UsageHistory>(withQuery(resource("usage", id), { ...range.query?.(), by: "tenant" }));
+  const state = usePoll(`${id} ${range.id} ${clockSteps.use()}`, load, range.intervalMs);
+  if (state.error?.status === 404 || state.data?.points.length === 0) {
+    return (
+      <div class="card">
+        <Empty title="No history">Nothing was recorded for this pool in this range.</Empty>
+      </div>
+    );
+  }
+  return (
+    <>
+      <LoadState {...state} />
+      {state.data && <UsageReport {...state.data} />}
+    </>
+  );
+}
+
+/** A pool's charts, for the range in the page's URL. */
+export function History(props: { id: string; live?: Topics["pool"]; initial: string }) {
+  const { id, live, initial } = props;
+  const { path, query } = route.use();
+  const charts = live ? <LiveCharts {...live} /> : <LoadState />;
+  if (!hasHistory(id)) return charts;
+  const find = (name?: string) => RANGES.find((range) => range.id === name);
+  const current = find(query.range) ?? find(initial)!;
+  return (
+    // The minimum height keeps the scroll position while another range loads.
+    <div class="stack history">
+      <div class="page-header">
+        <h2>History</h2>
+        <nav class="tabs" aria-label="Range">
+          {RANGES.map((range) => (
+            <a
+              key={range.id}
+              href={withQuery(`#/${path}`, { ...query, range: range.id })}
+              aria-current={range === current ? "page" : undefined}
+            >
+              {range.title}
+            </a>
+          ))}
+        </nav>
+      </div>
+      {current.query ? <Recorded id={id} range={current} /> : charts}
+    </div>
+  );
+}

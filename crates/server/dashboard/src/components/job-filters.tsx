@@ -1,0 +1,163 @@
+import { useMemo } from "preact/hooks";
+import type { Query } from "../api/http";
+import type { Schemas } from "../api/types";
+import { words } from "../format";
+import { clockSteps, inSeconds, serverNow } from "../state/clock";
+import { route, setQuery } from "../state/route";
+import { Filter } from "./filter";
+
+export const UNFINISHED = ["delayed", "queued", "starting", "active"];
+const STATES = [...UNFINISHED, "complete", "aborted"];
+const RESULTS = ["failed", "succeeded", "cancelled", "rejected"];
+const REASONS = Object.keys({
+  cancelled: true,
+  concurrency_limited: true,
+  event_missing: true,
+  lease_expired: true,
+  no_server: true,
+  queue_full: true,
+  rate_limited: true,
+  server_lost: true,
+  start_timeout: true,
+  time_limit: true,
+} satisfies Record<Schemas["AbortReason"], true>);
+const PERIODS = [
+  { id: "1h", label: "Last hour", hours: 1 },
+  { id: "12h", label: "Last 12 hours", hours: 12 },
+  { id: "24h", label: "Last 24 hours", hours: 24 },
+  { id: "7d", label: "Last 7 days", hours: 168 },
+];
+
+function instant(text = "") {
+  const ms = /^\d{4}-/.test(text) ? Date.parse(text) : NaN;
+  return ms >= 0 ? new Date(ms).toISOString() : undefined;
+}
+
+/** The URL's filters as the API takes them. The URL can hold anything, so unknown values are ignored. */
+export function useJobFilter() {
+  const { query } = route.use();
+  const { event, pool, tenant, server } = query;
+  const oneOf = (name: string, values: string[]) => values.find((it) => it === query[name]);
+  const hours = PERIODS.find(({ id }) => id === query.since)?.hours;
+  const relative = useMemo(() => hours && inSeconds(-3600 * hours), [hours, clockSteps.use()]);
+  return {
+    state: oneOf("state", STATES),
+    result: oneOf("result", RESULTS),
+    reason: oneOf("reason", REASONS),
+    retried: oneOf("retried", ["true", "false"]),
+    event,
+    pool,
+    tenant,
+    server,
+    since: relative || instant(query.since),
+    until: instant(query.until),
+  };
+}
+
+export type JobFilter = ReturnType<typeof useJobFilter>;
+
+type Choices = [value: string, label: string][];
+
+function Select(props: {
+  label: string;
+  value?: string;
+  choices: Choices;
+  query: (value: string) => Query;
+}) {
+  return (
+    <select
+      aria-label={props.label}
+      value={props.value ?? ""}
+      onChange={({ currentTarget }) => setQuery(props.query(currentTarget.value))}
+    >
+      {props.choices.map(([value, label]) => (
+        <option key={value} value={value}>
+          {label}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+const named = (any: string, values: string[]): Choices => [
+  ["", any],
+  ...values.map((value): Choices[0] => [value, words(value)]),
+];
+
+/** Edits an instant in the browser's time zone. */
+function TimeFilter({ name, at }: { name: string; at?: string }) {
+  const date = at && new Date(at);
+  const local = date && new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
+  return (
+    <label class="time">
+      {words(name)}
+      <input
+        type="datetime-local"
+        defaultValue={local && local.toISOString().slice(0, 16)}
+        onChange={({ currentTarget }) =>
+          setQuery({ [name]: instant(currentTarget.value), range: "custom" })
+        }
+      />
+    </label>
+  );
+}
+
+function periodQuery(id: string): Query {
+  if (id !== "custom") return { since: id, until: undefined, range: undefined };
+  const dayAgo = Math.floor(serverNow() / 60_000 - 1440) * 60_000;
+  return { since: new Date(dayAgo).toISOString(), range: id };
+}
+
+export function JobFilters({ filter, order }: { filter: JobFilter; order: string }) {
+  const { query } = route.use();
+  const custom = query.range === "custom" || Boolean(instant(query.since) ?? filter.until);
+  const select = (name: keyof JobFilter, choices: Choices) => (
+    <Select
+      label={words(name)}
+      value={filter[name]}
+      choices={choices}
+      query={(value) => ({ [name]: value })}
+    />
+  );
+  return (
+    <div class="filters">
+      {select("state", named("All states", STATES))}
+      {select("result", named("Any result", RESULTS))}
+      {select("reason", named("Any abort reason", REASONS))}
+      {select("retried", [
+        ["", "Retried or not"],
+        ["false", "Not retried"],
+        ["true", "Retried"],
+      ])}
+      <Select
+        label="Time"
+        value={custom ? "custom" : filter.since && query.since}
+        choices={[
+          ["", "Any time"],
+          ...PERIODS.map(({ id, label }): Choices[0] => [id, label]),
+          ["custom", "Custom range"],
+        ]}
+        query={periodQuery}
+      />
+      <Filter name="event" label="Event" />
+      <Filter name="pool" label="Pool" />
+      <Filter name="tenant" label="Tenant" />
+      <Filter name="server" label="Server" />
+      <Select
+        label="Order"
+        value={order}
+        choices={[
+          ["newest", "Newest first"],
+          ["oldest", "Oldest first"],
+        ]}
+        query={(value) => ({ order: value })}
+      />
+      {custom && (
+        <>
+          <TimeFilter name="since" at={filter.since} />
+          <TimeFilter name="until" at={filter.until} />
+        </>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,39 @@
+import type { Topics } from "../api/stream-types";
+import { words } from "../format";
+import { Chart, type Series } from "./chart";
+import { Card } from "./layout";
+
+export function LiveCharts({ history, row }: Topics["pool"]) {
+  const series: Series[] = [
+    { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
+    { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
+  ];
+  const rate = row?.window ?? row?.limits.rate;
+  const counted = row?.unit ?? (rate?.style === "token_bucket" && "tokens");
+  // One sample per second says nothing about a one-second window.
+  if (rate?.window_s !== 1) {
+    series.unshift({
+      label: counted ? `${words(counted)} used` : "Used in window",
+      values: history.used,
+      tone: "info",
+      shape: "area",
+    });
+  }
+  return (
+    <div class="columns">
+      <Card title="Usage against the limit" aside="Up to 5 minutes">
+        <Chart label="Chart of usage against the limit" times={history.at_s} series={series} />
+      </Card>
+      <Card title="Backlog">
+        <Chart
+          label="Chart of queued and running jobs"
+          times={history.at_s}
+          series={[
+            { label: "Queued", values: history.queued, tone: "warn", shape: "area" },
+            { label: "Running", values: history.running, tone: "info", shape: "area" },
+          ]}
+        />
+      </Card>
+    </div>
+  );
+}

@@ -1,0 +1,218 @@
+import { useMemo } from "preact/hooks";
+import { resource, withQuery } from "../api/http";
+import type { Schemas, UsageCounts, UsageHistory } from "../api/types";
+import { milliseconds, number, per, percent, PERIODS, quantity, words } from "../format";
+import { Chart, type Series } from "./chart";
+import { Card } from "./layout";
+import { type Column, Table } from "./table";
+import { Bar, Count, RunsOut, Time, Usage } from "./values";
+
+type Point = UsageHistory["points"][0];
+type Peak = Schemas["RatePeak"];
+
+/** `tokens/60s` becomes `Tokens per minute`. */
+function describePeak({ rate, unit }: Peak) {
+  const length = rate.slice(rate.lastIndexOf("/") + 1);
+  const period = PERIODS.find((name) => name === length);
+  return `${words(unit)} ${per(parseInt(length), period)}`;
+}
+
+const peakOf = (point: Point, rate: string) => point.peaks.find((peak) => peak.rate === rate);
+
+function Download({ history, by }: { history: UsageHistory; by?: string }) {
+  const { pool, since, until, step } = history;
+  const name = [pool, since.slice(0, 10), by ?? step].join("-").replace(/[^\w.-]/g, "-");
+  return (
+    <a
+      class="button small"
+      href={withQuery(`v1/${resource("usage", pool)}`, { since, until, step, by, format: "csv" })}
+      download={`${name}.csv`}
+    >
+      Download CSV
+    </a>
+  );
+}
+
+function Peaks(history: UsageHistory) {
+  const { total, points, rates, since, until } = history;
+  const reachedAt = ({ rate, used, limit }: Peak) =>
+    points.find(
+      (point) => peakOf(point, rate)?.used === used && peakOf(point, rate)?.limit === limit,
+    )?.at;
+  return (
+    <Card
+      title="Peak usage"
+      aside={
+        <>
+          <span>
+            <Time at={since} /> to <Time at={until} />
+          </span>
+          <Download history={history} />
+        </>
+      }
+    >
+      <Table
+        rows={total.peaks}
+        rowKey={(peak) => peak.rate}
+        empty={<p class="body muted">No rate was used in this range.</p>}
+        columns={[
+          { title: "Rate", cell: describePeak },
+          {
+            title: "Peak",
+            kind: "wide",
+            cell: (peak) => (
+              <Usage
+                label={describePeak(peak)}
+                value={peak.used}
+                max={peak.limit}
+                unit={peak.unit}
+              />
+            ),
+          },
+          {
+            title: "Of the limit",
+            kind: "numeric",
+            cell: ({ used, limit }) => <b>{percent(used, limit)}</b>,
+          },
+          {
+            title: history.step === "hour" ? "In the hour from" : "At",
+            kind: "numeric",
+            cell: (peak) => <Time at={reachedAt(peak)} />,
+          },
+        ]}
+      />
+      {rates.map(
+        ({ window, limit, unit, remaining, runs_out_at }) =>
+          runs_out_at && (
+            <footer key={window}>
+              <span>The budget of {quantity(limit, unit)}</span>
+              <RunsOut runs_out_at={runs_out_at} remaining={remaining} />
+            </footer>
+          ),
+      )}
+    </Card>
+  );
+}
+
+function Charts({ points, total, step, step_s }: UsageHistory) {
+  // The last point is repeated at its end, or its step would have no width.
+  const times = useMemo(() => {
+    const starts = points.map(({ at }) => Date.parse(at) / 1000);
+    return [...starts, starts.at(-1)! + step_s];
+  }, [points]);
+  const series = (
+    label: string,
+    tone: Series["tone"],
+    shape: Series["shape"],
+    value: (point: Point) => number | null,
+  ): Series => ({
+    label,
+    tone,
+    shape,
+    values: [...points, points.at(-1)!].map(value),
+  });
+  const chart = (title: string, aside: string, ...lines: Series[]) => (
+    <Card key={title} title={title} aside={aside}>
+      <Chart label={`Chart of ${title.toLowerCase()}`} times={times} series={lines} step={step_s} />
+    </Card>
+  );
+  const seconds = (ms: number) => Math.round(ms / 100) / 10;
+  return (
+    <div class="columns">
+      {total.peaks.map((peak) => {
+        // A quiet step has no peak, but the limit still applied.
+        let limit = points.map((point) => peakOf(point, peak.rate)).find(Boolean)?.limit ?? null;
+        return chart(
+          describePeak(peak),
+          `Peak of each ${step}`,
+          series("Used", "info", "area", (point) => peakOf(point, peak.rate)?.used ?? 0),
+          series(
+            "Limit",
+            "bad",
+            "limit",
+            (point) => (limit = peakOf(point, peak.rate)?.limit ?? limit),
+          ),
+        );
+      })}
+      {chart(
+        `Starts per ${step}`,
+        `${number(total.starts)} in total`,
+        series("Starts", "good", "area", (point) => point.starts),
+        series("Throttles", "warn", "line", (point) => point.throttles),
+        series("Failures", "bad", "line", (point) => point.failures),
+      )}
+      {chart(
+        "Backlog",
+        `Up to ${number(total.peak_queued)} queued`,
+        series("Queued", "warn", "area", (point) => point.peak_queued),
+        series("Running", "info", "area", (point) => point.peak_running),
+      )}
+      {chart(
+        "Wait in seconds",
+        `Up to ${milliseconds(total.wait_max_ms)}`,
+        series("Longest", "warn", "line", (point) => seconds(point.wait_max_ms)),
+        series("Mean", "info", "area", (point) => seconds(point.wait_mean_ms)),
+      )}
+    </div>
+  );
+}
+
+type TenantRow = UsageCounts & { tenant?: string };
+
+function Tenants(history: UsageHistory) {
+  const { total, tenants, other } = history;
+  if (!tenants?.length) return null;
+  const rest = other && (other.starts || other.failures || other.throttles) ? [other] : [];
+  const units = Object.entries(total.units).map(([unit, sum]): Column<TenantRow> => ({
+    title: words(unit),
+    cell: ({ units }) => (
+      <div class="usage">
+        <b>
+          <Count value={units[unit] ?? 0} />
+        </b>{" "}
+        <span class="muted">{percent(units[unit] ?? 0, sum)}</span>
+        <Bar label={`Share of ${unit}`} value={units[unit] ?? 0} max={sum || 1} tone="info" />
+      </div>
+    ),
+  }));
+  return (
+    <Card title="Usage by tenant" aside={<Download history={history} by="tenant" />}>
+      <div class="short">
+        <Table<TenantRow>
+          rows={[...tenants, ...rest]}
+          rowKey={({ tenant }) => tenant ?? ""}
+          columns={[
+            {
+              title: "Tenant",
+              cell: ({ tenant }) => tenant ?? <i class="muted">Other, or no tenant</i>,
+            },
+            ...units,
+            { title: "Starts", kind: "numeric", cell: ({ starts }) => <Count value={starts} /> },
+            {
+              title: "Failures",
+              kind: "numeric",
+              cell: ({ failures }) => <Count value={failures} />,
+            },
+            {
+              title: "Throttles",
+              kind: "numeric",
+              cell: ({ throttles }) => <Count value={throttles} />,
+            },
+            { title: "Mean wait", kind: "numeric", cell: (row) => milliseconds(row.wait_mean_ms) },
+          ]}
+        />
+      </div>
+    </Card>
+  );
+}
+
+/** Needs at least one point. */
+export function UsageReport(history: UsageHistory) {
+  return (
+    <>
+      <Peaks {...history} />
+      <Tenants {...history} />
+      <Charts {...history} />
+    </>
+  );
+}

@@ -1,0 +1,222 @@
+// Bulk actions. Each is a series of requests, which a dry run previews with the same filter.
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { type ApiError, request, toApiError } from "../api/http";
+import type { Schemas } from "../api/types";
+import { closeDialog, Dialog } from "../components/dialog";
+import { Field } from "../components/form";
+import { Bar, Link, Time } from "../components/values";
+import { number, plural, words } from "../format";
+import { refresh } from "../state/poll";
+
+const PROBLEMS_MAX = 5;
+
+type Filter = Record<string, string | undefined>;
+type Retried = Schemas["RetryProgress"];
+
+/** The sum of the steps so far. */
+interface Progress {
+  /** The jobs that the action took effect on. */
+  count: number;
+  /** Why other jobs were left out, and how many. */
+  skipped?: Record<string, number>;
+  problems?: Retried["problems"];
+  /** What the next request needs; absent after the last. */
+  cursor?: object;
+}
+
+type Step = (dryRun: boolean, previous?: Progress) => Promise<Progress>;
+
+/** Runs one series of steps at a time, until it ends or the dialog closes. */
+function useSteps(step: Step) {
+  const [state, setState] = useState<{
+    progress?: Progress;
+    error?: ApiError;
+    phase: "idle" | "busy" | "done";
+  }>({ phase: "idle" });
+  const series = useRef(0);
+  useEffect(() => () => void series.current++, []);
+  async function start(dryRun: boolean) {
+    const own = ++series.current;
+    let progress: Progress | undefined;
+    setState({ phase: "busy" });
+    try {
+      do {
+        progress = await step(dryRun, progress);
+        if (own !== series.current) return;
+        setState({ progress, phase: progress.cursor ? "busy" : "done" });
+      } while (progress.cursor);
+    } catch (error) {
+      if (own === series.current) setState({ progress, error: toApiError(error), phase: "idle" });
+    }
+    if (!dryRun) refresh();
+  }
+  return { ...state, start: (dryRun: boolean) => void start(dryRun) };
+}
+
+function Selection({ filter }: { filter: Filter }) {
+  return (
+    <dl class="plain">
+      {Object.entries(filter).map(
+        ([name, value]) =>
+          value && (
+            <div key={name}>
+              <dt>{words(name)}</dt>
+              <dd>{name === "since" || name === "until" ? <Time at={value} /> : value}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  );
+}
+
+function Skipped({ skipped = {}, problems = [] }: Progress) {
+  return (
+    <>
+      {Object.entries(skipped).map(
+        ([why, count]) =>
+          count > 0 && (
+            <p key={why}>
+              {why}: {number(count)}
+            </p>
+          ),
+      )}
+      {problems.map(({ job, detail }) => (
+        <small key={job}>
+          <Link to="jobs" id={job} />: {detail}
+        </small>
+      ))}
+    </>
+  );
+}
+
+function BulkDialog(props: {
+  verb: string;
+  participle: string;
+  filter: Filter;
+  step: Step;
+  /** Repeats the preview when it changes. */
+  options?: unknown;
+  children: (state: { preview?: Progress; started: boolean }) => ComponentChildren;
+}) {
+  const { verb, participle, step } = props;
+  const preview = useSteps(step);
+  const run = useSteps(step);
+  useEffect(() => preview.start(true), [props.options]);
+  const started = run.phase !== "idle" || Boolean(run.error);
+  const { progress, error } = started ? run : preview;
+  const [count, total] = [progress?.count ?? 0, preview.progress?.count ?? 0];
+  const ready = preview.phase === "done" && total > 0 && run.phase === "idle";
+  let status = `${plural(count, "job")} ${participle}${run.phase === "done" ? "." : " so far."}`;
+  if (!started) {
+    status =
+      preview.phase === "done"
+        ? `${plural(count, "job")} will be ${participle}.`
+        : `Counting… ${number(count)}`;
+  }
+  return (
+    <Dialog title={`${verb} jobs`}>
+      <div class="stack">
+        <Selection filter={props.filter} />
+        {props.children({ preview: preview.progress, started })}
+        <div>
+          <p
+            class={`notice ${run.phase === "done" && count >= total ? "good" : "warn"}`}
+            role="status"
+          >
+            {status}
+          </p>
+          {started && <Bar label="Progress" value={count} max={total} tone="info" />}
+        </div>
+        {progress && <Skipped {...progress} />}
+        {error && (
+          <p class="notice bad" role="alert">
+            {error.message} {started && "It is safe to repeat this."}
+          </p>
+        )}
+        <div class="actions end">
+          <button onClick={closeDialog}>{run.phase === "busy" ? "Stop" : "Close"}</button>
+          {ready && (
+            <button
+              class={verb === "Cancel" ? "danger" : "primary"}
+              onClick={() => run.start(false)}
+            >
+              {started ? "Continue" : `${verb} ${plural(total, "job")}`}
+            </button>
+          )}
+        </div>
+      </div>
+    </Dialog>
+  );
+}
+
+/** The API rejects empty strings. */
+const given = (filter: Filter) =>
+  Object.fromEntries(Object.entries(filter).filter(([, value]) => value));
+
+const FAILED_AGAIN = "Reruns that failed too, and are left alone";
+
+export function RetryJobsDialog({ filter }: { filter: Filter }) {
+  const [again, setAgain] = useState(false);
+  const step: Step = async (dry_run, previous) => {
+    const body = { ...given(filter), again, dry_run, ...previous?.cursor };
+    const { data } = await request<Retried>("POST", "retry", body);
+    const skipped = Object.entries({
+      "Already retried": data.already_retried,
+      [FAILED_AGAIN]: data.failed_again,
+      "Rejected by a limit; retry them later": data.rejected,
+      "Cannot be retried": data.not_retryable,
+    }).map(([why, count]) => [why, count + (previous?.skipped?.[why] ?? 0)] as const);
+    return {
+      count: (previous?.count ?? 0) + data.retried,
+      skipped: Object.fromEntries(skipped),
+      problems: [...(previous?.problems ?? []), ...(data.problems ?? [])].slice(0, PROBLEMS_MAX),
+      cursor: data.after == null ? undefined : { after: data.after, through: data.through },
+    };
+  };
+  return (
+    <BulkDialog verb="Retry" participle="retried" filter={filter} step={step} options={again}>
+      {({ preview, started }) => (
+        <>
+          <p class="muted">
+            Each rerun is a new job that obeys all limits. No job is retried twice.
+          </p>
+          {!started && (again || Boolean(preview?.skipped?.[FAILED_AGAIN])) && (
+            <Field
+              name="again"
+              kind="checkbox"
+              label="Include reruns that failed too"
+              value={again}
+              onChange={(value) => setAgain(Boolean(value))}
+            />
+          )}
+        </>
+      )}
+    </BulkDialog>
+  );
+}
+
+export function CancelJobsDialog({ filter }: { filter: Filter }) {
+  const step: Step = async (dry_run, previous) => {
+    const body = { ...given(filter), dry_run, ...previous?.cursor };
+    const { data } = await request<Schemas["CancelProgress"]>("POST", "cancel", body);
+    return {
+      count: (previous?.count ?? 0) + data.cancelled,
+      cursor: data.before == null ? undefined : { before: data.before },
+    };
+  };
+  return (
+    <BulkDialog
+      verb="Cancel"
+      participle="cancelled"
+      filter={{ ...filter, state: filter.state ?? "queued or delayed" }}
+      step={step}
+    >
+      {() => (
+        <p class="muted">
+          A waiting job is aborted. A running job is told to stop only if you selected its state.
+        </p>
+      )}
+    </BulkDialog>
+  );
+}
