@@ -22,6 +22,9 @@ const SILENCE_US_MIN: i64 = 2 * SECOND_US;
 /// Fewer events in three periods are not yet a flow.
 const FLOW_EVENTS_MIN: f64 = 4.5;
 
+/// A lull says something once this many events were expected in it.
+const LULL_EVENTS_MIN: f64 = 6.0;
+
 /// A pace is measured over at least this time and this many events, if there are as many.
 const PACE_US: i64 = 60 * SECOND_US;
 const PACE_EVENTS: u64 = 30;
@@ -111,7 +114,7 @@ impl Timeline {
         let lull = spans.clone().take_while(|(is_quiet, ..)| *is_quiet);
         let lull_us: i64 = lull.map(|(_, length_us, _)| length_us).sum();
         let mut earlier = spans.skip_while(|(is_quiet, ..)| *is_quiet);
-        expected(lull_us) >= PACE_EVENTS as f64
+        expected(lull_us) >= LULL_EVENTS_MIN
             && !earlier.any(|(is_quiet, length_us, gap_us)| {
                 (is_quiet && 8 * length_us >= lull_us) || 2 * gap_us >= lull_us
             })
