@@ -33,6 +33,10 @@ fn backlog_is_explained_at_a_glance() {
     let rest = output(&cluster, "pool list --after cap:idle");
     assert_eq!(rows(&rest), ["cap:llm throttled"]);
 
+    let windows = output(&cluster, "pool windows");
+    let cells = Vec::from_iter(windows.split_whitespace().rev().take(3));
+    assert_eq!(cells, ["-"; 3], "no next start is promised: {windows}");
+
     let shown = output(&cluster, "pool show cap:llm");
     let (details, tenants) = shown.split_once("\n\n").expect("two parts");
     let head = cluster.json(&["job", "why", "acme"]);

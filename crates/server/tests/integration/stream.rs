@@ -268,7 +268,7 @@ async fn streams_are_limited_and_end_at_shutdown() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_outlives_the_leader_and_reports_a_lost_quorum() {
-    let nodes = harness::three_nodes().await;
+    let mut nodes = harness::three_nodes().await;
     let mut stream = Stream::open(&nodes[2], "").await;
     stream.until("status", |it| it["degraded"] == false).await;
     nodes[0].replica.shutdown().await.unwrap();
@@ -280,6 +280,10 @@ async fn a_stream_outlives_the_leader_and_reports_a_lost_quorum() {
         .until("pools", |it| it["rows"][0]["override"] == hold)
         .await;
     stream.until("status", |it| it["stale"] == false).await;
+    // A stopped replica answers its peers until it is dropped.
+    let unrelated = harness::single_node().await;
+    nodes[0].stop_serving().await;
+    drop(std::mem::replace(&mut nodes[0], unrelated));
     let down = json!(["node 1 is unreachable"]);
     let status = stream.until("status", |it| it["problems"] == down).await;
     assert_eq!(status["degraded"], true);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fermata_api::flow::PoolStatus;
 use fermata_api::incidents::ImpactView;
 use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
 use fermata_api::query::PageQuery;
@@ -146,6 +147,14 @@ fn tenant_row(queue: &TenantView) -> [Cell; 4] {
 
 fn window_row(window: &Window) -> [Cell; 9] {
     let Window { count, max, .. } = window;
+    // The time is for a cost of 1, and would say "now" while larger jobs wait.
+    let has_waiters = matches!(
+        window.status,
+        Some(PoolStatus::Throttled | PoolStatus::Blocked)
+    );
+    let next_at = window
+        .next_at
+        .filter(|at| !has_waiters || at.unix_ms() > after_s(0).unix_ms());
     [
         cell(&window.id),
         flow::status(window.status),
@@ -153,7 +162,7 @@ fn window_row(window: &Window) -> [Cell; 9] {
         cell(length(window.window_s, window.period)),
         cell(json_name(&window.style)),
         maybe(window.expires_at),
-        maybe(window.next_at),
+        maybe(next_at),
         maybe(window.backoff_until),
         maybe(window.r#override.as_ref()),
     ]
