@@ -32,6 +32,8 @@ async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
     let api = cluster.api(cluster.leader().await);
     let settings = json!({"retention_s": 1, "params_bytes_max": 64 << 10});
     api.must_put("/v1/settings", &settings).await;
+    let retention = json!({"failed_retention_s": 1});
+    api.must_put("/v1/settings/retention", &retention).await;
     cluster.define_event("big", json!({})).await;
     cluster.define_event("small", json!({})).await;
     let kept = json!({"id": "kept", "event": "small", "delay_s": 3_600});

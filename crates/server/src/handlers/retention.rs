@@ -7,6 +7,7 @@ use fermata_api::query::CallQuery;
 use fermata_api::settings::Retention;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
+use fermata_pool::format::FAILED_JOBS;
 use http::StatusCode;
 
 use crate::protocol::actor::Actor;
@@ -18,9 +19,10 @@ use crate::state::AppState;
 pub(crate) async fn get(
     State(app): State<AppState>,
     Query(CallQuery { .. }): Query<CallQuery>,
-) -> Response {
+) -> Result<Response, ApiError> {
+    app.require_format(FAILED_JOBS).await?;
     let seconds = app.replica.read(Pool::failed_retention_s);
-    json(StatusCode::OK, &Retention::new(seconds.unwrap_or(0)))
+    Ok(json(StatusCode::OK, &Retention::new(seconds.unwrap_or(0))))
 }
 
 pub(crate) async fn put(

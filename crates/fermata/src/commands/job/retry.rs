@@ -95,6 +95,7 @@ async fn retry_matching(
         client,
         request,
         printer,
+        waits: args.wait,
         planned: 0,
         done: 0,
         next_report: Instant::now(),
@@ -103,7 +104,7 @@ async fn retry_matching(
     let mut total = bulk.pass(None).await?;
     if !args.dry_run && total.retried > 0 {
         (bulk.planned, bulk.request.dry_run) = (total.retried, false);
-        let ran = bulk.run(args.wait).await;
+        let ran = bulk.run().await;
         total = ran.inspect_err(|_| bulk.report())?;
     }
     if total.retried
@@ -126,6 +127,7 @@ struct BulkRetry<'a> {
     client: &'a Client,
     request: RetryRequest,
     printer: Printer,
+    waits: bool,
     /// How many jobs the preview counted, and how many were rerun.
     planned: u64,
     done: u64,
@@ -133,9 +135,9 @@ struct BulkRetry<'a> {
 }
 
 impl BulkRetry<'_> {
-    async fn run(&mut self, waits: bool) -> Result<RetryProgress, ClientError> {
+    async fn run(&mut self) -> Result<RetryProgress, ClientError> {
         let mut total = self.pass(None).await?;
-        while waits && total.rejected > 0 {
+        while self.waits && total.rejected > 0 {
             // A cursor keeps the later passes in the first one's audit record.
             let mut after = Some(0);
             while after.is_some() {
@@ -169,7 +171,8 @@ impl BulkRetry<'_> {
         self.request.through = Some(step.through);
         if !self.request.dry_run {
             self.done += step.retried;
-            if self.done < self.planned && Instant::now() >= self.next_report {
+            let has_more = step.after.is_some() || self.waits;
+            if has_more && self.done < self.planned && Instant::now() >= self.next_report {
                 self.report();
                 self.next_report = Instant::now() + PROGRESS_INTERVAL;
             }
@@ -196,7 +199,7 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
         (
             total.failed_again,
             "rerun",
-            "failed too; include them with --again",
+            "failed too; add --again to include such jobs",
         ),
         (total.rejected, "job", "not rerun for lack of room"),
         (total.not_retryable, "job", "cannot be rerun"),

@@ -155,7 +155,11 @@ async fn dry_run(
         known.is_ok_and(|job| job.state == why.state && job.reason == why.reason)
     };
     if why.deduplicated || (args.id.is_some() && is_known().await) {
-        printer.aside("This job already exists, so nothing would be launched.\n");
+        let cause = match why.deduplicated {
+            true => "A waiting job has this dedup key",
+            false => "This job already exists",
+        };
+        printer.aside(&format!("{cause}, so nothing would be launched.\n"));
         printer.show(&why, |printer| why::details(&why, printer))?;
     } else {
         printer.show(&why, |printer| why::prediction(&why, printer))?;

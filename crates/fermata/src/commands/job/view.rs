@@ -7,11 +7,12 @@ use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, enabled, fields, maybe};
 use crate::text::{indented, job_status, json_name, printable};
 
-pub(super) const HEADING: [&str; 9] = [
+pub(super) const HEADING: [&str; 11] = [
     "JOB", "STATE", "RESULT", "POOL", "PRIORITY", "ATTEMPT", "SERVER", "LAUNCHED", "TENANT",
+    "EVENT", "ENDED",
 ];
 
-pub(super) fn row(job: &Job) -> [Cell; 9] {
+pub(super) fn row(job: &Job) -> [Cell; 11] {
     let kind = job.take.then(|| "take".to_owned());
     let rerun = job.retried_as.as_ref().map(|_| "rerun".to_owned());
     let outcome: Vec<_> = kind.into_iter().chain(result(job)).chain(rerun).collect();
@@ -25,6 +26,8 @@ pub(super) fn row(job: &Job) -> [Cell; 9] {
         maybe(job.server.as_ref()),
         cell(job.launched_at),
         maybe(job.tenant.as_ref()),
+        maybe(job.event.as_ref()),
+        maybe(job.ended_at),
     ]
 }
 

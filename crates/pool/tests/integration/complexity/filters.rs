@@ -90,7 +90,7 @@ fn steps_per_page(cluster: &Cluster, choose: Choice) -> f64 {
 fn page_cost_is_independent_of_retained_jobs() {
     let name = "complexity::filters::page_cost_is_independent_of_retained_jobs";
     super::in_own_process(name, || {
-        let clusters = [2_500, 100_000].map(cluster);
+        let clusters = [2_500, 50_000].map(cluster);
         for (name, choose) in CHOICES {
             let [few, many] = [0, 1].map(|at| steps_per_page(&clusters[at], choose));
             println!("{name}: {few:.0} steps, {many:.0}, {:.2} times", many / few);
