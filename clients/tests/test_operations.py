@@ -128,8 +128,8 @@ def test_deduplicate_and_retry_jobs(each: Each, cluster):
         assert rerun == {"id": rerun["id"], "state": "queued", "retry_of": first["id"]}
         assert driver.call("retry_job", id=first["id"]) == rerun
         assert driver.call("wait_job", id=first["id"])["retried_as"] == rerun["id"]
-        (queued,) = cluster.jobs(quota, "queued")
-        assert (queued["id"], queued["params"]) == (rerun["id"], {"n": 1})
+        assert [job["id"] for job in cluster.jobs(quota, "queued")] == [rerun["id"]]
+        assert cluster.job(rerun["id"])["params"] == {"n": 1}
 
 
 def test_errors_have_the_same_names(each: Each, cluster):

@@ -36,7 +36,7 @@ pub(crate) fn tenant_of(job: &str) -> Option<&str> {
 
 /// The launch number of the job that this one reruns.
 pub(crate) fn original_of(job: &str) -> Option<&str> {
-    Some(job.rsplit_once(RERUN_MARK)?.0)
+    Some(job.rsplit_once(RERUN_MARK)?.1)
 }
 
 pub(super) async fn run(user: User) {

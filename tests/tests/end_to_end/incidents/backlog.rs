@@ -4,7 +4,7 @@ use fermata_api::time::Timestamp;
 use fermata_e2e::{Cluster, DEADLINE, now_us, wait_for};
 use serde_json::{Value, json};
 
-use super::{first_row, items, json, run, start_worker, text};
+use super::{first_row, items, json, launch_all, run, start_worker, text};
 
 const SMALL_TENANTS: u64 = 80;
 /// The backlog of the tenant whose name sorts last.
@@ -24,9 +24,6 @@ fn unix_ms(time: &Value) -> i64 {
 async fn growing_queue_is_explained_and_drains_as_estimated() {
     let cluster = Cluster::start().await;
     let _worker = start_worker(&cluster, "true").await;
-    for event in ["summarize", "translate"] {
-        cluster.define_event(event, json!({"quota": "llm"})).await;
-    }
     flood(&cluster).await;
     find_and_cancel_flood(&cluster).await;
     assert_drains_as_estimated(&cluster).await;
@@ -42,15 +39,15 @@ async fn flood(cluster: &Cluster) {
         &format!("quota set llm --queue 10000 --rate {rate}"),
     )
     .await;
+    for event in ["summarize", "translate"] {
+        cluster.define_event(event, json!({"quota": "llm"})).await;
+    }
     text(cluster, "quota charge llm --cost tokens=29700").await;
     let job = |number| {
         let tenant = format!("tenant-{number}");
         json!({"event": "translate", "tenant": tenant, "cost": {"tokens": 3_000}})
     };
-    let batch = json!({"jobs": Vec::from_iter((0..SMALL_TENANTS).map(job))});
-    let api = cluster.api(cluster.leader().await);
-    let launched = api.post("/v1/jobs", &batch).await;
-    assert!(launched.status.is_success(), "{}", launched.json);
+    launch_all(cluster, (0..SMALL_TENANTS).map(job)).await;
     let submit = "job submit summarize --tenant zeta --cost tokens=3000 --id flood";
     text(cluster, &format!("{submit} --count {FLOOD}")).await;
 }
@@ -86,16 +83,15 @@ async fn find_and_cancel_flood(cluster: &Cluster) {
     assert_eq!(pool["tenants"], SMALL_TENANTS, "{pool}");
 }
 
-/// Raises the rate to ten jobs a second. The nodes share this test's clock.
+/// Raises the rate to ten jobs a second. All times are the cluster's.
 async fn assert_drains_as_estimated(cluster: &Cluster) {
     // The unchanged burst lets a node that was late catch up.
     let faster = "--rate tokens=30000/1s,burst=30000";
     let edit = format!("quota set llm --remove-rate tokens={REFILL_S}s {faster}");
     text(cluster, &edit).await;
-    let asked_ms = now_us() / 1_000;
     let pool = json(cluster, "pool show cap:llm").await;
     assert_eq!(pool["flow"]["drain"], "draining", "{pool}");
-    let estimated_ms = unix_ms(&pool["flow"]["drains_at"]) - asked_ms;
+    let drains_ms = unix_ms(&pool["flow"]["drains_at"]);
 
     let client = cluster.client();
     wait_for("the queue has drained", 2 * DEADLINE, async || {
@@ -104,8 +100,11 @@ async fn assert_drains_as_estimated(cluster: &Cluster) {
     })
     .await;
     let jobs = items(cluster, "job list --event translate").await;
-    let last_start_ms = jobs.iter().map(|job| unix_ms(&job["started_at"])).max();
-    let actual_ms = last_start_ms.expect("the jobs are retained") - asked_ms;
+    let mut starts_ms = Vec::from_iter(jobs.iter().map(|job| unix_ms(&job["started_at"])));
+    starts_ms.sort_unstable();
+    assert_eq!(starts_ms.len() as u64, SMALL_TENANTS);
+    let (first_ms, last_ms) = (starts_ms[0], starts_ms[starts_ms.len() - 1]);
+    let (estimated_ms, actual_ms) = (drains_ms - first_ms, last_ms - first_ms);
     println!("estimated {estimated_ms} ms, took {actual_ms} ms");
     let error_ms = (estimated_ms - actual_ms).abs();
     assert!(100 * error_ms <= ESTIMATE_ERROR_PERCENT_MAX * actual_ms);

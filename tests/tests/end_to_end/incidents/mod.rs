@@ -42,6 +42,17 @@ async fn items(cluster: &Cluster, line: &str) -> Vec<Value> {
     page["items"].as_array().expect("a page").clone()
 }
 
+/// Launches jobs that differ, which one command cannot.
+async fn launch_all(cluster: &Cluster, jobs: impl Iterator<Item = Value>) {
+    let launches = jobs.map(|job| serde_json::from_value(job).expect("a launch"));
+    let launched = cluster
+        .client()
+        .submit_batch(launches.collect())
+        .send()
+        .await;
+    launched.expect("the batch is accepted");
+}
+
 /// The first line of a table below its header.
 fn first_row(table: &str) -> Vec<&str> {
     let row = table.lines().nth(1).unwrap_or_default();
