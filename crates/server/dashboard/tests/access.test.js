@@ -64,8 +64,6 @@ pageTest(
       "pools/event:viewed": "Running jobs",
       "jobs/waiting": "Why it waits",
       overrides: "No backoffs",
-      "jobs?event=viewed&state=queued": "waiting",
-      "jobs?result=failed": "No jobs match",
       events: "1 per hour",
       cluster: "Follower",
       system: "Job outcomes",
@@ -78,6 +76,11 @@ pageTest(
       assert.deepEqual(await page.locator("main button:not(th *)").allTextContents(), [], path);
     }
     assert(await field(page, "Rate").isDisabled());
+    for (const filter of ["state=queued", "result=failed"]) {
+      await visit(page, `jobs?event=viewed&${filter}`);
+      await see(page, filter === "state=queued" ? "waiting" : "No jobs match");
+      await hasTexts(page.locator("main button"), ["Open"]);
+    }
     assert.equal(await send(page, "DELETE", "windows/event:viewed"), 403);
     assert.equal(await send(page, "PUT", "overrides/event:viewed", { count: 9 }), 403);
     assert.equal(await send(page, "PUT", "events/viewed", {}), 403);
@@ -164,7 +167,9 @@ pageTest(
     await field(page, "Stay logged in").selectOption("1 year");
     await field(page, "API key").fill(cluster.adminKey);
     await button(page, "Log in").click();
-    await page.locator("[name=duration_s][aria-invalid=true]").waitFor();
+    await hasTexts(page.getByRole("alert"), [
+      "This needs a viewer key. Other keys stay for 12 hours.",
+    ]);
     await capture(page, "login-long");
     await logIn(page, await cluster.key("lobby", "viewer"));
     const [{ expires }] = await page.context().cookies();
@@ -244,7 +249,7 @@ pageTest(
       quotas: "1 / 1 requests",
       "quotas/shared": "Peak usage",
       overrides: "9 at once",
-      jobs: "Queued",
+      jobs: "green",
       [job]: "Why it waits",
       "jobs?state=queued": "cap:shared",
       "events/report": "Definition",

@@ -96,6 +96,8 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
   await open("jobs?event=late&result=failed");
   await field(page, "Time").selectOption("Custom range");
   await field(page, "Until").fill("2001-01-01T00:00");
+  await see(page, "The range is empty");
+  await field(page, "Since").fill("2000-01-01T00:00");
   await see(page, "No jobs match");
   await capture(page, "1-failed-range");
   await field(page, "Time").selectOption("Last hour");
@@ -231,7 +233,7 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
     await see(row(page, "Tokens per hour"), "92%");
   }
   await hasTexts(cells(tenants, "Tenant"), ["zeta", "acme", "=1+1,x", "Other, or no tenant"]);
-  await hasTexts(cells(tenants, "Tokens").first(), ["6,000 65%"]);
+  await hasTexts(cells(tenants, "Tokens").first(), ["6,000 (65%)"]);
   await capture(page, "3-usage-quota");
 
   assert.match((await download(page, tenants))[3], /^"'=1\+1,x",tenant,1,/);

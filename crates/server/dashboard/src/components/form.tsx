@@ -1,5 +1,5 @@
 import { type ComponentChildren, createContext } from "preact";
-import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useContext, useEffect, useId, useRef, useState } from "preact/hooks";
 import { type ApiError, toApiError } from "../api/http";
 import type { Scalar } from "../api/types";
 import { isLarge, number, per, WINDOWS, words } from "../format";
@@ -23,12 +23,10 @@ export function Form(props: FormProps) {
   const form = useRef<HTMLFormElement>(null);
   const [failure, setFailure] = useState<ApiError>();
   const [busy, setBusy] = useState(false);
-  const [atField, setAtField] = useState(false);
   const error = busy ? undefined : (failure ?? props.error);
-  useLayoutEffect(() => {
-    const field = form.current?.querySelector<HTMLElement>("[aria-invalid=true]");
-    setAtField(Boolean(field));
-    if (failure) field?.focus();
+  // Fields see a new error only after this component has rendered.
+  useEffect(() => {
+    if (failure) form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus();
   }, [error]);
   function submit(event: Event) {
     event.preventDefault();
@@ -47,8 +45,8 @@ export function Form(props: FormProps) {
           {props.children}
         </fieldset>
       </FormError.Provider>
-      {error && !atField && (
-        <p class="notice bad" role="alert">
+      {error && (
+        <p class="notice bad form-error" role="alert">
           {error.message}
         </p>
       )}

@@ -123,7 +123,7 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
     <div class="filters">
       {select("state", named("All states", STATES))}
       {select("result", named("Any result", RESULTS))}
-      {select("reason", named("Any abort reason", REASONS))}
+      {select("reason", named("Any reason", REASONS))}
       {select("retried", [
         ["", "Retried or not"],
         ["false", "Not retried"],

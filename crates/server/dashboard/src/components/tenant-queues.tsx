@@ -40,7 +40,11 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
                 </div>
               ),
             },
-            { title: "Next job", cell: (queue) => <Link to="jobs" id={queue.head} /> },
+            {
+              title: "Next job",
+              kind: "wide",
+              cell: (queue) => <Link to="jobs" id={queue.head} />,
+            },
             {
               title: "Status",
               kind: "wide",

@@ -170,7 +170,7 @@ function Tenants(history: UsageHistory) {
         <b>
           <Count value={units[unit] ?? 0} />
         </b>{" "}
-        <span class="muted">{percent(units[unit] ?? 0, sum)}</span>
+        <span class="muted">({percent(units[unit] ?? 0, sum)})</span>
         <Bar label={`Share of ${unit}`} value={units[unit] ?? 0} max={sum || 1} tone="info" />
       </div>
     ),

@@ -102,7 +102,8 @@ function body(identity: Identity, restrictions: Restrictions) {
 function identitySpecs(identity: Identity, restrictions: Restrictions): Specs {
   const { role } = identity;
   const bound = hasBindings(identity, restrictions);
-  const many = { placeholder: role === "submitter" ? "Any" : "None", hint: "Separated by commas" };
+  const unbound = role === "submitter" && !identity.events && !identity.capacity_keys;
+  const many = { placeholder: unbound ? "Any" : "None", hint: "Separated by commas" };
   return {
     id: { label: "ID", required: true },
     role: {

@@ -121,7 +121,8 @@ function BulkAction({ state, result, reason, retried, server, ...shared }: JobFi
 export function JobsView() {
   const admin = useIsAdmin();
   const query = useJobFilter();
-  const { state } = query;
+  const { state, since, until } = query;
+  const reversed = since && until && since >= until;
   // Behind a large backlog, the jobs that run or start next are the old ones.
   const order =
     route.use().query.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");
@@ -142,11 +143,18 @@ export function JobsView() {
           <input name="id" aria-label="Job ID" placeholder="Job ID" required />
           <button>Open</button>
         </form>
-        {admin && <BulkAction {...query} />}
+        {admin && !reversed && <BulkAction {...query} />}
       </PageHeader>
       <div class="card">
         <JobFilters filter={query} order={order} />
-        <List key={JSON.stringify(query)} query={query} empty={empty} />
+        {reversed ? (
+          <Empty title="The range is empty">
+            Set Until to a later time than Since.
+            <Heartbeat />
+          </Empty>
+        ) : (
+          <List key={JSON.stringify(query)} query={query} empty={empty} />
+        )}
       </div>
     </>
   );

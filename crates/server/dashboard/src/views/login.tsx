@@ -21,7 +21,11 @@ export function LoginView() {
     try {
       await request("POST", "session", { ...draft, key: draft.key?.trim() });
     } catch (error) {
-      if (toApiError(error).status !== 401) throw error;
+      const { status, field } = toApiError(error);
+      if (field === "duration_s" && status === 400) {
+        throw new ApiError("This needs a viewer key. Other keys stay for 12 hours.", status, field);
+      }
+      if (status !== 401) throw error;
       throw new ApiError("This key is unknown, expired or revoked.", 401, "key");
     }
     logoutWarning.set(undefined);

@@ -125,7 +125,12 @@ export class Cluster {
   /** Runs a command as the administrator, and returns its output. */
   cli(...args) {
     const env = { FERMATA_URL: this.nodes[0].url, FERMATA_API_KEY: this.adminKey };
-    return execFileSync(BINARY, args, { env, encoding: "utf8", timeout: TIMEOUT_MS });
+    return execFileSync(BINARY, args, {
+      env,
+      encoding: "utf8",
+      stdio: "pipe",
+      timeout: TIMEOUT_MS,
+    });
   }
 
   /** Defines an event with a `job` limit and a queue. */
