@@ -97,7 +97,7 @@ pub(crate) fn show_next_cursor<T>(printer: Printer, page: &Page<T>) {
 }
 
 /// Quotes for a POSIX shell, since keys are untrusted and the hint is meant to be pasted.
-fn quoted(word: &str) -> String {
+pub(super) fn quoted(word: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-@".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {
         word.to_owned()

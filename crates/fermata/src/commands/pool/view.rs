@@ -11,7 +11,7 @@ use fermata_client::Client;
 
 use super::{PoolOrder, TenantOrder};
 use crate::commands::impact::{count, unless_refused};
-use crate::commands::pagination::{ListArgs, show_page};
+use crate::commands::pagination::{ListArgs, quoted, show_page};
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
@@ -199,7 +199,8 @@ fn events(pool: &Pool, impact: Option<&ImpactView>) -> Option<Cell> {
 
 fn failures(pool: &Pool) -> Option<Cell> {
     let jobs = count(pool.recent_failures, "job");
-    let text = format!("{jobs}; see `fermata job list --failed --not-retried --pool ID`");
+    let id = quoted(&pool.id);
+    let text = format!("{jobs}; see `fermata job list --failed --not-retried --pool {id}`");
     (pool.recent_failures > 0).then(|| Cell::new(Tone::Bad, text))
 }
 
