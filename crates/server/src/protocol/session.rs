@@ -5,7 +5,7 @@ use fermata_pool::time::Instant;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// Names the session of a forwarded request. It is read only from peers.
-const HEADER: HeaderName = HeaderName::from_static("fermata-session");
+const HEADER: HeaderName = HeaderName::from_static("fermata-session-id");
 
 pub(crate) fn encode(session: Session) -> String {
     match session.generation {

@@ -58,7 +58,7 @@ pub(super) fn routes() -> Vec<Route> {
         delete(routes::SESSION, Public, logout::logout)
             .never_shed()
             .describe("logout", "End the session on all nodes", |it| {
-                it.no_query().no_content().errors(&[409, 503])
+                it.no_query().no_content().errors(&[503])
             }),
     ]
 }

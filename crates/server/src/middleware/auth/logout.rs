@@ -6,12 +6,11 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::Denial;
-use fermata_api::problem::ErrorCode;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::SEPARATE_SENDERS;
-use http::StatusCode;
 use http::request::Parts;
+use http::{HeaderName, HeaderValue, StatusCode};
 use tokio::time::Instant;
 
 use super::credentials;
@@ -24,13 +23,27 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, no_content};
 use crate::state::AppState;
 
-/// Keeps the cookie after an error that a retry can fix.
+/// Tells what a successful logout did: `ended` or `cookie-removed`.
+const EFFECT: HeaderName = HeaderName::from_static("fermata-session");
+
+/// Keeps the cookie after an error, so that the browser can retry.
 pub(crate) async fn logout(State(app): State<AppState>, parts: Parts) -> Response {
-    let response = end_session(&app, parts.clone()).await.into_response();
-    match response.status() {
-        StatusCode::NO_CONTENT | StatusCode::CONFLICT => with_cookie(&app, &parts, "", 0, response),
-        _ => response,
+    // Older formats cannot store a logout, and their clients expect 204.
+    let (mut response, effect) = if app.replica.read(Pool::format) < SEPARATE_SENDERS {
+        (no_content(), "cookie-removed")
+    } else {
+        (
+            end_session(&app, parts.clone()).await.into_response(),
+            "ended",
+        )
+    };
+    if response.status() != StatusCode::NO_CONTENT {
+        return response;
     }
+    response
+        .headers_mut()
+        .insert(EFFECT, HeaderValue::from_static(effect));
+    with_cookie(&app, &parts, "", 0, response)
 }
 
 async fn end_session(app: &AppState, mut parts: Parts) -> Result<Response, ApiError> {
@@ -45,14 +58,6 @@ async fn end_session(app: &AppState, mut parts: Parts) -> Result<Response, ApiEr
     let Some(command) = principal.as_ref().and_then(command_for) else {
         return Ok(no_content());
     };
-    // An older leader would respond 204 and end nothing.
-    if let Err(mut error) = app.require_format(SEPARATE_SENDERS).await {
-        if error.problem.code == ErrorCode::MembershipConflict {
-            let effect = "the cookie is removed, but copies of it work until it expires";
-            error.problem.detail = format!("{effect}; {}", error.problem.detail);
-        }
-        return Err(error);
-    }
     let deadline = Deadline::of(&parts.headers, Instant::now())?;
     parts.extensions.insert(deadline);
     parts

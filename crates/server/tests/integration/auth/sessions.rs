@@ -83,12 +83,9 @@ async fn logout_on_format_2_says_that_copies_still_work() {
         .unwrap();
     let cookie = login(&node, ROOT).await;
     let response = try_with(&node, &cookie, Method::DELETE, "/v1/session").await;
-    assert_eq!(response.status, 409);
-    assert!(
-        response.json()["detail"]
-            .as_str()
-            .unwrap()
-            .contains("copies")
+    assert_eq!(
+        (response.status, response.header("fermata-session")),
+        (204, Some("cookie-removed"))
     );
     assert!(
         response
@@ -99,9 +96,10 @@ async fn logout_on_format_2_says_that_copies_still_work() {
     node.expect(200, ROOT, "POST /v1/cluster/upgrade", json!({}))
         .await;
     assert_eq!(read(&node, &cookie).await, 200);
+    let response = try_with(&node, &cookie, Method::DELETE, "/v1/session").await;
     assert_eq!(
-        status(&node, &cookie, Method::DELETE, "/v1/session").await,
-        204
+        (response.status, response.header("fermata-session")),
+        (204, Some("ended"))
     );
     assert_eq!(read(&node, &cookie).await, 401);
 }
