@@ -407,3 +407,17 @@ tests:
             exp_annotations:
               summary: Ten or more jobs failed within a day and were not rerun.
               runbook: docs/runbook.md#jobs-are-failing
+
+  - interval: 1m
+    input_series:
+      - series: fermata_pool_metrics_hidden{job="fermata",instance="a"}
+        values: _x18 1x60
+    alert_rule_test:
+      - {alertname: FermataPoolMetricsHidden, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataPoolMetricsHidden
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: Scrapes lack a viewer key, so pool metrics and their alerts are missing.
+              runbook: docs/runbook.md#pool-metrics-are-hidden

@@ -208,3 +208,12 @@ groups:
         annotations:
           summary: "Ten or more jobs{{ with $labels.pool }} of {{ . }}{{ end }} failed within a day and were not rerun."
           runbook: docs/runbook.md#jobs-are-failing
+
+      - alert: FermataPoolMetricsHidden
+        expr: max by (job) (fermata_pool_metrics_hidden) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Scrapes lack a viewer key, so pool metrics and their alerts are missing."
+          runbook: docs/runbook.md#pool-metrics-are-hidden
