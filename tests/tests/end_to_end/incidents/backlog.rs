@@ -88,7 +88,10 @@ async fn assert_drains_as_estimated(cluster: &Cluster) {
     // The unchanged burst lets a node that was late catch up.
     let faster = "--rate tokens=30000/1s,burst=30000";
     let edit = format!("quota set llm --remove-rate tokens={REFILL_S}s {faster}");
+    // The command then checks each tenant's first job, which can outlast the backlog.
+    text(cluster, "override set cap:llm --amount 0").await;
     text(cluster, &edit).await;
+    text(cluster, "override clear cap:llm").await;
     let pool = json(cluster, "pool show cap:llm").await;
     assert_eq!(pool["flow"]["drain"], "draining", "{pool}");
     let drains_ms = unix_ms(&pool["flow"]["drains_at"]);

@@ -83,6 +83,8 @@ async fn wait_until_idle(cluster: &Cluster) {
     })
     .await;
     wait_for("the successes have expired", DEADLINE, async || {
+        // Only a write evicts so few jobs, even a rejected one.
+        let _ = client.cancel_job("no-such-job").await;
         let page = client.list_jobs().result(JobResult::Succeeded).send().await;
         page.ok()?.items.is_empty().then_some(())
     })
