@@ -129,31 +129,27 @@ pageTest(
 
 pageTest(
   "logout ends a copied cookie, and reports a failure",
-  { failures: /status of (401|409|503)/ },
+  { failures: /status of (401|503)/ },
   async (page, open) => {
-    const failLogout = (status, detail) =>
-      page.route(
-        "**/v1/session",
-        async (route) => {
-          if (status === 409) await page.context().clearCookies();
-          await route.fulfill({ status, json: { detail } });
-        },
-        { times: 1 },
-      );
+    const mockLogout = (handler) => page.route("**/v1/session", handler, { times: 1 });
     await open("events");
     const copy = await page.context().cookies();
-    await failLogout(503, "there is no leader");
+    await mockLogout((route) => route.fulfill({ status: 503, json: { detail: "no leader" } }));
     await button(page, "Log out").click();
     await see(page.getByRole("dialog"), "You may still be logged in");
     await capture(page, "logout-failed");
     await confirm(page, "Try again");
+    await gone(page.getByText("Only this browser"));
     await page.context().addCookies(copy);
     assert.equal(await send(page, "GET", "stats"), 401);
 
     await logIn(page, cluster.adminKey);
-    await failLogout(409, "copies of the cookie still work");
+    await mockLogout(async (route) => {
+      await page.context().clearCookies();
+      await route.fulfill({ status: 204, headers: { "Fermata-Session": "cookie-removed" } });
+    });
     await button(page, "Log out").click();
-    await see(page, "Copies of the cookie still work");
+    await see(page, "Only this browser is logged out");
     await button(page, "Log in").waitFor();
     await capture(page, "logout-partial");
   },

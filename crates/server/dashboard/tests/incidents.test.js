@@ -65,7 +65,7 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await confirm(page, "Retry");
   await see(page, "Succeeded");
   await link(page.locator(".notice", { hasText: "is a rerun of" }), "first").click();
-  await see(page, "It was retried as");
+  await see(page, "was retried as");
   await hasTexts(page.locator("main button"), []);
   await capture(page, "1-failed-job");
 
@@ -85,41 +85,6 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await see(page, "Already retried: 12");
   await visit(page, "system/audit");
   await row(page, "Retry jobs").first().waitFor();
-});
-
-pageTest("a bulk retry follows the filters, and takes several steps", {}, async (page, open) => {
-  await cluster.api("PUT", "events/late", { limits: [QUEUE], queue_timeout_s: 1 });
-  await cluster.api("PUT", "overrides/event:late", { amount: 0 });
-  for (let batch = 0; batch < 5; batch++) await cluster.launch("late", 200);
-  await cluster.launch("late", 5, { tenant: "acme" });
-  await hasJobs("event=late&state=queued", 0);
-  await open("jobs?event=late&result=failed");
-  await field(page, "Time").selectOption("Custom range");
-  await field(page, "Until").fill("2001-01-01T00:00");
-  await see(page, "The range is empty");
-  await field(page, "Since").fill("2000-01-01T00:00");
-  await see(page, "No jobs match");
-  await capture(page, "1-failed-range");
-  await field(page, "Time").selectOption("Last hour");
-  await field(page, "Reason").selectOption("Server lost");
-  await see(page, "No jobs match");
-  await field(page, "Reason").selectOption("");
-  // The route cannot filter by state, so it would retry more than the list shows.
-  await field(page, "State").selectOption("Complete");
-  await gone(button(page, "Retry all"));
-  await field(page, "State").selectOption("");
-  await button(page, "Retry all").click();
-  await runBulk(page, "Retry 1,005 jobs", "1,005 jobs retried.");
-  await confirm(page, "Close");
-
-  await hasJobs("event=late&state=queued", 0);
-  await visit(page, "jobs?event=late&reason=concurrency_limited&tenant=acme");
-  await button(page, "Retry all").click();
-  await see(page, "0 jobs will be retried");
-  await field(page, "Include reruns that failed too").check();
-  await cluster.api("DELETE", "overrides/event:late");
-  await runBulk(page, "Retry 5 jobs", "5 jobs retried.");
-  await cluster.api("DELETE", "events/late");
 });
 
 pageTest(
@@ -249,6 +214,49 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
   await link(page, "30 days").click();
   await see(peaks, /Runs out in/);
   await capture(page, "3-usage-pool");
+});
+
+pageTest("a bulk retry follows the filters, and takes several steps", {}, async (page, open) => {
+  await cluster.api("PUT", "events/late", {
+    limits: [{ type: "job", amount: 5 }, QUEUE],
+    queue_timeout_s: 1,
+  });
+  await cluster.api("PUT", "overrides/event:late", { amount: 0 });
+  for (let batch = 0; batch < 5; batch++) await cluster.launch("late", 200);
+  await cluster.launch("late", 5, { tenant: "acme" });
+  await hasJobs("event=late&state=queued", 0);
+  await open("jobs?event=late&result=failed");
+  await field(page, "Time").selectOption("Custom range");
+  await field(page, "Until").fill("2001-01-01T00:00");
+  await see(page, "The range is empty");
+  await field(page, "Since").fill("2000-01-01T00:00");
+  await see(page, "No jobs match");
+  await capture(page, "1-failed-range");
+  await field(page, "Time").selectOption("Last hour");
+  await field(page, "Reason").selectOption("Server lost");
+  await see(page, "No jobs match");
+  await field(page, "Reason").selectOption("");
+  // The route cannot filter by state, so it would retry more than the list shows.
+  await field(page, "State").selectOption("Complete");
+  await gone(button(page, "Retry all"));
+  await field(page, "State").selectOption("");
+  await button(page, "Retry all").click();
+  await runBulk(page, "Retry 1,005 jobs", "1,005 jobs retried.");
+  await cluster.api("DELETE", "overrides/event:late");
+});
+
+pageTest("a rerun that failed too is retried only on request", {}, async (page, open) => {
+  await cluster.worker("faulty", "exit 3");
+  await cluster.event("stubborn", {}, { targets: ["faulty"] });
+  await cluster.launch("stubborn", 1, { id: "once" });
+  await hasJobs("event=stubborn&result=failed", 1);
+  await cluster.api("POST", "jobs/once/retry");
+  await hasJobs("event=stubborn&result=failed", 2);
+  await open("jobs?event=stubborn&result=failed");
+  await button(page, "Retry all").click();
+  await see(page, "0 jobs will be retried");
+  await field(page, "Include reruns that failed too").check();
+  await runBulk(page, "Retry 1 job", "1 job retried.");
 });
 
 // This kills a node, so it runs last.

@@ -4,7 +4,7 @@ import type { Cluster } from "../api/types";
 import { duration, sentence } from "../format";
 import { useNow } from "../state/clock";
 import { usePoll } from "../state/poll";
-import { logoutWarning } from "../state/session";
+import { partialLogout } from "../state/session";
 import { heartbeat, rejection, visible } from "../state/stream";
 import { Badge } from "./values";
 
@@ -70,10 +70,10 @@ export function SecurityWarnings() {
 }
 
 export function LogoutWarning() {
-  const detail = logoutWarning.use();
-  return detail ? (
+  return partialLogout.use() ? (
     <p class="notice warn" role="alert">
-      <b>Only this browser is logged out.</b> {sentence(detail)}
+      <b>Only this browser is logged out.</b> Until the cluster is upgraded to state format 3,
+      copies of the cookie work until they expire or the key is revoked.
     </p>
   ) : null;
 }

@@ -63,7 +63,7 @@ function options(element: HTMLElement, series: Series[], step: number): uPlot.Op
       ...series.map(({ label, tone, shape }): uPlot.Series => ({
         label,
         stroke: color(tone),
-        width: shape === "bars" ? 1 : 2,
+        width: shape === "bars" || (step > 1 && shape !== "limit") ? 1 : 2,
         fill: { area: `${color(tone)}22`, bars: color(tone), line: undefined, limit: undefined }[
           shape
         ],

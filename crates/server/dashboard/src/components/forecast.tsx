@@ -1,6 +1,8 @@
 import type { Forecast, Gate } from "../api/types";
 import { describeOverride, number, plural, quantity, words } from "../format";
-import { Badge, Countdown, Link, WindowLink } from "./values";
+import { Badge, Countdown, Link, REDACTED, WindowLink } from "./values";
+
+const serverName = (id: string) => (id === REDACTED ? "a hidden server" : id);
 
 function Jobs({ label, ids }: { label: string; ids?: string[] }) {
   return ids?.length ? (
@@ -56,8 +58,9 @@ function GateUsage({ gate }: { gate: Gate }) {
       return <RateUsage gate={gate} />;
     case "server": {
       const servers = (gate.servers ?? []).map(({ id, online, enabled, room }) => {
-        if (!online || !enabled) return `${id} is ${online ? "disabled" : "offline"}`;
-        return room == null ? `${id} has room` : `${id} has ${number(room)} free`;
+        const name = serverName(id);
+        if (!online || !enabled) return `${name} is ${online ? "disabled" : "offline"}`;
+        return room == null ? `${name} has room` : `${name} has ${number(room)} free`;
       });
       return (
         <>
@@ -86,7 +89,7 @@ function Outcome({ forecast }: { forecast: Forecast }) {
     );
   }
   if (state !== "queued" && state !== "delayed") {
-    return <p class="notice good">The job starts now{server && ` on ${server}`}.</p>;
+    return <p class="notice good">The job starts now{server && ` on ${serverName(server)}`}.</p>;
   }
   const ahead = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
   const estimate = !earliest_is_exact && forecast.estimated_at;

@@ -3,7 +3,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { type ApiError, request, toApiError } from "../api/http";
 import { words } from "../format";
 import { route } from "../state/route";
-import { logoutWarning, refreshSession, session } from "../state/session";
+import { partialLogout, refreshSession, session } from "../state/session";
 import { resetHeartbeat } from "../state/stream";
 import { theme, toggleTheme } from "../state/theme";
 import { HealthBanner, LiveBadge, LogoutWarning, SecurityWarnings } from "./banners";
@@ -12,14 +12,8 @@ import { closeDialog, dialog, FormDialog, Overlays } from "./dialog";
 const SECTIONS = ["pools", "quotas", "overrides", "jobs", "events", "cluster", "system"];
 
 async function logOut() {
-  try {
-    await request("DELETE", "session");
-  } catch (cause) {
-    const error = toApiError(cause);
-    // An older state format cannot end a session, so the node only removes the cookie.
-    if (error.status !== 409) throw error;
-    logoutWarning.set(error.message);
-  }
+  const { headers } = await request("DELETE", "session");
+  partialLogout.set(headers.get("Fermata-Session") === "cookie-removed");
   await refreshSession();
 }
 

@@ -2,7 +2,7 @@ import { withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
 import { CancelJobsDialog } from "../dialogs/bulk";
 import { number } from "../format";
-import { useIsAdmin } from "../state/session";
+import { useIsAdmin, useReadsAll } from "../state/session";
 import { DialogButton } from "./dialog";
 import { Card } from "./layout";
 import { WaitBadge } from "./pool-status";
@@ -11,12 +11,16 @@ import { Bar, Link, WindowLink } from "./values";
 
 export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]) {
   const admin = useIsAdmin();
+  const readsAll = useReadsAll();
   if (!row || !queues.length) return null;
   const { id: pool, tenants = 0, queued } = row;
   return (
     <Card
       title="Backlog by tenant"
-      aside={tenants > queues.length && `Largest ${queues.length} of ${number(tenants)}`}
+      aside={
+        tenants > queues.length &&
+        `${readsAll ? "Largest" : "Your"} ${queues.length} of ${number(tenants)}`
+      }
     >
       <div class="short">
         <Table

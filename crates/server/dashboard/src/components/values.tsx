@@ -32,7 +32,7 @@ export function JobState({ job }: { job: Pick<Job, "state" | "code" | "reason" |
 }
 
 /** What the server sends in place of a name that the key may not see. */
-const REDACTED = "<redacted>";
+export const REDACTED = "<redacted>";
 const hidden = () => <i class="muted">hidden</i>;
 
 export function Link({ to, id }: { to: string; id?: string | null }) {

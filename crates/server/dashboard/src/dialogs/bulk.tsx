@@ -197,6 +197,7 @@ export function RetryJobsDialog({ filter }: { filter: Filter }) {
 }
 
 export function CancelJobsDialog({ filter }: { filter: Filter }) {
+  const running = filter.state === "starting" || filter.state === "active";
   const step: Step = async (dry_run, previous) => {
     const body = { ...given(filter), dry_run, ...previous?.cursor };
     const { data } = await request<Schemas["CancelProgress"]>("POST", "cancel", body);
@@ -214,7 +215,9 @@ export function CancelJobsDialog({ filter }: { filter: Filter }) {
     >
       {() => (
         <p class="muted">
-          A waiting job is aborted. A running job is told to stop only if you selected its state.
+          {running
+            ? "Each job is told to stop, and keeps its slot until it does."
+            : "The jobs are aborted. Running jobs continue."}
         </p>
       )}
     </BulkDialog>

@@ -9,8 +9,8 @@ export async function refreshSession() {
   session.set(await get<Session>("session"));
 }
 
-/** Why the last logout did not end the session everywhere. */
-export const logoutWarning = createStore<string | undefined>(undefined);
+/** Whether the last logout only removed the cookie, as it does below state format 3. */
+export const partialLogout = createStore(false);
 
 export const useIsAdmin = () => session.use()?.role === "admin";
 

@@ -123,7 +123,7 @@ function Reruns({ job: { retry_of, retried_as } }: { job: Job }) {
       )}
       {retried_as && (
         <>
-          It was retried as <Link to="jobs" id={retried_as} />.
+          This job was retried as <Link to="jobs" id={retried_as} />.
         </>
       )}
     </p>

@@ -3,7 +3,7 @@ import { ApiError, request, toApiError } from "../api/http";
 import { LogoutWarning } from "../components/banners";
 import { Fields, type FieldSpec, Form } from "../components/form";
 import { route } from "../state/route";
-import { logoutWarning, refreshSession, session } from "../state/session";
+import { partialLogout, refreshSession, session } from "../state/session";
 
 const DURATION: FieldSpec = {
   label: "Stay logged in",
@@ -28,7 +28,7 @@ export function LoginView() {
       if (status !== 401) throw error;
       throw new ApiError("This key is unknown, expired or revoked.", 401, "key");
     }
-    logoutWarning.set(undefined);
+    partialLogout.set(false);
     await refreshSession();
     if (!session.get()?.role) throw new ApiError("Allow cookies for this site and try again.");
     if (route.get().section === "login") location.hash = "#/pools";
