@@ -11,6 +11,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
+use fermata_pool::format::FAILED_JOBS;
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::{Outcome, Refusal, Standing};
 use fermata_pool::query::{JobSelector, JobView};
@@ -103,6 +104,8 @@ pub(crate) async fn step(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(mut body): Json<RetryRequest>,
 ) -> Result<Response, ApiError> {
+    // A preview proposes nothing, and must not promise what the format cannot do.
+    app.require_format(FAILED_JOBS).await?;
     if body.reason.is_none() {
         body.result.get_or_insert(JobResult::Failed);
     }
