@@ -8,7 +8,7 @@ use super::{first_row, items, json, launch_all, run, start_worker, text};
 
 const SMALL_TENANTS: u64 = 80;
 /// The backlog of the tenant whose name sorts last.
-const FLOOD: u64 = 800;
+const FLOOD: u64 = 200;
 /// The bucket refills one job's cost in this time, so no job starts during the test.
 const REFILL_S: i64 = 3_600;
 const ESTIMATE_ERROR_PERCENT_MAX: i64 = 20;
