@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::config::arguments::number;
 use crate::error::CommandError;
-use crate::output::printer::Printer;
+use crate::output::printer::{Format, Printer};
 use crate::text::printable;
 
 #[derive(Clone, Debug, clap::Args)]
@@ -28,12 +28,14 @@ pub(crate) struct ListArgs {
 }
 
 impl ListArgs {
-    /// Whether the cursor is absent or of the form `NUMBER/…`, and so fits a list that is not by name.
-    pub(crate) fn allows_ranking(&self) -> bool {
-        self.after.as_deref().is_none_or(|after| {
-            let number = after.split_once('/').map(|(number, _)| number);
-            number.is_some_and(|it| it.parse::<u64>().is_ok())
-        })
+    /// Whether a list without `--sort` is ranked instead of ordered by name. Scripts rely on the order
+    /// of JSON, and a cursor of the form `NUMBER/…` continues a ranked list.
+    pub(crate) fn is_ranked_by_default(&self, printer: Printer) -> bool {
+        let Some(after) = &self.after else {
+            return printer.format == Format::Text;
+        };
+        let number = after.split_once('/').map(|(number, _)| number);
+        number.is_some_and(|it| it.parse::<u64>().is_ok())
     }
 
     pub(crate) fn is_first_page(&self) -> bool {

@@ -29,6 +29,8 @@ fn backlog_is_explained_at_a_glance() {
     assert!(pools.contains("  10/h  "), "{pools}");
     let by_id = output(&cluster, "pool list --sort id");
     assert_eq!(rows(&by_id), ["cap:idle ok", "cap:llm throttled"]);
+    let listed = cluster.json(&["pool", "list"]);
+    assert_eq!(listed["items"][0]["id"], "cap:idle", "JSON is by id");
     // A cursor of the released order still works.
     let rest = output(&cluster, "pool list --after cap:idle");
     assert_eq!(rows(&rest), ["cap:llm throttled"]);

@@ -36,7 +36,7 @@ pub(crate) struct PoolArgs {
 enum PoolAction {
     /// List pools with their status and time to drain
     List {
-        /// Order of the pools [default: status]
+        /// Order of the pools [default: status, or id for JSON]
         #[arg(long, value_name = "ORDER")]
         sort: Option<PoolOrder>,
         #[command(flatten)]
@@ -56,7 +56,7 @@ enum PoolAction {
         /// Pool id
         #[arg(value_parser = pool)]
         id: String,
-        /// Order of the tenants [default: backlog]
+        /// Order of the tenants [default: backlog, or name for JSON]
         #[arg(long, value_name = "ORDER")]
         sort: Option<TenantOrder>,
         #[command(flatten)]

@@ -29,7 +29,9 @@ pub(super) async fn show_list(
     list: &ListArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let is_ranked = sort.map_or(list.allows_ranking(), |it| it == PoolOrder::Status);
+    let is_ranked = sort.map_or(list.is_ranked_by_default(printer), |it| {
+        it == PoolOrder::Status
+    });
     let fetch = async |query: PageQuery| {
         if is_ranked {
             match client.list_pools_by_status(&query).await {
@@ -117,7 +119,9 @@ pub(super) async fn show_tenants(
     list: &ListArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let is_ranked = sort.map_or(list.allows_ranking(), |it| it == TenantOrder::Backlog);
+    let is_ranked = sort.map_or(list.is_ranked_by_default(printer), |it| {
+        it == TenantOrder::Backlog
+    });
     let fetch = async |query: PageQuery| {
         if is_ranked {
             match client.tenants_by_backlog(id, &query).await {

@@ -8,7 +8,7 @@ use fermata_server::Config;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::interval;
 
 use super::*;
 
@@ -95,13 +95,15 @@ fn flood(
     let rejections = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&rejections);
     tasks.spawn(async move {
+        // An unpaced flood would starve the tests that run beside this one.
+        let mut pace = interval(Duration::from_millis(10));
         loop {
             let reply = sender.send_once(request, &body).await;
             let is_rejected = ["queue_full", "rate_limited"]
                 .iter()
                 .any(|it| reply.body.contains(it));
             count.fetch_add(is_rejected.into(), Ordering::Relaxed);
-            sleep(Duration::from_millis(10)).await;
+            pace.tick().await;
         }
     });
     rejections
