@@ -58,7 +58,7 @@ pub(super) async fn show(
 ) -> Result<(), CommandError> {
     let shown = Shown {
         quota: client.get_quota(name).await?,
-        tenants: tenants(client, name, list).await?,
+        tenants: tenants(client, name, list, printer).await?,
         overrides: Overrides::read(client).await?.of(name).to_vec(),
     };
     printer.show(&shown, |printer| details(&shown, printer))?;
@@ -72,12 +72,13 @@ async fn tenants(
     client: &Client,
     name: &str,
     list: &ListArgs,
+    printer: Printer,
 ) -> Result<Page<TenantUsage>, CommandError> {
     let by_name = || list.fetch_unfiltered(async |query| client.quota_tenants(name, &query).await);
     let by_backlog =
         || list.fetch_unfiltered(async |query| client.quota_tenants_by_backlog(name, &query).await);
     if !list.is_first_page() {
-        return match list.allows_ranking() {
+        return match list.is_ranked_by_default(printer) {
             true => by_backlog().await,
             false => by_name().await,
         };
