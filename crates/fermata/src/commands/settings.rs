@@ -6,6 +6,7 @@ use fermata_api::decode;
 use fermata_api::problem::ErrorCode;
 use fermata_api::settings::{Retention, Settings};
 use fermata_client::Client;
+use fermata_server::normalize::FAILED_RETENTION_S_DEFAULT;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use crate::config::definitions::without_line;
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-use crate::output::printer::Printer;
+use crate::output::printer::{Format, Printer};
 use crate::output::table::json_fields;
 use crate::process::runtime::block_on;
 
@@ -96,13 +97,18 @@ fn names() -> Vec<String> {
 
 pub(crate) fn run(args: &SettingsArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
-    let settings = block_on(async {
+    let mut settings = block_on(async {
         let changes = match &args.action {
             Some(SettingsAction::Set { changes }) => &changes[..],
             Some(SettingsAction::Show) | None => &[],
         };
         change(&client, changes).await
     })?;
+    // Scripts send this JSON back to `PUT /v1/settings`, which does not take the field.
+    if printer.format == Format::Json {
+        let is_default = |it: &mut Retention| it.failed_retention_s == FAILED_RETENTION_S_DEFAULT;
+        settings.retention.take_if(is_default);
+    }
     printer.show(&settings, |printer| json_fields(printer, &settings))
 }
 

@@ -97,6 +97,9 @@ fn failed_retention_is_set_exported_and_applied() {
             .stdout
             .contains("failed_retention_s")
     );
+    let text = cluster.run_line("settings show");
+    text.assert_exit(0, "failed_retention_s");
+    assert_eq!(cluster.json(&["settings"]).get("failed_retention_s"), None);
     let shown = cluster.json(&words("settings set failed_retention_s=1d retention_s=2h"));
     assert_eq!(
         [&shown["failed_retention_s"], &shown["retention_s"]],
