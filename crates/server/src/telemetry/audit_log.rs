@@ -27,7 +27,8 @@ impl AuditLog {
     pub(crate) fn new(replica: Replica) -> Self {
         Self {
             replayed_index: replica.status().last_log.unwrap_or(0),
-            last_number: 0,
+            // The status may not show the log yet, but its committed part is applied.
+            last_number: replica.read(|pool| pool.audit(None).next().map_or(0, |it| it.0)),
             replica,
         }
     }
