@@ -105,7 +105,9 @@ pageTest(
     await cluster.launch("summarize", 1, { cost: { "rate:llm": 29700 } });
     const jobs = [...Array(80).keys()].map((n) => ({ event: "translate", tenant: `t${n}`, cost }));
     await cluster.api("POST", "jobs", { jobs });
-    await cluster.launch("summarize", 799, { tenant: "zeta", cost });
+    for (const count of [200, 200, 200, 199]) {
+      await cluster.launch("summarize", count, { tenant: "zeta", cost });
+    }
     await cluster.launch("summarize", 1, { id: "last", tenant: "zeta", cost });
 
     await open("");

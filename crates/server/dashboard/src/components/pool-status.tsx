@@ -52,8 +52,9 @@ export function FailuresLink({ pool, count }: { pool: string; count?: number }) 
 
 export function PoolStatus({ pool }: { pool: Pool }) {
   const { status, status_detail, backoff_until, backoff_key, override, mismatches } = pool;
-  // These have a line of their own below.
-  const detail = !["failing", "backing_off", "paused"].includes(status) && status_detail;
+  // A pool's own failures, backoff and override have their lines below.
+  const explained = { failing: true, backing_off: backoff_until, paused: override?.amount === 0 };
+  const detail = !explained[status as keyof typeof explained] && status_detail;
   return (
     <>
       <div class="badges">
