@@ -82,6 +82,7 @@ impl Pool {
         };
         self.keys.insert(Box::from(&*key.id), stored);
         if let Some(restrictions) = restrictions {
+            self.index_targets(&key.id, restrictions);
             self.key_restrictions
                 .insert(Arc::clone(&key.id), Arc::clone(restrictions));
         }
@@ -95,11 +96,31 @@ impl Pool {
         self.index.key_hashes.insert(key.hash, Arc::clone(key));
     }
 
+    pub(super) fn index_targets(&mut self, key: &Arc<str>, restrictions: &Restrictions) {
+        for name in restrictions.targets_and_groups() {
+            let keys = self.index.target_keys.entry(name.into()).or_default();
+            keys.insert(Arc::clone(key));
+        }
+    }
+
+    fn unindex_targets(&mut self, key: &Arc<str>, restrictions: &Restrictions) {
+        for name in restrictions.targets_and_groups() {
+            if let Some(keys) = self.index.target_keys.get_mut(name) {
+                keys.remove(key);
+                if keys.is_empty() {
+                    self.index.target_keys.remove(name);
+                }
+            }
+        }
+    }
+
     pub(super) fn revoke_key(&mut self, id: &str) -> Outcome {
         if let Some(stored) = self.keys.remove(&Box::from(id)) {
             self.index.key_hashes.remove(&stored.key.hash);
             self.ended_sessions.remove(&Box::from(id));
-            self.key_restrictions.remove(&stored.key.id);
+            if let Some(restrictions) = self.key_restrictions.remove(&stored.key.id) {
+                self.unindex_targets(&stored.key.id, &restrictions);
+            }
             let number = self.revocations() + 1;
             self.revoked_keys.insert(number, stored.key.hash);
             self.revoked_keys

@@ -143,6 +143,7 @@ impl Pool {
             Row::SeriesPoint(key, point) => self.index.series.add_point(key, point),
             Row::Quota(pool, stored) => self.index_quota(*pool, stored),
             Row::Key(stored) => self.index_key(&stored.key),
+            Row::KeyRestrictions(key, restrictions) => self.index_targets(key, restrictions),
             Row::Backoff(scope, until) => self.index_backoff(*scope, *until),
             _ => {}
         }

@@ -222,7 +222,20 @@ fn authorize_targets(
             targets => targets,
         },
     };
-    targets
-        .iter()
-        .try_for_each(|target| check_listed("targets", target, allowed))
+    let is_inherited = launch.targets.as_ref().is_none_or(Vec::is_empty);
+    let check = |target: &str| {
+        check_listed("targets", target, allowed).map_err(|error| {
+            if !is_inherited {
+                return error;
+            }
+            let source = match definition.event {
+                Some(event) if !event.targets.is_empty() => "event",
+                _ => "workflow",
+            };
+            let given = format!("the {source}'s target {target:?}");
+            let remedy = format!("an admin must change the {source}'s targets or replace the key");
+            InvalidField::new("targets", given, format!("{}; {remedy}", one_of(allowed)))
+        })
+    };
+    targets.iter().try_for_each(|target| check(target))
 }

@@ -43,6 +43,7 @@ impl Pool {
             return Err(InvalidField::new("id", format!("server \"{id}\""), allowed));
         }
         if let Some(allowed) = self.allowed_groups(key) {
+            self.check_id_unlisted(key, id)?;
             return groups
                 .iter()
                 .try_for_each(|it| check_listed("groups", it, allowed));
@@ -64,15 +65,38 @@ impl Pool {
         }
     }
 
-    /// Checks that a worker key may receive the jobs of a server's current groups.
+    /// Checks that a worker key may receive the jobs of a server's id and current groups.
     ///
     /// # Errors
-    /// Another key has put the server in a group that this one may not join.
+    /// Another key has put the server in a group that this one may not join, or lists its id.
     pub fn authorize_membership(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
         match self.admin_groups(server) {
             Some(_) => Ok(()),
-            None => self.check_groups_listed(key, server),
+            None => self
+                .check_groups_listed(key, server)
+                .and_then(|()| self.check_id_unlisted(key, server)),
         }
+    }
+
+    /// Keeps an unbound key with `groups` from serving under a name that another owner uses.
+    fn check_id_unlisted(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+        let (Some(keys), Some(groups)) =
+            (self.index.target_keys.get(server), self.allowed_groups(key))
+        else {
+            return Ok(());
+        };
+        let is_approved = key.server.is_some() || groups.iter().any(|it| **it == *server);
+        let mut listers = keys.iter().filter_map(|id| self.key(id));
+        if is_approved || listers.all(|it| it.key.owner == key.owner) {
+            return Ok(());
+        }
+        let allowed = "an id that is not a target or group of another owner, \
+                       or a key that is bound to it";
+        Err(InvalidField::new(
+            "id",
+            format!("server \"{server}\""),
+            allowed,
+        ))
     }
 
     pub(super) fn check_groups_listed(

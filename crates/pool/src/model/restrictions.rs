@@ -95,6 +95,11 @@ impl Restrictions {
         }
     }
 
+    pub(crate) fn targets_and_groups(&self) -> impl Iterator<Item = &str> {
+        let lists = self.targets.iter().chain(&self.groups);
+        lists.flatten().map(|name| &**name)
+    }
+
     pub(crate) fn check(&self) -> Result<(), InvalidField> {
         check_targets("targets", self.targets.as_deref().unwrap_or_default())?;
         check_names(

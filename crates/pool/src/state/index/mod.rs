@@ -56,6 +56,8 @@ pub(crate) enum WakeSource {
 pub(crate) struct Index {
     pub(crate) job_ids: JobIds,
     pub(crate) key_hashes: SortedMap<KeyHash, Arc<ApiKey>>,
+    /// The ids of the keys that list a name in `targets` or `groups` (S108).
+    pub(crate) target_keys: SortedMap<Box<str>, SortedSet<Arc<str>>>,
     pub(crate) scope_names: SortedMap<Arc<str>, ScopeNumber>,
     pub(crate) scopes: SortedMap<ScopeNumber, Box<ScopeIndex>>,
     pub(crate) interner: Interner,
