@@ -22,7 +22,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 fn not_retryable(given: &str, allowed: &str) -> Refusal {
-    Refusal::Invalid(InvalidField::new("id", given, allowed))
+    Refusal::Invalid(InvalidField::new("retry_of", given, allowed))
 }
 
 impl Pool {
@@ -38,10 +38,9 @@ impl Pool {
         match JobResult::of(job) {
             None => Err(not_retryable("an unfinished job", allowed)),
             Some(JobResult::Succeeded) => Err(not_retryable("a job that succeeded", allowed)),
-            _ if self.interned(job).terms.executor == Executor::Caller => Err(not_retryable(
-                "a job that its caller executes",
-                "a job that a worker executes",
-            )),
+            _ if self.interned(job).terms.executor == Executor::Caller => {
+                Err(not_retryable("a permit", "a worker's job"))
+            }
             _ => Ok(job),
         }
     }
@@ -128,13 +127,9 @@ impl Pool {
             let retained = self.jobs.get(&earlier.number).ok_or(Refusal::Final);
             return retained.map(|_| PendingOutcome::repeated(earlier.number));
         }
-        let number = match self.waiting_twin(submission, owner.as_deref())? {
-            Some(twin) => twin,
-            None => {
-                self.check_admission(submission, context)?;
-                self.create_job(submission, fingerprint, owner, context)?
-            }
-        };
+        // It joins no job with its dedup key, since that one may have other params or another tenant.
+        self.check_admission(submission, context)?;
+        let number = self.create_job(submission, fingerprint, owner, context)?;
         self.link_to_rerun(original, number);
         Ok(PendingOutcome::first(number))
     }

@@ -18,7 +18,7 @@ use core::ops::Range;
 const TENANTS_LISTED_MAX: usize = 100;
 
 /// The shortest time over which a pace is measured, so that one early start is not a trend.
-const PACE_US_MIN: i64 = 60 * SECOND_US;
+const PACE_US_MIN: i64 = 3_600 * SECOND_US;
 
 /// Whether a tenant may be named. The others count as [`UsageHistory::other`].
 pub type TenantFilter<'a> = &'a dyn Fn(&str) -> bool;
