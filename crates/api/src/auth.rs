@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::de::{Error, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds;
+use crate::bounds::{self, JOBS_KEPT_MAX, LONG_BACKOFF_S_MAX, TARGETS_MAX};
+use crate::integer;
 use crate::jobs::Priority;
 use crate::time::Timestamp;
 
@@ -138,46 +140,85 @@ pub struct KeyRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
     /// What the key can read.
-    #[serde(default, skip_serializing_if = "ReadScope::is_all")]
+    #[serde(
+        default,
+        skip_serializing_if = "ReadScope::is_all",
+        deserialize_with = "read_scope"
+    )]
     pub read: ReadScope,
     /// The servers and groups on which a submitter's jobs may run. Empty allows only permits.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "names"
+        deserialize_with = "names::<_, TARGETS_MAX>"
     )]
     pub targets: Option<Vec<String>>,
     /// The groups that a worker may join.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "names"
+        deserialize_with = "names::<_, BINDINGS_MAX>"
     )]
     pub groups: Option<Vec<String>>,
     /// The tenants that a submitter may use. The first is its default.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "names"
+        deserialize_with = "names::<_, BINDINGS_MAX>"
     )]
     pub tenants: Option<Vec<String>>,
     /// The highest priority that a submitter may use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority_max: Option<Priority>,
     /// A submitter adds no job while its owner has this many unfinished ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, JOBS_KEPT_MAX>"
+    )]
     pub unfinished_max: Option<u64>,
     /// The longest backoff that the key can cause, in seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 0, LONG_BACKOFF_S_MAX>"
+    )]
     pub backoff_max_s: Option<u64>,
 }
 
-fn names<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<Vec<String>>, D::Error> {
+/// Null means absent. The derived parser would report any other type as a syntax error.
+fn read_scope<'de, D: Deserializer<'de>>(input: D) -> Result<ReadScope, D::Error> {
+    struct Scope;
+
+    impl Visitor<'_> for Scope {
+        type Value = ReadScope;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("`all` or `own`")
+        }
+
+        fn visit_unit<E: Error>(self) -> Result<ReadScope, E> {
+            Ok(ReadScope::default())
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<ReadScope, E> {
+            ReadScope::deserialize(serde::de::value::StrDeserializer::new(text))
+        }
+    }
+
+    input.deserialize_any(Scope)
+}
+
+fn names<'de, D: Deserializer<'de>, const MAX: usize>(
+    input: D,
+) -> Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(transparent)]
-    struct Names(#[serde(deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")] Vec<String>);
+    struct Names<const MAX: usize>(
+        #[serde(deserialize_with = "bounds::list::<_, _, MAX>")] Vec<String>,
+    );
 
-    Ok(Option::<Names>::deserialize(input)?.map(|names| names.0))
+    Ok(Option::<Names<MAX>>::deserialize(input)?.map(|names| names.0))
 }
 
 impl KeyRequest {

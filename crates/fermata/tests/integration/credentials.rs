@@ -78,6 +78,27 @@ fn isolated_sets_restrictions_that_options_replace() {
 }
 
 #[test]
+fn isolated_warns_of_a_key_that_cannot_work() {
+    let cluster = start();
+    run(&cluster, ADMIN, "quota set q --max 1").assert_exit(0, "q");
+    cluster.file("e.json", r#"{"id": "e", "targets": ["ours"]}"#);
+    run(&cluster, ADMIN, "apply -f e.json").assert_exit(0, "");
+    let create = |arguments: &str| {
+        run(
+            &cluster,
+            ADMIN,
+            &format!("key create {arguments} --isolated"),
+        )
+    };
+    create("theirs --quota typo --event gone --event e")
+        .assert_exit(0, r#"warning: quota "typo" not found"#)
+        .assert_exit(0, r#"warning: event "gone" not found"#)
+        .assert_exit(0, r#"warning: event "e" has the targets ["ours"]"#);
+    let fitting = create("ours --quota q --event e").assert_exit(0, "only once");
+    assert!(!fitting.stderr.contains("warning"), "{fitting:?}");
+}
+
+#[test]
 fn read_commands_work_with_an_isolated_key() {
     let cluster = start();
     for quota in ["ours", "theirs"] {

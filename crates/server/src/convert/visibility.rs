@@ -77,13 +77,19 @@ impl Visibility {
 
     pub(crate) fn sees_event(&self, pool: &Pool, id: &str) -> bool {
         self.allows(|own| {
-            if !own.key.events.is_empty() {
+            if own.needs_events_listed() {
                 return lists(&own.key.events, id);
             }
             let event = pool.event(id);
             event.is_some_and(|it| own.has_pool_of(pool, it.definition))
                 && !own.events_of_others(pool).any(|it| it == id)
         })
+    }
+
+    /// An unbound key may launch even the events that it does not see (S58).
+    pub(crate) fn may_name_event(&self, pool: &Pool, id: &str) -> bool {
+        self.allows(|own| own.key.capacity_keys.is_empty() && !own.needs_events_listed())
+            || self.sees_event(pool, id)
     }
 
     pub(crate) fn sees_quota(&self, pool: &Pool, name: &str) -> bool {
@@ -140,7 +146,7 @@ impl Visibility {
 
     pub(crate) fn events(&self, pool: &Pool) -> Names {
         let own = self.0.as_ref()?;
-        if !own.key.events.is_empty() || own.key.capacity_keys.is_empty() {
+        if own.needs_events_listed() || own.key.capacity_keys.is_empty() {
             return Some(own.key.events.iter().map(ToString::to_string).collect());
         }
         let events = pool.events("").map(|it| it.definition);
@@ -188,6 +194,12 @@ impl Visibility {
 }
 
 impl Own {
+    /// A key for permits does not get its quota's events, which may be those of a team without keys.
+    fn needs_events_listed(&self) -> bool {
+        let targets = self.restrictions.targets.as_ref();
+        !self.key.events.is_empty() || targets.is_some_and(Vec::is_empty)
+    }
+
     fn tenants(&self) -> impl Iterator<Item = &str> {
         self.restrictions.tenants.iter().flatten().map(|it| &**it)
     }

@@ -9,6 +9,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
 use fermata_pool::limits::InvalidField;
+use fermata_pool::named_quota::pool_of;
 use fermata_pool::quota::check_backoff;
 use http::StatusCode;
 
@@ -32,7 +33,9 @@ pub(crate) async fn extend(
     Json(BackoffRequest { for_s, .. }): Json<BackoffRequest>,
 ) -> Result<Response, ApiError> {
     check_backoff(&id, for_s).map_err(invalid)?;
-    principal.authorize_scope(&id)?;
+    if !is_capped_on(&principal, &id) {
+        principal.authorize_scope(&id)?;
+    }
     if let (Some(key), Some(0)) = (&principal.key, principal.restrictions().backoff_max_s) {
         let fault = InvalidField::new("for_s", for_s, "no backoff, because `backoff_max_s` is 0");
         return Err(ApiError::forbidden_field(key, fault));
@@ -48,6 +51,12 @@ pub(crate) async fn extend(
         principal.visibility().redact_backoff(pool, view)
     });
     Ok(json(StatusCode::OK, &view))
+}
+
+/// Such a key needs no `limits` right, because a throttle report would cause the same (S106).
+fn is_capped_on(principal: &Principal, pool: &str) -> bool {
+    let mut listed = principal.key.iter().flat_map(|key| &key.capacity_keys);
+    principal.restrictions().backoff_max_s.is_some() && listed.any(|name| pool_of(name) == pool)
 }
 
 pub(crate) async fn clear(

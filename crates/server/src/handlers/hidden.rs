@@ -70,13 +70,15 @@ fn hidden_items(
 }
 
 /// `earlier` has the ids of the batch's previous items, which may be workflow jobs.
-fn hidden(
+pub(super) fn hidden(
     pool: &Pool,
     visibility: &Visibility,
     launch: &Launch,
     earlier: &HashSet<&str>,
 ) -> Option<Refusal> {
-    let key = visibility.key()?;
+    if visibility.is_all() {
+        return None;
+    }
     // A retry must succeed even if its event has changed or its workflow has ended.
     if pool.holder_of_id(&launch.id).is_some() && visibility.sees_job_id(pool, &launch.id) {
         return None;
@@ -88,10 +90,8 @@ fn hidden(
         let job = parent.job.clone();
         return Some(Refusal::UnknownParent { job });
     }
-    // An unbound key may launch every event (S58).
-    let is_bound = !key.events.is_empty() || !key.capacity_keys.is_empty();
     let event = launch.event.as_deref();
-    let event = event.filter(|event| is_bound && !visibility.sees_event(pool, event))?;
+    let event = event.filter(|event| !visibility.may_name_event(pool, event))?;
     Some(Refusal::EventMissing {
         event: event.into(),
     })

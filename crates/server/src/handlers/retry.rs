@@ -2,6 +2,8 @@
 //!
 //! Steps go from the oldest job to the newest, so that the reruns keep their order.
 
+use std::collections::HashSet;
+
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
@@ -20,6 +22,7 @@ use http::StatusCode;
 
 use super::attempts::EmptyBody;
 use super::bulk::{self, JOBS_MAX, ROWS_MAX};
+use super::hidden::hidden;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::submission::NewJob;
 use crate::idempotency::job_id;
@@ -109,10 +112,13 @@ pub(crate) async fn step(
     if body.reason.is_none() {
         body.result.get_or_insert(JobResult::Failed);
     }
-    let filter = filter(&body)?;
+    let mut filter = filter(&body)?;
+    filter.owner = principal.restricted_key().map(|key| Box::from(&*key.owner));
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
-    let (mut progress, reruns) = app.replica.read(|pool| plan(pool, &filter, &body));
+    let (mut progress, reruns) = app
+        .replica
+        .read(|pool| plan(pool, &principal, &filter, &body));
     if body.dry_run {
         progress.retried = reruns.len() as u64;
         return Ok(json(StatusCode::OK, &progress));
@@ -160,6 +166,7 @@ fn filter(body: &RetryRequest) -> Result<JobSelector, ProblemDetails> {
 /// Counts the jobs of a step that need no launch, and returns the others with their reruns.
 fn plan(
     pool: &Pool,
+    principal: &Principal,
     filter: &JobSelector,
     body: &RetryRequest,
 ) -> (RetryProgress, Vec<(String, NewJob)>) {
@@ -183,7 +190,7 @@ fn plan(
         } else {
             params_bytes += view.params.map_or(0, <[u8]>::len);
             let original = String::from(&*view.job.id);
-            match rerun(pool, view) {
+            match rerun(pool, view).and_then(|job| restricted(pool, principal, job)) {
                 Ok(job) => reruns.push((original, job)),
                 Err(refusal) => count_refusal(&mut progress, original, refusal),
             }
@@ -192,9 +199,25 @@ fn plan(
     (progress, reruns)
 }
 
+/// Treats a rerun as a launch by the sender's key, so that a preview counts what the key may not do.
+fn restricted(pool: &Pool, principal: &Principal, mut job: NewJob) -> Result<NewJob, Refusal> {
+    let Some(key) = principal.restricted_key() else {
+        return Ok(job);
+    };
+    pool.restrict_launches(key, &mut [job.parts_mut()]);
+    if let Some(refusal) = hidden(pool, &principal.visibility(), &job.launch, &HashSet::new()) {
+        return Err(refusal);
+    }
+    pool.authorize_submissions(key, &[(0, job.submission())])
+        .map_err(|(_, fault)| Refusal::Invalid(fault))?;
+    Ok(job)
+}
+
 fn count_refusal(progress: &mut RetryProgress, job: String, refusal: Refusal) {
     match refusal {
-        Refusal::NotAdmitted { .. } | Refusal::ClusterFull => progress.rejected += 1,
+        Refusal::NotAdmitted { .. } | Refusal::ClusterFull | Refusal::OwnerFull { .. } => {
+            progress.rejected += 1
+        }
         _ => progress.not_retryable += 1,
     }
     let problem = rejections::refusal(refusal);

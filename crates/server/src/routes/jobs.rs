@@ -121,7 +121,8 @@ pub(super) fn incident_routes() -> Vec<Route> {
                     .errors(&[429])
                 },
             ),
-        post(routes::RETRY, Admin, retry::step)
+        post(routes::RETRY, Submitter, retry::step)
+            .filtered()
             .needs_format(FAILED_JOBS)
             .describe("retry_jobs", "Rerun matching jobs", |it| {
                 it.body(

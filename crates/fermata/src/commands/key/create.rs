@@ -3,6 +3,7 @@
 use fermata_api::auth::{KeyRequest, ReadScope, Role};
 use fermata_api::bounds::{JOBS_KEPT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::jobs::Priority;
+use fermata_api::problem::ErrorCode;
 use fermata_client::Client;
 
 use crate::config::arguments;
@@ -138,7 +139,44 @@ pub(super) async fn create(
     if let Some(restrictions) = super::restrictions(&created.key) {
         printer.aside(&format!("Restrictions: {restrictions}\n"));
     }
+    if args.isolated {
+        for warning in warnings(client, args, created.key.targets.as_deref()).await {
+            printer.aside(&format!("warning: {warning}\n"));
+        }
+    }
     printer.show(&created, |_| format!("{}\n", created.secret.expose()))
+}
+
+/// Says what would make the key useless. Other errors are ignored, because the key exists by now.
+async fn warnings(client: &Client, args: &CreateArgs, targets: Option<&[String]>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for quota in &args.quotas {
+        let found = client.get_quota(quota).await;
+        if found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownPool)) {
+            warnings.push(format!(
+                "quota {quota:?} not found; see `fermata quota list`"
+            ));
+        }
+    }
+    for id in &args.events {
+        match (client.get_event(id).await, targets) {
+            (Err(error), _) if error.code() == Some(ErrorCode::EventMissing) => {
+                warnings.push(format!("event {id:?} not found; see `fermata event list`"));
+            }
+            (Ok(event), Some(targets))
+                if !event.targets.is_empty()
+                    && !event.targets.iter().any(|it| targets.contains(it)) =>
+            {
+                warnings.push(format!(
+                    "event {id:?} has the targets {:?} and the key has {targets:?}, so its launches \
+                     for workers fail; change the event, or create a key with --target",
+                    event.targets
+                ));
+            }
+            _ => {}
+        }
+    }
+    warnings
 }
 
 /// A team's tenant and its group of workers are both named after its owner.

@@ -110,7 +110,7 @@ pub(crate) async fn poll(
         app.notifications.servers.wake(&poll.server);
     }
     let deferred = async move {
-        let answered = app.finish_poll(&poll, reported, &slot, &mut leadership);
+        let answered = app.finish_poll(&principal, &poll, reported, &slot, &mut leadership);
         let mut response = answered.await.unwrap_or_else(ApiError::into_response);
         app.set_leader_headers(response.headers_mut());
         response
@@ -140,6 +140,7 @@ impl AppState {
     /// Waits for updates and builds the response.
     async fn finish_poll(
         &self,
+        principal: &Principal,
         poll: &Poll,
         reported: Option<Renewal>,
         slot: &RequestSlot,
@@ -159,6 +160,14 @@ impl AppState {
             ),
         };
         let updates = self.wait_for_updates(poll, slot, leadership, until).await?;
+        // Another owner's key may have listed the server's id during the wait (S108).
+        if let (Some(key), Some(_)) = (&principal.key, &principal.restrictions)
+            && !updates.launches.is_empty()
+        {
+            self.replica
+                .read(|pool| pool.authorize_membership(key, &poll.server))
+                .map_err(|fault| ApiError::forbidden_field(key, fault))?;
+        }
         let renewal = match reported {
             Some(renewal) => renewal,
             None => Box::pin(self.renew_lease(poll)).await?,

@@ -108,3 +108,81 @@ async fn a_worker_reaches_only_the_groups_that_its_key_lists() {
     node.expect(200, &bound, "POST /v1/servers/b1/poll", poll)
         .await;
 }
+
+#[tokio::test]
+async fn a_restricted_worker_does_not_serve_under_another_owners_target() {
+    let node = secured().await;
+    let poll = async |status: u16, key: &str, server: &str| {
+        let request = format!("POST /v1/servers/{server}/poll");
+        node.expect(
+            status,
+            key,
+            &request,
+            json!({"incarnation": 1, "wait_ms": 0}),
+        )
+        .await;
+    };
+    let search = worker(&node, "search", json!({"groups": ["search"]})).await;
+    for server in ["early", "early-group"] {
+        define(&node, 200, &search, server, &["search"]).await;
+        poll(200, &search, server).await;
+    }
+    let targets = ["payroll", "early", "search", "bound", "free", "approved"];
+    node.create_key("payroll", json!({"role": "submitter", "targets": targets}))
+        .await;
+    worker(&node, "payroll-worker", json!({"groups": ["early-group"]})).await;
+    assert_eq!(
+        define(&node, 403, &search, "payroll", &["search"]).await,
+        "id"
+    );
+    for server in ["early", "early-group"] {
+        poll(403, &search, server).await;
+    }
+
+    let own = json!({"role": "submitter", "owner": "search", "targets": ["own"]});
+    node.create_key("search-submitter", own).await;
+    let bound = worker(
+        &node,
+        "bound",
+        json!({"server": "bound", "groups": ["search"]}),
+    )
+    .await;
+    let free = worker(&node, "free", json!({})).await;
+    define(&node, 200, ROOT, "approved", &["search"]).await;
+    node.expect(204, ROOT, "DELETE /v1/keys/payroll-worker", json!({}))
+        .await;
+    for (key, server) in [
+        (&search, "own"),
+        (&search, "search"),
+        (&search, "approved"),
+        (&search, "early-group"),
+        (&bound, "bound"),
+    ] {
+        define(&node, 200, key, server, &["search"]).await;
+        poll(200, key, server).await;
+    }
+    define(&node, 200, &free, "free", &[]).await;
+    poll(200, &free, "free").await;
+}
+
+#[tokio::test]
+async fn an_open_poll_gets_no_job_once_another_owner_lists_its_server() {
+    let node = secured().await;
+    let search = worker(&node, "search", json!({"groups": ["search"]})).await;
+    define(&node, 200, &search, "payroll", &["search"]).await;
+    let poll = json!({"incarnation": 1, "wait_ms": 30_000});
+    let poll = node.expect(403, &search, "POST /v1/servers/payroll/poll", poll);
+    let launch = async {
+        until("the poll", || async {
+            let is_online =
+                |pool: &fermata_pool::Pool| pool.server("payroll").is_some_and(|it| it.online);
+            node.replica.read(is_online).then_some(())
+        })
+        .await;
+        let key = json!({"role": "submitter", "targets": ["payroll"]});
+        let key = node.create_key("payroll", key).await;
+        node.expect(201, &key, "POST /v1/jobs", json!({})).await;
+    };
+    let (problem, ()) = tokio::join!(poll, launch);
+    assert_eq!(problem["field"], "id");
+}

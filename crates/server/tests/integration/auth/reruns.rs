@@ -37,3 +37,39 @@ async fn owners_neither_join_nor_rerun_each_others_jobs() {
         (&json!("a"), &json!("a1"))
     );
 }
+
+#[tokio::test]
+async fn a_submitter_reruns_its_owners_jobs_in_bulk_within_its_restrictions() {
+    let node = secured().await;
+    let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 9}]);
+    node.send_as(ROOT, "PUT /v1/events/e", json!({"limits": limits}))
+        .await;
+    let a = node.create_key("a", json!({"role": "submitter"})).await;
+    let b = node.create_key("b", json!({"role": "submitter"})).await;
+    for (key, id, priority) in [(&b, "b1", 0), (&a, "a1", 0), (&a, "a2", 5), (&a, "a3", 0)] {
+        let launch = json!({"id": id, "event": "e", "priority": priority});
+        node.expect(201, key, "POST /v1/jobs", launch).await;
+        node.expect(200, key, &format!("POST /v1/jobs/{id}/cancel"), json!({}))
+            .await;
+    }
+    let isolated = json!({"role": "submitter", "owner": "a", "read": "own", "events": ["e"],
+        "tenants": ["t"], "priority_max": 0, "unfinished_max": 1});
+    let isolated = node.create_key("isolated", isolated).await;
+    for (dry_run, expected) in [(true, [2, 0, 1]), (false, [1, 1, 1])] {
+        let filter = json!({"result": "cancelled", "dry_run": dry_run});
+        let progress = node.expect(200, &isolated, "POST /v1/retry", filter).await;
+        let counts = ["retried", "rejected", "not_retryable"].map(|it| &progress[it]);
+        assert_eq!(json!(counts), json!(expected), "{progress}");
+    }
+    let read = async |id: &str| {
+        node.expect(200, ROOT, &format!("GET /v1/jobs/{id}"), json!({}))
+            .await
+    };
+    let original = read("a1").await;
+    let rerun = read(original["retried_as"].as_str().expect("a rerun")).await;
+    assert_eq!(
+        (&rerun["owner"], &rerun["tenant"]),
+        (&json!("a"), &json!("t"))
+    );
+    assert_eq!(read("b1").await["retried_as"], Value::Null);
+}

@@ -215,6 +215,11 @@ async fn jobs_run_only_on_the_keys_targets() {
     ] {
         check(&node, key, launch, Some(field)).await;
     }
+    let problem = node
+        .expect(403, &key, LAUNCH, json!({"event": "on-b"}))
+        .await;
+    let detail = problem["detail"].as_str().unwrap();
+    assert!(detail.contains("the event's target \"b\""), "{detail}");
     check(&node, &permits, json!({}), None).await;
     node.expect(201, &key, LAUNCH, json!({"id": "any", "event": "any"}))
         .await;
@@ -383,4 +388,53 @@ async fn backoffs_are_shortened_and_name_their_key() {
         ("cap:worker", "w", 200),
     ];
     assert_eq!(Vec::from_iter(shown), expected);
+}
+
+#[tokio::test]
+async fn a_key_with_a_backoff_limit_backs_off_only_its_quotas() {
+    let node = secured().await;
+    for quota in ["quotas/ours", "quotas/theirs"] {
+        put(&node, quota, json!({})).await;
+    }
+    let capped = json!({"capacity_keys": ["ours"], "backoff_max_s": 60, "read": "own"});
+    let capped = submitter(&node, "capped", capped).await;
+    let uncapped = submitter(&node, "uncapped", json!({"capacity_keys": ["ours"]})).await;
+    let unbound = submitter(&node, "unbound", json!({"backoff_max_s": 60})).await;
+    let back_off = async |status: u16, key: &str, scope: &str| {
+        let request = format!("POST /v1/windows/{scope}/backoff");
+        node.expect(status, key, &request, json!({"for_s": 3_600}))
+            .await
+    };
+    for (key, scope) in [
+        (&capped, "cap:theirs"),
+        (&capped, "rate:ours"),
+        (&uncapped, "cap:ours"),
+        (&unbound, "cap:ours"),
+    ] {
+        back_off(403, key, scope).await;
+    }
+    let backoff = back_off(200, &capped, "cap:ours").await;
+    let remaining_ms = backoff["remaining_ms"].as_u64().unwrap();
+    assert!((1..=60_000).contains(&remaining_ms), "{backoff}");
+}
+
+#[tokio::test]
+async fn a_malformed_restriction_gets_its_field_and_what_is_allowed() {
+    let node = secured().await;
+    for (field, value, allowed) in [
+        ("read", json!(5), "`all` or `own`"),
+        ("unfinished_max", json!(-1), "from 1 to 10000000"),
+        ("backoff_max_s", json!(-1), "from 0 to 2764800"),
+        ("targets", json!("x"), "at most 32"),
+    ] {
+        let body = json!({"id": "bad", "role": "submitter", field: value});
+        let problem = node.expect(400, ROOT, "POST /v1/keys", body).await;
+        assert_eq!(problem["field"], field);
+        assert!(
+            problem["detail"].as_str().unwrap().contains(allowed),
+            "{problem}"
+        );
+    }
+    let key = submitter(&node, "k", json!({"read": null, "unfinished_max": null})).await;
+    node.expect(200, &key, "GET /v1/stats", json!({})).await;
 }

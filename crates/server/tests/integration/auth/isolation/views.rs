@@ -208,6 +208,25 @@ async fn a_key_without_events_sees_those_of_its_quota_that_no_other_owner_lists(
 }
 
 #[tokio::test]
+async fn a_key_without_targets_gets_no_events_of_a_team_without_keys() {
+    let node = populated().await;
+    let revoke = format!("DELETE /v1/keys/{B}-submitter");
+    node.expect(204, ROOT, &revoke, json!({})).await;
+    let event = format!("{B}-event");
+    for (id, quotas) in [("bound", json!(["shared"])), ("unbound", json!([]))] {
+        let key =
+            json!({"role": "submitter", "read": "own", "capacity_keys": quotas, "targets": []});
+        let key = node.create_key(id, key).await;
+        assert!(list(&node, &key, "events", "id").await.is_empty());
+        node.expect(404, &key, &format!("GET /v1/events/{event}"), json!({}))
+            .await;
+        let launch = json!({"event": event, "executor": "caller"});
+        let response = node.send_as(&key, "POST /v1/jobs", launch).await;
+        assert_eq!(response.json()["code"], "event_missing", "{id}");
+    }
+}
+
+#[tokio::test]
 async fn a_worker_sees_another_owners_job_only_while_it_runs_it() {
     let node = secured().await;
     let key = node
