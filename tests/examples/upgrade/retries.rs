@@ -35,7 +35,7 @@ pub(crate) async fn fail_job(cluster: &Cluster) {
     };
     let worker = Worker::start_binary(&Released.binary(), options, cluster.directory());
     fleet::wait_until_online(&cluster.client(), "failing").await;
-    let limits = json!([{"type": "queue", "amount": 1}]);
+    let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 1}]);
     let launch = json!({"id": FAILED_JOB, "params": {"account": 42}, "limits": limits});
     let path = "/v1/jobs?wait=end";
     let job = requests::send(cluster, 1, Method::POST, path, Some(&launch)).await;

@@ -1,8 +1,8 @@
-//! No job is added while another with its `dedup_key` waits (S101). A requeued job may wait beside
-//! a later one.
+//! No job is added while another with its `dedup_key` waits (S101). A rerun or a requeued job may
+//! wait beside another.
 
 use super::Observations;
-use crate::quotas::reruns::tenant_of;
+use crate::quotas::reruns::{original_of, tenant_of};
 use fermata_pool::outcome::Standing;
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ pub(super) fn check(observed: &mut Observations) {
             *standing == Standing::Queued && tenant_of(job) == Some(key)
         };
         if !standings.contains_key(&*moved.job)
+            && original_of(&moved.job).is_none()
             && let Some((twin, _)) = standings.iter().find(|(job, it)| is_twin(job, it))
         {
             let job = &moved.job;
