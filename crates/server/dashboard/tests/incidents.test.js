@@ -224,7 +224,8 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
     queue_timeout_s: 1,
   });
   await cluster.api("PUT", "overrides/event:late", { amount: 0 });
-  for (let batch = 0; batch < 5; batch++) await cluster.launch("late", 200);
+  // Permits cannot be retried, so they fill the first step without a large write.
+  for (let batch = 0; batch < 5; batch++) await cluster.launch("late", 200, { executor: "caller" });
   await cluster.launch("late", 5, { tenant: "acme" });
   await hasJobs("event=late&state=queued", 0);
   await open("jobs?event=late&result=failed");
@@ -243,7 +244,8 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
   await gone(button(page, "Retry all"));
   await field(page, "State").selectOption("");
   await button(page, "Retry all").click();
-  await runBulk(page, "Retry 1,005 jobs", "1,005 jobs retried.");
+  await runBulk(page, "Retry 5 jobs", "5 jobs retried.");
+  await see(page, "Cannot be retried: 1,000");
   await cluster.api("DELETE", "overrides/event:late");
 });
 
