@@ -159,7 +159,7 @@ pub struct RetryRequest {
     pub through: Option<u64>,
 }
 
-/// The result of one step of a bulk retry. Each matching job is in one count.
+/// The result of one step of a bulk retry. Each matching job is in one of the first five counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct RetryProgress {
@@ -173,6 +173,10 @@ pub struct RetryProgress {
     pub rejected: u64,
     /// The jobs that cannot be rerun, for example because their event is disabled.
     pub not_retryable: u64,
+    /// How many of `retried` are queued and have a queue timeout, which may abort them. A dry run
+    /// counts all that have one.
+    #[serde(default)]
+    pub may_time_out: u64,
     /// Why jobs were rejected or not retryable: one example for each error code.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<RetryProblem>,
@@ -191,6 +195,7 @@ impl RetryProgress {
         self.failed_again += step.failed_again;
         self.rejected += step.rejected;
         self.not_retryable += step.not_retryable;
+        self.may_time_out += step.may_time_out;
         (self.after, self.through) = (step.after, step.through);
         for problem in step.problems {
             self.add_problem(problem);

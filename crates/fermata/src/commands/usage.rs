@@ -18,6 +18,8 @@ use crate::process::runtime::block_on;
 /// Text shows a longer range by day, because its hours would not fit a screen.
 const HOURLY_TEXT_MS_MAX: i64 = 3 * 86_400_000;
 
+const PEAKS_NOTE: &str = "Peaks include estimates that were later settled lower; totals do not.";
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The cluster keeps minutes for a day, and hours for 35 days. The range is widened to whole steps.
@@ -140,11 +142,8 @@ fn details(history: &UsageHistory, printer: Printer) -> String {
     let mut parts = vec![fields(printer, lines)];
     if !total.peaks.is_empty() {
         let rows = Vec::from_iter(total.peaks.iter().map(|it| peak_row(history, it)));
-        parts.push(table(
-            printer,
-            ["RATE", "PEAK", "SHARE", "REACHED IN"],
-            &rows,
-        ));
+        let peaks = table(printer, ["RATE", "PEAK", "SHARE", "REACHED IN"], &rows);
+        parts.push(format!("{peaks}{PEAKS_NOTE}\n"));
     }
     let budgets = Vec::from_iter(history.rates.iter().filter_map(budget_row));
     if !budgets.is_empty() {
@@ -215,9 +214,21 @@ fn tenants(history: &UsageHistory, printer: Printer) -> String {
     });
     let other = history.other.iter().map(|it| ("(other)".to_owned(), it));
     let rows = named.chain(other).map(|(name, counts)| {
-        Vec::from_iter([cell(name)].into_iter().chain(sums(history, counts)))
+        let first = [cell(name), largest_share(counts, &history.total.counts)];
+        Vec::from_iter(first.into_iter().chain(sums(history, counts)))
     });
-    table_of(printer, &heading(history, "TENANT"), &Vec::from_iter(rows))
+    let mut heading = heading(history, "TENANT");
+    heading.insert(1, "SHARE".to_owned());
+    table_of(printer, &heading, &Vec::from_iter(rows))
+}
+
+/// The largest share of the starts or of any unit, by which tenants are sorted (S104).
+fn largest_share(counts: &UsageCounts, total: &UsageCounts) -> Cell {
+    let units = counts.units.iter();
+    let units = units.filter_map(|(unit, part)| Some((*part, *total.units.get(unit)?)));
+    let pairs = units.chain([(counts.starts, total.starts)]);
+    let shares = pairs.filter_map(|(part, all)| (u128::from(part) * 100).checked_div(all.into()));
+    maybe(shares.max().map(|it| format!("{it}%")))
 }
 
 /// Omits the periods without activity or jobs.

@@ -48,6 +48,7 @@ impl CommandError {
             Self::Replica(error) => replica_exit_code(error),
             Self::Client(error)
             | Self::Item { source: error, .. }
+            | Self::RerunGone { source: error }
             | Self::LaunchUnknown { source: error, .. }
             | Self::SomeNotLaunched { source: error, .. } => client_exit_code(error),
             Self::Worker(error) => worker_exit_code(error),

@@ -152,6 +152,9 @@ pub(crate) enum CommandError {
         "there was no room for {jobs} of the reruns; run the command again later, or add --wait"
     )]
     RerunsRejected { jobs: u64 },
+    /// The title of its code, `final`, says only that the job has ended.
+    #[error("The job was already rerun")]
+    RerunGone { source: Box<ClientError> },
     #[error("interrupted: the take was withdrawn, and nothing was charged")]
     TakeWithdrawn,
     #[error("node {node} reports no quorum")]

@@ -104,7 +104,7 @@ impl CommandError {
             Self::InvalidInput { problem, .. } | Self::Definition { problem, .. } => {
                 Some(ProblemDetails::clone(problem))
             }
-            Self::Client(error) => error.problem(),
+            Self::Client(error) | Self::RerunGone { source: error } => error.problem(),
             Self::Worker(error) => error.problem(),
             Self::Permit(error) => match &**error {
                 AcquireError::Refused(problem) => Some(ProblemDetails::clone(problem)),
@@ -131,7 +131,7 @@ impl CommandError {
 
     fn with_problem(&self, problem: &ProblemDetails, printer: Printer) -> String {
         let title = match self {
-            Self::InvalidInput { .. } => self.to_string(),
+            Self::InvalidInput { .. } | Self::RerunGone { .. } => self.to_string(),
             // Its title speaks of a path, but it also covers resources without a code, such as keys.
             _ if problem.code == ErrorCode::NotFound => "Not found".to_owned(),
             _ => problem.code.title().to_owned(),

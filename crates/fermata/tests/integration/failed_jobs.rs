@@ -1,6 +1,6 @@
 //! `job list --failed`, `job retry`, `--dedup-key` and `failed_retention_s`.
 
-use crate::harness::{Cluster, words};
+use crate::harness::{Cluster, wait_for, words};
 
 fn cluster() -> Cluster {
     let cluster = Cluster::start();
@@ -50,8 +50,71 @@ fn retry_reports_a_full_queue_and_waits_for_room() {
     cluster
         .run(&["job", "retry", first])
         .assert_exit(0, &format!("(rerun of {first})"));
+    cluster
+        .run_line("job list")
+        .assert_exit(0, "code 3, was rerun")
+        .assert_exit(0, "is a rerun");
     cluster.run_line("audit").assert_exit(0, "jobs rerun");
     drop(worker);
+}
+
+#[test]
+fn failed_filter_points_out_rejected_jobs_and_typos() {
+    let cluster = cluster();
+    let stderr = |line: &str| cluster.run_line(line).assert_exit(0, "").stderr;
+    cluster
+        .run_line("override set event:e --amount 0")
+        .assert_exit(0, "");
+    cluster.run_line("job submit e").assert_exit(0, "queued");
+    assert_eq!(stderr("job list --failed --event e"), "");
+    assert_ne!(cluster.run_line("job submit e").code, Some(0));
+    for command in ["job list --failed", "job retry --failed"] {
+        assert!(stderr(command).contains("--result rejected"), "{command}");
+        assert_eq!(stderr(&format!("{command} --tenant other")), "");
+        for typo in ["--event snyc", "--pool event:snyc"] {
+            let warning = stderr(&format!("{command} {typo}"));
+            assert!(warning.starts_with("warning: "), "{command} {typo}");
+        }
+    }
+}
+
+#[test]
+fn retry_warns_of_queued_reruns_with_a_queue_timeout() {
+    let cluster = cluster();
+    cluster
+        .run_line("override set event:e --amount 0")
+        .assert_exit(0, "");
+    for line in ["job submit e --id j --queue-timeout 1h", "job cancel j"] {
+        cluster.run_line(line).assert_exit(0, "");
+    }
+    for flags in [" --dry-run", " --wait"] {
+        cluster
+            .run_line(&format!("job retry --result cancelled{flags}"))
+            .assert_exit(0, "warning: a queue timeout may abort 1 rerun");
+    }
+}
+
+#[test]
+fn retry_names_a_rerun_that_has_expired() {
+    let cluster = cluster();
+    let _worker = cluster.worker("w", &[], "exit 0");
+    for line in ["job submit e --id j --delay 1h", "job cancel j"] {
+        cluster.run_line(line).assert_exit(0, "");
+    }
+    let rerun = cluster.json(&words("job retry j"));
+    let rerun = rerun["id"].as_str().expect("an id");
+    cluster.run(&["job", "watch", rerun]).assert_exit(0, "");
+    cluster
+        .run_line("settings set retention_s=1")
+        .assert_exit(0, "");
+    let gone = wait_for("the rerun to expire", || {
+        Some(cluster.run_line("job retry j")).filter(|it| it.code != Some(0))
+    });
+    assert!(
+        gone.stderr
+            .starts_with("error: The job was already rerun\n"),
+        "{gone:?}"
+    );
 }
 
 #[test]

@@ -33,9 +33,11 @@ fn quota_history_as_text_json_and_csv() {
         "tokens 950",
         "tokens/month 950/1000 95%",
         "cap:llm 950/1000 tokens",
-        "=cmd() 1 1 700",
-        "\"(other)\" 1 1 200",
-        "(other) 1 1 50",
+        "Peaks include estimates",
+        "TENANT SHARE STARTS",
+        "=cmd() 73% 1 1 700",
+        "\"(other)\" 33% 1 1 200",
+        "(other) 33% 1 1 50",
     ] {
         assert_has_row(&text, row);
     }

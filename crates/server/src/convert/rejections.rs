@@ -64,6 +64,13 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
 pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
     let code = code(&refusal);
     let (field, detail) = match refusal {
+        Refusal::Invalid(fault) if fault.field == "retry_of" => {
+            let detail = format!(
+                "{} cannot be rerun; only {} can",
+                fault.given, fault.allowed
+            );
+            (Some("id"), detail)
+        }
         Refusal::Invalid(mut fault) => {
             if fault.field == "params" {
                 fault.allowed.push_str(" (the setting params_bytes_max)");

@@ -41,6 +41,14 @@ impl NewJob {
         Ok(Self { launch, attributes })
     }
 
+    /// Whether the launch or its event has a queue timeout (S88).
+    pub(crate) fn has_queue_timeout(&self, pool: &Pool) -> bool {
+        let event = self.launch.event.as_deref();
+        let inherited = event.map_or(&[][..], |event| pool.event_attributes(event));
+        let mut attributes = self.attributes.iter().chain(inherited);
+        attributes.any(|it| matches!(it, Attribute::QueueTimeout(_)))
+    }
+
     /// The id of a launch that may join another job (S101).
     pub(crate) fn dedup_id(&self) -> Option<Box<str>> {
         find_attribute!(self.attributes, DedupKey).map(|_| self.launch.id.clone())

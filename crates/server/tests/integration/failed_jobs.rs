@@ -110,7 +110,12 @@ async fn retry_returns_the_same_rerun_when_repeated() {
         rerun["id"]
     );
     let running = format!("{JOBS}/{}/retry", rerun["id"].as_str().expect("an id"));
-    assert_eq!(node.post(&running, json!({})).await.status, 400);
+    let refused = node.post(&running, json!({})).await;
+    assert_eq!(refused.status, 400);
+    assert_eq!(
+        refused.json()["detail"],
+        "an unfinished job cannot be rerun; only a job that failed or was aborted can"
+    );
     assert_eq!(
         node.post("/v1/jobs/absent/retry", json!({})).await.status,
         404
@@ -148,6 +153,21 @@ async fn bulk_retry_into_a_small_queue_loses_and_repeats_nothing() {
         json!({"filter": filter, "jobs": 5})
     );
     assert_ne!(audit["items"][1]["operation"], "retry_jobs");
+}
+
+#[tokio::test]
+async fn bulk_retry_counts_queued_reruns_with_a_queue_timeout() {
+    let node = node().await;
+    for id in ["a", "b", "c"] {
+        fail(&node, id).await;
+    }
+    let count = async |body: Value| node.post(RETRY, body).await.json()["may_time_out"].take();
+    assert_eq!(count(json!({"dry_run": true})).await, 0);
+    let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 2}]);
+    let event = json!({"limits": limits, "queue_timeout_s": 600});
+    assert_eq!(node.put("/v1/events/e", event).await.status, 200);
+    assert_eq!(count(json!({"dry_run": true})).await, 3);
+    assert_eq!(count(json!({})).await, 2, "one starts at once");
 }
 
 #[tokio::test]

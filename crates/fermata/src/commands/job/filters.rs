@@ -1,15 +1,15 @@
 //! The filter flags of `job list`, `job retry` and `job cancel`.
 
 use clap::ValueEnum;
-use fermata_api::jobs::{AbortReason, JobResult};
+use fermata_api::jobs::{AbortReason, JobResult, JobSearch};
 use fermata_api::time::Timestamp;
 use fermata_client::{Client, ClientError};
 use serde_json::Value;
 
-use crate::commands::impact::{Impact, unless_refused};
+use crate::commands::impact::Impact;
 use crate::config::arguments::key;
 use crate::config::time::past;
-use crate::output::printer::Printer;
+use crate::output::printer::{Format, Printer};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CommonFilters {
@@ -73,7 +73,7 @@ fn reason(text: &str) -> Result<AbortReason, String> {
     })
 }
 
-/// Warns if a bulk action matched nothing because the pool or event is misspelled.
+/// Warns if a list or bulk action matched nothing because the pool or event is misspelled.
 pub(super) async fn warn_of_unknown(
     client: &Client,
     pool: Option<&str>,
@@ -84,11 +84,28 @@ pub(super) async fn warn_of_unknown(
         Impact::read(client, pool).await?.warn(printer);
     }
     if let Some(event) = event
-        && unless_refused(client.get_event(event).await)?.is_none()
+        && let Err(error) = client.get_event(event).await
+        && error.is_refused()
+        && !error.is_forbidden()
     {
         printer.aside(&format!(
             "warning: event {event:?} not found; see `fermata event list`\n"
         ));
     }
     Ok(())
+}
+
+/// Points out the rejected jobs that a search for failed ones leaves out.
+pub(super) async fn hint_at_rejected(client: &Client, mut search: JobSearch, printer: Printer) {
+    if search.result != Some(JobResult::Failed) || printer.format != Format::Text {
+        return;
+    }
+    (search.result, search.limit) = (Some(JobResult::Rejected), Some(1));
+    // A hint is no reason to fail the command.
+    let page = client.list_jobs().search(search).send().await;
+    if page.is_ok_and(|page| !page.items.is_empty()) {
+        printer.aside(
+            "note: jobs that a limit rejected are not included; select them with --result rejected\n",
+        );
+    }
 }

@@ -15,7 +15,7 @@ use clap::{Subcommand, ValueEnum};
 use fermata_api::jobs::{JobSearch, JobState};
 use fermata_client::Client;
 
-use self::filters::{CommonFilters, ResultFilters};
+use self::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
 use crate::config::remote::RemoteArgs;
@@ -160,18 +160,19 @@ async fn show_list(
     filters: &JobListArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
+    let mut search = JobSearch::default();
+    search.state = filters.state.map(JobState::from);
+    search.pool.clone_from(&filters.pool);
+    search.event.clone_from(&filters.event);
+    search.server.clone_from(&filters.server);
+    search.tenant.clone_from(&filters.common.tenant);
+    (search.result, search.reason) = (filters.ended.result(), filters.ended.reason);
+    (search.since, search.until) = (filters.common.since, filters.common.until);
+    search.retried = filters.not_retried.then_some(false);
     let page = filters
         .list
         .fetch(async |limit, after| {
-            let mut search = JobSearch::default();
-            search.state = filters.state.map(JobState::from);
-            search.pool.clone_from(&filters.pool);
-            search.event.clone_from(&filters.event);
-            search.server.clone_from(&filters.server);
-            search.tenant.clone_from(&filters.common.tenant);
-            (search.result, search.reason) = (filters.ended.result(), filters.ended.reason);
-            (search.since, search.until) = (filters.common.since, filters.common.until);
-            search.retried = filters.not_retried.then_some(false);
+            let mut search = search.clone();
             (search.limit, search.after) = (Some(limit), after);
             client.list_jobs().search(search).send().await
         })
@@ -179,5 +180,11 @@ async fn show_list(
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(view::row).collect();
         table(printer, view::HEADING, &rows)
-    })
+    })?;
+    if page.items.is_empty() {
+        let (pool, event) = (filters.pool.as_deref(), filters.event.as_deref());
+        warn_of_unknown(client, pool, event, printer).await?;
+    }
+    hint_at_rejected(client, search, printer).await;
+    Ok(())
 }

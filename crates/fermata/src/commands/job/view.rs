@@ -14,8 +14,12 @@ pub(super) const HEADING: [&str; 11] = [
 
 pub(super) fn row(job: &Job) -> [Cell; 11] {
     let kind = job.take.then(|| "take".to_owned());
-    let rerun = job.retried_as.as_ref().map(|_| "rerun".to_owned());
-    let outcome: Vec<_> = kind.into_iter().chain(result(job)).chain(rerun).collect();
+    let links = [
+        job.retry_of.as_ref().map(|_| "is a rerun".to_owned()),
+        job.retried_as.as_ref().map(|_| "was rerun".to_owned()),
+    ];
+    let parts = [kind, result(job)].into_iter().chain(links);
+    let outcome: Vec<_> = parts.flatten().collect();
     [
         cell(&job.id),
         state(job),

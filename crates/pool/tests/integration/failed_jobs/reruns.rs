@@ -66,6 +66,20 @@ fn rerun_keeps_the_job_and_links_both_ways() {
 }
 
 #[test]
+fn rerun_joins_no_job_but_can_be_joined() {
+    let mut cluster = cluster();
+    let keyed = |id| launch(id, "one").with(vec![Attribute::DedupKey("k".into())]);
+    for id in ["j1", "j2"] {
+        cluster.apply_all([vec![keyed(id)], exit(id, 1)].concat());
+    }
+    cluster.apply(launch("running", "one"));
+    for (original, id) in [("j1", "r1"), ("j2", "r2")] {
+        assert_eq!(reported(&cluster.retry(original, id, &[])), (id, false));
+    }
+    assert_eq!(reported(&cluster.apply(keyed("later"))), ("r1", false));
+}
+
+#[test]
 fn job_is_rerun_once_even_after_its_rerun_is_evicted() {
     let mut cluster = cluster();
     cluster.run_job("j", 1);

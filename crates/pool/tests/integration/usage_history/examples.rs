@@ -254,9 +254,21 @@ fn calendar_rate_runs_out_at_the_recent_pace() {
     let mut spend = |at, tokens| {
         cluster.now = hour(at);
         cluster.apply(charge(None, tokens));
-        [1, 3].map(|later| runs_out(&cluster, hour(at + later)))
+        [0, 1, 3].map(|later| runs_out(&cluster, hour(at + later)))
     };
-    assert_eq!(spend(0, 10), [None, None], "it lasts the day");
-    assert_eq!(spend(5, 90), [Some(hour(16)), None], "the pace has fallen");
-    assert_eq!(spend(22, 900), [Some(hour(23)), None], "it has reset");
+    assert_eq!(
+        spend(0, 10),
+        [None; 3],
+        "a first charge is spread over an hour"
+    );
+    assert_eq!(
+        spend(5, 90),
+        [Some(hour(15)), Some(hour(16)), None],
+        "the pace has fallen"
+    );
+    assert_eq!(
+        spend(22, 900),
+        [Some(hour(22)), Some(hour(23)), None],
+        "it has reset"
+    );
 }

@@ -65,7 +65,7 @@ fn snapshot_with_links_and_failed_retention() {
     for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
-    let rerun = Attribute::RetriedAs(JobLink::new(JobNumber(2), "waiting".into()));
+    let rerun = Attribute::RetriedAs(JobLink::new(JobNumber(4), "new".into()));
     assert_eq!(pool.job_attributes(JobNumber(1)), [rerun]);
     assert_eq!(
         pool.job_attributes(JobNumber(3)),
