@@ -101,6 +101,8 @@ pageTest(
         ],
       });
     }
+    await cluster.event("calm", { ...hourly(50), cap_key: "calm" });
+    await cluster.launch("calm");
     const cost = { "rate:llm": 3000 };
     await cluster.launch("summarize", 1, { cost: { "rate:llm": 29700 } });
     const jobs = [...Array(80).keys()].map((n) => ({ event: "translate", tenant: `t${n}`, cost }));
@@ -115,15 +117,17 @@ pageTest(
     await see(row(page, "rate:llm"), /^Throttled$/);
     const pool = row(page, "cap:vendor");
     await hasTexts(cells(pool, "Event").getByRole("link"), ["summarize", "translate"]);
+    await hasTexts(cells(pool, "Usage"), ["29,700 / 30,000"]);
     await see(cells(pool, "Drains in"), /^3d/);
     const order = await cells(page, "Pool or key").allTextContents();
-    assert(order.indexOf("cap:vendor") < order.indexOf("event:audit"), order.join());
+    assert(order.indexOf("cap:vendor") < order.indexOf("cap:calm"), order.join());
     await capture(page, "2-queue-home");
     await link(page, "cap:vendor").click();
     const tenants = card(page, "Backlog by tenant");
     await see(tenants, "Largest 50 of 81");
     await hasTexts(cells(tenants, "Tenant").first(), ["zeta"]);
     await see(page.locator(".tile", { hasText: "Time to drain" }), /^3d/);
+    await see(page.locator(".tile", { hasText: "Usage of rate:llm" }), "29,700 / 30,000");
     await capture(page, "2-queue-pool");
     await visit(page, "jobs/last");
     await see(card(page, "Why it waits"), /Estimated start: in 3d/);
@@ -174,7 +178,7 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
   await cluster.api("PUT", "quotas/openai", {
     rates: [
       { unit: "tokens", count: 10000, per_seconds: 3600 },
-      { unit: "tokens", count: 50000, period: "month" },
+      { unit: "tokens", count: 9300, period: "month" },
     ],
   });
   for (const [tenant, tokens] of [

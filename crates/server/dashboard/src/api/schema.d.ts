@@ -3138,6 +3138,7 @@ export interface components {
              * @description Reruns that were started and did not succeed either. They need `again`.
              */
             failed_again: number;
+            may_time_out?: number;
             /**
              * Format: int64
              * @description The jobs that cannot be rerun, for example because their event is disabled.

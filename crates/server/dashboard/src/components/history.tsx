@@ -47,10 +47,15 @@ function Recorded({ id, range }: { id: string; range: (typeof RANGES)[0] }) {
 }
 
 /** A pool's charts, for the range in the page's URL. */
-export function History(props: { id: string; live?: Topics["pool"]; initial: string }) {
-  const { id, live, initial } = props;
+export function History(props: {
+  id: string;
+  live?: Topics["pool"];
+  blocker?: Topics["pool"];
+  initial: string;
+}) {
+  const { id, live, blocker, initial } = props;
   const { path, query } = route.use();
-  const charts = live ? <LiveCharts {...live} /> : <LoadState />;
+  const charts = live ? <LiveCharts live={live} blocker={blocker} /> : <LoadState />;
   if (!hasHistory(id)) return charts;
   const find = (name?: string) => RANGES.find((range) => range.id === name);
   const current = find(query.range) ?? find(initial)!;

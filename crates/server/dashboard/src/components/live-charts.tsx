@@ -1,9 +1,10 @@
 import type { Topics } from "../api/stream-types";
-import { words } from "../format";
+import { list, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 
-export function LiveCharts({ history, row }: Topics["pool"]) {
+export function LiveCharts({ live, blocker }: { live: Topics["pool"]; blocker?: Topics["pool"] }) {
+  const { history, row } = blocker ?? live;
   const series: Series[] = [
     { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
     { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
@@ -21,16 +22,16 @@ export function LiveCharts({ history, row }: Topics["pool"]) {
   }
   return (
     <div class="columns">
-      <Card title="Usage against the limit" aside="Up to 5 minutes">
+      <Card title="Usage against the limit" aside={list(blocker?.row?.id, "Up to 5 minutes")}>
         <Chart label="Chart of usage against the limit" times={history.at_s} series={series} />
       </Card>
       <Card title="Backlog">
         <Chart
           label="Chart of queued and running jobs"
-          times={history.at_s}
+          times={live.history.at_s}
           series={[
-            { label: "Queued", values: history.queued, tone: "warn", shape: "area" },
-            { label: "Running", values: history.running, tone: "info", shape: "area" },
+            { label: "Queued", values: live.history.queued, tone: "warn", shape: "area" },
+            { label: "Running", values: live.history.running, tone: "info", shape: "area" },
           ]}
         />
       </Card>

@@ -1,7 +1,7 @@
 import { withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
 import { CancelJobsDialog } from "../dialogs/bulk";
-import { number } from "../format";
+import { list, number } from "../format";
 import { useIsAdmin, useReadsAll } from "../state/session";
 import { DialogButton } from "./dialog";
 import { Card } from "./layout";
@@ -17,10 +17,11 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
   return (
     <Card
       title="Backlog by tenant"
-      aside={
+      aside={list(
         tenants > queues.length &&
-        `${readsAll ? "Largest" : "Your"} ${queues.length} of ${number(tenants)}`
-      }
+          `${readsAll ? "Largest" : "Your"} ${queues.length} of ${number(tenants)}`,
+        queues.length > 5 && "Scroll for more",
+      )}
     >
       <div class="short">
         <Table

@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { resource, withQuery } from "../api/http";
 import type { Schemas, UsageCounts, UsageHistory } from "../api/types";
-import { milliseconds, number, per, percent, PERIODS, quantity, words } from "../format";
+import { milliseconds, number, per, percent, PERIODS, plural, quantity, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
@@ -81,6 +81,11 @@ function Peaks(history: UsageHistory) {
           },
         ]}
       />
+      {total.peaks.length > 0 && (
+        <footer>
+          <small>A peak includes estimated costs, also those that were settled lower later.</small>
+        </footer>
+      )}
       {rates.map(
         ({ window, limit, unit, remaining, runs_out_at }) =>
           runs_out_at && (
@@ -157,12 +162,21 @@ function Charts({ points, total, step, step_s }: UsageHistory) {
   );
 }
 
+const TENANTS_UNSCROLLED_MAX = 15;
+
 type TenantRow = UsageCounts & { tenant?: string };
 
 function Tenants(history: UsageHistory) {
   const { total, tenants, other } = history;
   if (!tenants?.length) return null;
   const rest = other && (other.starts || other.failures || other.throttles) ? [other] : [];
+  const scrolls = tenants.length > TENANTS_UNSCROLLED_MAX;
+  // The server sorts by this.
+  const share = ({ starts, units }: TenantRow) =>
+    Math.max(
+      starts / (total.starts || 1),
+      ...Object.entries(units).map(([unit, used]) => used / (total.units[unit] || 1)),
+    );
   const units = Object.entries(total.units).map(([unit, sum]): Column<TenantRow> => ({
     title: words(unit),
     cell: ({ units }) => (
@@ -176,8 +190,17 @@ function Tenants(history: UsageHistory) {
     ),
   }));
   return (
-    <Card title="Usage by tenant" aside={<Download history={history} by="tenant" />}>
-      <div class="short">
+    <Card
+      title="Usage by tenant"
+      aside={
+        <>
+          {plural(tenants.length, "tenant")}
+          {scrolls && ", scroll for more"}
+          <Download history={history} by="tenant" />
+        </>
+      }
+    >
+      <div class={scrolls ? "short" : undefined}>
         <Table<TenantRow>
           rows={[...tenants, ...rest]}
           rowKey={({ tenant }) => tenant ?? ""}
@@ -186,6 +209,7 @@ function Tenants(history: UsageHistory) {
               title: "Tenant",
               cell: ({ tenant }) => tenant ?? <i class="muted">Other, or no tenant</i>,
             },
+            { title: "Largest share", cell: (row) => <b>{percent(share(row), 1)}</b> },
             ...units,
             { title: "Starts", kind: "numeric", cell: ({ starts }) => <Count value={starts} /> },
             {

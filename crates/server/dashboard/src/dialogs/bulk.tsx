@@ -8,6 +8,7 @@ import { Field } from "../components/form";
 import { Bar, Link, Time } from "../components/values";
 import { number, plural, words } from "../format";
 import { refresh } from "../state/poll";
+import { useIsAdmin } from "../state/session";
 
 const PROBLEMS_MAX = 5;
 
@@ -18,7 +19,7 @@ type Retried = Schemas["RetryProgress"];
 interface Progress {
   /** The jobs that the action took effect on. */
   count: number;
-  /** Why other jobs were left out, and how many. */
+  /** Further counts by their label, such as jobs that were left out. */
   skipped?: Record<string, number>;
   problems?: Retried["problems"];
   /** What the next request needs; absent after the last. */
@@ -157,6 +158,7 @@ const given = (filter: Filter) =>
 const FAILED_AGAIN = "Reruns that failed too, and are left alone";
 
 export function RetryJobsDialog({ filter }: { filter: Filter }) {
+  const admin = useIsAdmin();
   const [again, setAgain] = useState(false);
   const step: Step = async (dry_run, previous) => {
     const body = { ...given(filter), again, dry_run, ...previous?.cursor };
@@ -165,6 +167,7 @@ export function RetryJobsDialog({ filter }: { filter: Filter }) {
       "Already retried": data.already_retried,
       [FAILED_AGAIN]: data.failed_again,
       "Rejected by a limit; retry them later": data.rejected,
+      "Reruns that their queue timeout may abort": data.may_time_out ?? 0,
       "Cannot be retried": data.not_retryable,
     }).map(([why, count]) => [why, count + (previous?.skipped?.[why] ?? 0)] as const);
     return {
@@ -180,6 +183,7 @@ export function RetryJobsDialog({ filter }: { filter: Filter }) {
         <>
           <p class="muted">
             Each rerun is a new job that obeys all limits. No job is retried twice.
+            {!admin && " Only your own jobs are retried."}
           </p>
           {!started && (again || Boolean(preview?.skipped?.[FAILED_AGAIN])) && (
             <Field

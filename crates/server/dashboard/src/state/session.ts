@@ -24,14 +24,20 @@ export function useCanSetLimits() {
 
 /** A bound key may back off only the events and keys that it lists. */
 export function useCanBackOff(pool: string) {
-  const { events = [], capacity_keys = [], backoff_max_s } = session.use() ?? {};
+  const { role, events = [], capacity_keys = [], backoff_max_s } = session.use() ?? {};
   const listed = [
     ...events.map((event) => `event:${event}`),
     ...capacity_keys.flatMap((key) => [`cap:${key}`, `rate:${key}`]),
   ];
   const quota = parseQuotaBucket(pool)?.quota;
   const covered = !listed.length || listed.includes(quota ? `cap:${quota}` : pool);
-  return useCanSetLimits() && covered && backoff_max_s !== 0;
+  // A key with a maximum may back off its own quotas without the `limits` right.
+  const bounded =
+    role === "submitter" &&
+    backoff_max_s != null &&
+    pool.startsWith("cap:") &&
+    listed.includes(pool);
+  return ((useCanSetLimits() && covered) || bounded) && backoff_max_s !== 0;
 }
 
 function isBoundTo(event: string | null | undefined, capacityKey: unknown) {

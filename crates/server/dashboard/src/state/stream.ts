@@ -1,6 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { type Query, withQuery } from "../api/http";
-import type { StreamStatus, Topics } from "../api/stream-types";
+import type { Pool, StreamStatus, Topics } from "../api/stream-types";
+import { isBucket } from "../ids";
 import { syncClock } from "./clock";
 import { refreshSession, useReadsAll } from "./session";
 import { createStore } from "./store";
@@ -31,13 +32,13 @@ document.addEventListener("visibilitychange", () => {
   visible.set(!document.hidden);
 });
 
-/** Subscribes to topics. Earlier data stays until a changed query delivers its own. */
+/** Subscribes to topics, if any. Earlier data stays until a changed query delivers its own. */
 export function useStream<K extends keyof Topics>(topics: K[], query: Query = {}) {
   const [data, setData] = useState<Partial<Pick<Topics, K>>>({});
   const url = withQuery("v1/stream", { topics: topics.join(), ...query });
   const isVisible = visible.use();
   useEffect(() => {
-    if (!isVisible) return;
+    if (!isVisible || !topics.length) return;
     let source: EventSource | undefined;
     let timer = 0;
     let failures = 0;
@@ -87,4 +88,12 @@ export function useStream<K extends keyof Topics>(topics: K[], query: Query = {}
 export function Heartbeat() {
   useStream([useReadsAll() ? "stats" : "pools"], { limit: 1 });
   return null;
+}
+
+/** The bucket that a pool waits for, such as a quota's second rate. It matters more than its own. */
+export function useBlocker(row?: Pool | null) {
+  const id = row?.waits_for?.gate === "rate" && row.waits_for.id;
+  const watched = id && isBucket(id) && id !== row.id ? id : undefined;
+  const { pool } = useStream(watched ? ["pool"] : [], { pool: watched, limit: 1 });
+  return watched && pool?.row?.id === watched ? pool : undefined;
 }

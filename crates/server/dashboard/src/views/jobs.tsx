@@ -9,7 +9,7 @@ import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../compo
 import { Ago, Costs, JobState, Link } from "../components/values";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
 import { href, route } from "../state/route";
-import { useIsAdmin } from "../state/session";
+import { session } from "../state/session";
 import { Heartbeat, useStream } from "../state/stream";
 
 function describeServer({ take, server, executor }: Job) {
@@ -102,7 +102,8 @@ function openJob(event: Event) {
 
 /** Offers an action only if its route has all the filters in use, so that it matches the list. */
 function BulkAction({ state, result, reason, retried, server, ...shared }: JobFilter) {
-  if (server) return null;
+  const role = session.use()?.role;
+  if (server || (role !== "admin" && role !== "submitter")) return null;
   if (!state && retried !== "true" && (result ? result !== "succeeded" : reason)) {
     return (
       <DialogButton label="Retry all" primary>
@@ -111,6 +112,7 @@ function BulkAction({ state, result, reason, retried, server, ...shared }: JobFi
     );
   }
   const narrowed = shared.pool || shared.event || shared.tenant;
+  if (role !== "admin") return null;
   return narrowed && state && UNFINISHED.includes(state) && !(result ?? reason ?? retried) ? (
     <DialogButton label="Cancel all">
       <CancelJobsDialog filter={{ ...shared, state }} />
@@ -119,7 +121,6 @@ function BulkAction({ state, result, reason, retried, server, ...shared }: JobFi
 }
 
 export function JobsView() {
-  const admin = useIsAdmin();
   const query = useJobFilter();
   const { state, since, until } = query;
   const reversed = since && until && since >= until;
@@ -143,7 +144,7 @@ export function JobsView() {
           <input name="id" aria-label="Job ID" placeholder="Job ID" required />
           <button>Open</button>
         </form>
-        {admin && !reversed && <BulkAction {...query} />}
+        {!reversed && <BulkAction {...query} />}
       </PageHeader>
       <div class="card">
         <JobFilters filter={query} order={order} />

@@ -17,17 +17,17 @@ import { isBucket, parseQuotaBucket } from "../ids";
 import { useImpact } from "../state/impact";
 import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
-import { useStream } from "../state/stream";
+import { useBlocker, useStream } from "../state/stream";
 
 const JOBS_MAX = 25;
 
-function Summary({ pool }: { pool: Pool }) {
-  const { window, limits, unit, period } = pool;
+function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
+  const { window, limits, unit, period } = blocker ?? pool;
   const rate = window ?? limits.rate;
   return (
     <div class="tiles">
       <Tile
-        label="Usage"
+        label={blocker ? `Usage of ${blocker.id}` : "Usage"}
         value={
           rate && (
             <Ratio
@@ -47,9 +47,11 @@ function Summary({ pool }: { pool: Pool }) {
       </Tile>
       <Tile
         label="Running"
-        value={isBucket(pool.id) ? undefined : <Ratio value={pool.running} max={limits.amount} />}
+        value={
+          isBucket(pool.id) ? undefined : <Ratio value={pool.running} max={pool.limits.amount} />
+        }
       />
-      <Tile label="Queued" value={<Ratio value={pool.queued} max={limits.queue} />}>
+      <Tile label="Queued" value={<Ratio value={pool.queued} max={pool.limits.queue} />}>
         {number(pool.delayed)} delayed
       </Tile>
       <FlowTiles pool={pool.id} flow={pool.flow} failures={pool.recent_failures} />
@@ -71,7 +73,15 @@ function Events({ row, impact }: { row?: Pool | null; impact?: Impact }) {
   ) : null;
 }
 
-function Overview({ id, pool }: { id: string; pool: Topics["pool"] }) {
+function Overview({
+  id,
+  pool,
+  blocker,
+}: {
+  id: string;
+  pool: Topics["pool"];
+  blocker?: Pool | null;
+}) {
   const { row } = pool;
   const impact = useImpact(id, row?.override);
   if (!row && parseQuotaBucket(id)?.tenant) {
@@ -85,7 +95,7 @@ function Overview({ id, pool }: { id: string; pool: Topics["pool"] }) {
       </div>
       {row?.override && <OverrideWarnings warnings={impact?.warnings} />}
       {row ? (
-        <Summary pool={row} />
+        <Summary pool={row} blocker={blocker} />
       ) : (
         <p class="notice info">
           This pool has no window, jobs, override or backoff now.{" "}
@@ -137,6 +147,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
 export function PoolView({ id }: { id: string }) {
   const admin = useIsAdmin();
   const { pool } = useStream(["pool"], { pool: id, limit: JOBS_MAX });
+  const blocker = useBlocker(pool?.row);
   const quota = pool?.row?.quota ?? parseQuotaBucket(id)?.quota;
   return (
     <>
@@ -166,9 +177,9 @@ export function PoolView({ id }: { id: string }) {
       <LoadState data={pool} />
       {pool && (
         <>
-          <Overview id={id} pool={pool} />
+          <Overview id={id} pool={pool} blocker={blocker?.row} />
           <TenantQueues {...pool} />
-          <History id={id} live={pool} initial="live" />
+          <History id={id} live={pool} blocker={blocker} initial="live" />
           {isBucket(id) ? (
             <Card title="Waiting pools">
               <Table

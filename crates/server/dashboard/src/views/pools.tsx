@@ -37,7 +37,17 @@ function Events({ id, event, events = event ? [event] : [], more_events }: Pool)
   );
 }
 
-const COLUMNS: Column<Pool>[] = [
+/** `blocker` is the bucket that the pool waits for. Its rate is shown instead of the pool's own. */
+type Row = Pool & { blocker?: Pool };
+
+function withBlockers(rows: Pool[]): Row[] {
+  return rows.map((pool) => {
+    const id = pool.waits_for?.gate === "rate" && pool.waits_for.id;
+    return { ...pool, blocker: rows.find((row) => row.id === id && row !== pool) };
+  });
+}
+
+const COLUMNS: Column<Row>[] = [
   {
     title: "Pool or key",
     sort: "id",
@@ -56,7 +66,13 @@ const COLUMNS: Column<Pool>[] = [
   {
     title: "Usage",
     sort: "usage",
-    cell({ id, unit, window, limits: { rate } }) {
+    cell(pool) {
+      const {
+        id,
+        unit,
+        window,
+        limits: { rate },
+      } = pool.blocker ?? pool;
       const max = window?.max ?? rate?.burst ?? rate?.count;
       return max == null ? (
         <span class="muted">{noRate(id)}</span>
@@ -69,11 +85,12 @@ const COLUMNS: Column<Pool>[] = [
     title: "Window",
     sort: "window",
     cell(pool) {
-      const rate = pool.window ?? pool.limits.rate;
+      const { window, limits, period } = pool.blocker ?? pool;
+      const rate = window ?? limits.rate;
       return rate ? (
         <span>
-          {words(per(rate.window_s, pool.period))}
-          {!pool.period && <small>{words(rate.style)}</small>}
+          {words(per(rate.window_s, period))}
+          {!period && <small>{words(rate.style)}</small>}
         </span>
       ) : (
         "–"
@@ -84,7 +101,7 @@ const COLUMNS: Column<Pool>[] = [
     title: "Expires in",
     sort: "expires",
     kind: "numeric",
-    cell: (pool) => <Countdown at={pool.window?.expires_at} />,
+    cell: (pool) => <Countdown at={(pool.blocker ?? pool).window?.expires_at} />,
   },
   {
     title: "Running",
@@ -206,7 +223,7 @@ export function PoolsView() {
           <>
             <Table
               columns={[...COLUMNS, admin && ACTIONS]}
-              rows={pools.rows}
+              rows={withBlockers(pools.rows)}
               rowKey={byId}
               empty={empty}
               sorting={{ by: sort, descending: order === "desc", onSort }}

@@ -15,7 +15,7 @@ import { describeRate, describeRateOptions, describeTenantLimits, number, words 
 import { usePoll } from "../state/poll";
 import { href, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
-import { useStream } from "../state/stream";
+import { useBlocker, useStream } from "../state/stream";
 
 function RateMeter({ label, usage }: { label: string; usage: RateUsage }) {
   return (
@@ -117,6 +117,7 @@ function Tenants({ quota }: { quota: StoredQuota }) {
 
 function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }) {
   const { pool, usage } = quota;
+  const blocker = useBlocker(live?.row);
   const overridden = live?.row?.override?.amount;
   return (
     <>
@@ -139,7 +140,7 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
       </div>
       <Rates quota={quota} />
       {live && <TenantQueues {...live} />}
-      <History id={pool} live={live} initial="24h" />
+      <History id={pool} live={live} blocker={blocker} initial="24h" />
       <Tenants quota={quota} />
     </>
   );
