@@ -1,7 +1,7 @@
 //! The indexes behind job filters and the counts of recent failures (S99).
 //!
 //! A job is in one list of all jobs, and in one for each of its event, pool, tenant and owner. The
-//! lists are split by result, and take about 8 bytes per job. A search reads those of its rarest
+//! lists are split by result, and take 12 bytes per job. A search reads those of its rarest
 //! label. It skips the parts whose summary rules out its time range, its reason or, by a Bloom
 //! filter, its other labels. Labels are hashed, and the caller checks each candidate.
 
@@ -64,7 +64,8 @@ impl Labels {
     pub(crate) fn bits(&self, end: u64) -> Bits {
         let bloom = |hash: u64| (1..=3).fold(0, |bits, it| bits | (1 << ((hash >> (it * 8)) % 64)));
         let [event, pool, tenant, owner] = self.hashes.map(|hash| hash.map_or(0_u64, bloom));
-        [end, event, pool, tenant, owner]
+        let (state, reason) = (end / COMPLETE, end % COMPLETE);
+        [state, reason, event, pool, tenant, owner]
     }
 
     fn lists(&self) -> impl Iterator<Item = u64> {

@@ -1,8 +1,8 @@
 //! A sorted list of job numbers that a search can skip through.
 //!
 //! It is a B-tree in which each node summarizes its jobs, like a block range index in PostgreSQL. A
-//! summary may cover more than the node holds, so the caller checks each job that it gets. Underfull
-//! nodes are not merged, only removed when empty.
+//! summary may cover more than the node holds, and each job has only a short signature, so the caller
+//! checks each job that it gets. Underfull nodes are not merged, only removed when empty.
 
 use crate::collections::steps::count;
 use crate::model::time::Instant;
@@ -10,8 +10,37 @@ use alloc::vec::Vec;
 
 const ITEMS_MAX: usize = 64;
 
-/// Bit sets that describe jobs.
-pub(crate) type Bits = [u64; 5];
+/// Bit sets that describe jobs. Each set of a search is empty, or equals that of a matching job.
+pub(crate) type Bits = [u64; 6];
+
+/// A job in a leaf. The signature spares a search from reading the other jobs of that leaf.
+#[derive(Clone, Copy, Debug)]
+#[repr(C, packed(4))]
+struct Posting {
+    number: u64,
+    signature: u32,
+}
+
+/// Reduces the first set to two bits and each other to six. Also returns a mask of the sets in use.
+fn signature_of([first, rest @ ..]: &Bits) -> (u32, u32) {
+    let start = ((first % 4) as u32, 3 * u32::from(*first != 0));
+    // Powers of two below 2^60 differ modulo 61, so sets of one bit do not collide.
+    rest.iter().fold(start, |(signature, mask), bits| {
+        let used = 63 * u32::from(*bits != 0);
+        ((signature << 6) | (bits % 61) as u32, (mask << 6) | used)
+    })
+}
+
+impl Posting {
+    fn new(number: u64, job: &Summary) -> Posting {
+        let (signature, _) = signature_of(&job.bits);
+        Posting { number, signature }
+    }
+
+    fn number(&self) -> u64 {
+        self.number
+    }
+}
 
 /// The time range and the bits of some jobs, or those that a search requires.
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,7 +89,7 @@ struct Node {
 
 #[derive(Debug)]
 enum Items {
-    Numbers(Vec<u64>),
+    Numbers(Vec<Posting>),
     Children(Vec<Node>),
 }
 
@@ -94,9 +123,9 @@ fn summary_of(children: &[Node]) -> Summary {
 }
 
 impl Node {
-    fn leaf(numbers: Vec<u64>, summary: Summary) -> Node {
+    fn leaf(numbers: Vec<Posting>, summary: Summary) -> Node {
         Node {
-            first: numbers.first().copied().unwrap_or(0),
+            first: numbers.first().map_or(0, Posting::number),
             summary,
             items: Items::Numbers(numbers),
         }
@@ -122,8 +151,8 @@ impl Node {
         count(1);
         match &mut self.items {
             Items::Numbers(numbers) => {
-                let at = numbers.partition_point(|it| *it < number);
-                let rest = insert_at(numbers, at, number);
+                let at = numbers.partition_point(|it| it.number() < number);
+                let rest = insert_at(numbers, at, Posting::new(number, job));
                 if at == ITEMS_MAX {
                     return rest.map(|rest| Node::leaf(rest, *job));
                 }
@@ -145,7 +174,7 @@ impl Node {
         count(1);
         match &mut self.items {
             Items::Numbers(numbers) => {
-                let Ok(at) = numbers.binary_search(&number) else {
+                let Ok(at) = numbers.binary_search_by_key(&number, Posting::number) else {
                     return false;
                 };
                 numbers.remove(at);
@@ -173,14 +202,19 @@ impl Node {
         }
         count(1);
         let within = |child: &Node| child.seek(from, direction, wanted);
+        let (signature, mask) = signature_of(&wanted.bits);
+        let may_match = |it: &&Posting| (it.signature ^ signature) & mask == 0;
         match (&self.items, direction) {
             (Items::Numbers(numbers), Direction::Ascending) => {
-                let at = numbers.partition_point(|it| *it < from);
-                numbers.get(at).copied()
+                let at = numbers.partition_point(|it| it.number() < from);
+                numbers[at..].iter().find(may_match).map(Posting::number)
             }
             (Items::Numbers(numbers), Direction::Descending) => {
-                let after = numbers.partition_point(|it| *it <= from);
-                numbers.get(after.checked_sub(1)?).copied()
+                let after = numbers.partition_point(|it| it.number() <= from);
+                numbers[..after]
+                    .iter()
+                    .rfind(may_match)
+                    .map(Posting::number)
             }
             (Items::Children(children), Direction::Ascending) => {
                 let later = children.get(child_of(children, from)..)?;
@@ -197,7 +231,7 @@ impl Node {
 impl Postings {
     pub(crate) fn new(number: u64, job: &Summary) -> Postings {
         Postings {
-            root: Node::leaf(Vec::from([number]), *job),
+            root: Node::leaf(Vec::from([Posting::new(number, job)]), *job),
             len: 1,
         }
     }
@@ -246,7 +280,7 @@ mod tests {
         Summary {
             earliest: at,
             latest: at,
-            bits: [u64::from(number.is_multiple_of(500)), 0, 0, 0, 0],
+            bits: [u64::from(number.is_multiple_of(500)), 0, 0, 0, 0, 0],
         }
     }
 
@@ -258,6 +292,18 @@ mod tests {
         let next = |last: &u64| list.seek(last.checked_add_signed(step)?, direction, wanted);
         let found = core::iter::successors(list.seek(start, direction, wanted), next);
         found.filter(|it| summary(*it).may_match(wanted)).collect()
+    }
+
+    #[test]
+    fn search_skips_the_other_jobs_of_a_leaf() {
+        let mut list = Postings::new(1, &summary(1));
+        for number in 2..2_000 {
+            list.insert(number, &summary(number));
+        }
+        let mut wanted = summary(500);
+        (wanted.earliest, wanted.latest) = (Instant::EPOCH, Instant::from_us(2_000));
+        assert_eq!(list.seek(501, Direction::Ascending, &wanted), Some(1_000));
+        assert_eq!(list.seek(999, Direction::Descending, &wanted), Some(500));
     }
 
     #[test]
@@ -280,7 +326,7 @@ mod tests {
                 let wanted = Summary {
                     earliest: Instant::from_us(3_000),
                     latest: Instant::from_us(15_000),
-                    bits: [bit, 0, 0, 0, 0],
+                    bits: [bit, 0, 0, 0, 0, 0],
                 };
                 let all = set.iter().copied();
                 let mut expected = Vec::from_iter(all.filter(|it| summary(*it).may_match(&wanted)));
