@@ -1,5 +1,5 @@
 import type { Topics } from "../api/stream-types";
-import { list, words } from "../format";
+import { words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 
@@ -22,7 +22,10 @@ export function LiveCharts({ live, blocker }: { live: Topics["pool"]; blocker?: 
   }
   return (
     <div class="columns">
-      <Card title="Usage against the limit" aside={list(blocker?.row?.id, "Up to 5 minutes")}>
+      <Card
+        title="Usage against the limit"
+        aside={blocker ? `${blocker.row?.id}, up to 5 minutes` : "Up to 5 minutes"}
+      >
         <Chart label="Chart of usage against the limit" times={history.at_s} series={series} />
       </Card>
       <Card title="Backlog">

@@ -20,7 +20,7 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
       aside={list(
         tenants > queues.length &&
           `${readsAll ? "Largest" : "Your"} ${queues.length} of ${number(tenants)}`,
-        queues.length > 5 && "Scroll for more",
+        queues.length > 5 && "scroll for more",
       )}
     >
       <div class="short">
