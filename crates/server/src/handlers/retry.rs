@@ -216,7 +216,7 @@ fn restricted(pool: &Pool, principal: &Principal, mut job: NewJob) -> Result<New
 fn count_refusal(progress: &mut RetryProgress, job: String, refusal: Refusal) {
     match refusal {
         Refusal::NotAdmitted { .. } | Refusal::ClusterFull | Refusal::OwnerFull { .. } => {
-            progress.rejected += 1
+            progress.rejected += 1;
         }
         _ => progress.not_retryable += 1,
     }
