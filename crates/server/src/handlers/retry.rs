@@ -82,20 +82,16 @@ pub(crate) async fn one(
     app.restrict(&principal, [&mut job]);
     app.hide_from_launch(visibility, deadline, &job).await?;
     app.authorize_launch(&principal, deadline, &job).await?;
-    let (own_id, sender) = (
-        job.launch.id.clone(),
-        app.owning_key(&principal).map(Attribute::Key),
-    );
+    let sender = app.owning_key(&principal).map(Attribute::Key);
     let command = job.into_command(sender.as_slice());
     let outcome = match app.propose_with(deadline, command, explain).await? {
         Outcome::Job(outcome) => outcome,
         outcome => return Err(unexpected(&outcome)),
     };
-    let mut job = app.job(&outcome.job, visibility)?;
+    let job = app.job(&outcome.job, visibility)?;
     if outcome.repeated {
         return Ok(json(StatusCode::OK, &job));
     }
-    job.deduplicated = *outcome.job != *own_id;
     Ok(json(StatusCode::CREATED, &app.launched(job, visibility)?))
 }
 
@@ -119,8 +115,12 @@ pub(crate) async fn step(
     let (mut progress, reruns) = app
         .replica
         .read(|pool| plan(pool, &principal, &filter, &body));
+    let has_timeout = app
+        .replica
+        .read(|pool| Vec::from_iter(reruns.iter().map(|(_, job)| job.has_queue_timeout(pool))));
     if body.dry_run {
         progress.retried = reruns.len() as u64;
+        progress.may_time_out = has_timeout.into_iter().map(u64::from).sum();
         return Ok(json(StatusCode::OK, &progress));
     }
     let sender = app.owning_key(&principal).map(Attribute::Key);
@@ -132,12 +132,16 @@ pub(crate) async fn step(
     (body.after, body.through) = (None, None);
     let step = bulk::step(BulkKind::Retry, &body, continues);
     let outcomes = app.propose_step(actor, deadline, step, commands).await?;
-    for (original, outcome) in originals.into_iter().zip(outcomes) {
+    for ((original, outcome), has_timeout) in originals.into_iter().zip(outcomes).zip(has_timeout) {
         match outcome {
             Outcome::Job(job) if job.repeated => progress.already_retried += 1,
             Outcome::Job(job) => match job.standing {
                 Standing::Aborted { reason } => {
                     count_refusal(&mut progress, original, Refusal::NotAdmitted { reason });
+                }
+                Standing::Queued => {
+                    progress.retried += 1;
+                    progress.may_time_out += u64::from(has_timeout);
                 }
                 _ => progress.retried += 1,
             },

@@ -4,10 +4,12 @@ use std::time::{Duration, Instant};
 
 use clap::ArgGroup;
 use fermata_api::incidents::{RetryProgress, RetryRequest};
+use fermata_api::jobs::JobSearch;
+use fermata_api::problem::ErrorCode;
 use fermata_client::{Client, ClientError};
 use tokio::time::sleep;
 
-use super::filters::{CommonFilters, ResultFilters, warn_of_unknown};
+use super::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
@@ -73,7 +75,12 @@ pub(super) async fn run(
     }
     for_each(&args.id, printer.format, async |id| {
         let job = client.retry_job(id).await;
-        let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
+        let job = job.map_err(|error| match error.code() {
+            Some(ErrorCode::Final) => CommandError::RerunGone {
+                source: Box::new(error),
+            },
+            _ => CommandError::for_item("job", id, error),
+        })?;
         printer.show_next(&job, |printer| view::line(&job, printer))
     })
     .await
@@ -98,6 +105,7 @@ async fn retry_matching(
         waits: args.wait,
         planned: 0,
         done: 0,
+        may_time_out: 0,
         next_report: Instant::now(),
     };
     // The preview also fixes the last job, so that no step reaches a rerun.
@@ -117,10 +125,28 @@ async fn retry_matching(
         warn_of_unknown(client, args.pool.as_deref(), args.event.as_deref(), printer).await?;
     }
     printer.show(&total, |_| summary(&total, args.dry_run))?;
+    if total.may_time_out > 0 {
+        printer.aside(&format!(
+            "warning: a queue timeout may abort {}; if so, run this command again\n",
+            count(total.may_time_out, "rerun")
+        ));
+    }
+    hint_at_rejected(client, not_yet_rerun(&bulk.request), printer).await;
     match total.rejected {
         0 => Ok(()),
         jobs => Err(CommandError::RerunsRejected { jobs }),
     }
+}
+
+fn not_yet_rerun(request: &RetryRequest) -> JobSearch {
+    let mut search = JobSearch::default();
+    search.pool.clone_from(&request.pool);
+    search.event.clone_from(&request.event);
+    search.tenant.clone_from(&request.tenant);
+    (search.result, search.reason) = (request.result, request.reason);
+    (search.since, search.until) = (request.since, request.until);
+    search.retried = Some(false);
+    search
 }
 
 struct BulkRetry<'a> {
@@ -131,6 +157,7 @@ struct BulkRetry<'a> {
     /// How many jobs the preview counted, and how many were rerun.
     planned: u64,
     done: u64,
+    may_time_out: u64,
     next_report: Instant,
 }
 
@@ -150,7 +177,7 @@ impl BulkRetry<'_> {
             let earlier = self.done;
             total = self.pass(Some(0)).await?;
             total.already_retried = total.already_retried.saturating_sub(earlier);
-            total.retried = self.done;
+            (total.retried, total.may_time_out) = (self.done, self.may_time_out);
         }
         Ok(total)
     }
@@ -171,6 +198,7 @@ impl BulkRetry<'_> {
         self.request.through = Some(step.through);
         if !self.request.dry_run {
             self.done += step.retried;
+            self.may_time_out += step.may_time_out;
             let has_more = step.after.is_some() || self.waits;
             if has_more && self.done < self.planned && Instant::now() >= self.next_report {
                 self.report();
