@@ -23,12 +23,12 @@ pub enum PoolStatus {
     Paused,
     /// The pool, or a bucket that it waits for, is in a backoff.
     BackingOff,
-    /// It has recent failures.
-    Failing,
     /// Jobs wait for a rate.
     Throttled,
     /// Jobs wait for a slot, or for room on a server.
     Saturated,
+    /// It has recent failures.
+    Failing,
     /// The window is used up, but no job waits.
     AtLimit,
     /// None of the others.
@@ -71,7 +71,8 @@ pub enum Drain {
     Draining,
     /// Jobs arrive at least as fast as they start, or waiting alone cannot start the next.
     NotDraining,
-    /// That depends on how long jobs run, and none has started since the backlog formed.
+    /// No job has started since the backlog formed behind slots or servers, or the jobs disagree on
+    /// their limits.
     Unknown,
 }
 

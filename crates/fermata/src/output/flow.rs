@@ -14,7 +14,8 @@ pub(crate) fn status(status: Option<PoolStatus>) -> Cell {
 fn tone(status: PoolStatus) -> Tone {
     match status {
         PoolStatus::Ok => Tone::Good,
-        _ if status <= PoolStatus::Failing => Tone::Bad,
+        PoolStatus::Failing => Tone::Bad,
+        _ if status <= PoolStatus::BackingOff => Tone::Bad,
         _ => Tone::Busy,
     }
 }

@@ -26,7 +26,7 @@ fn backlog_is_explained_at_a_glance() {
 
     let pools = output(&cluster, "pool list");
     assert_eq!(rows(&pools), ["cap:llm throttled", "cap:idle ok"]);
-    assert!(pools.contains("  10/h  "), "{pools}");
+    assert!(!pools.contains("/h "), "no job has started: {pools}");
     let by_id = output(&cluster, "pool list --sort id");
     assert_eq!(rows(&by_id), ["cap:idle ok", "cap:llm throttled"]);
     let listed = cluster.json(&["pool", "list"]);
@@ -63,4 +63,33 @@ fn backlog_is_explained_at_a_glance() {
     let useless = cluster.run_line("override set cap:llm --amount 50");
     let warning = "warning: this override starts no waiting job: the next job needs 3000 tokens";
     assert!(useless.stderr.starts_with(warning), "{useless:?}");
+}
+
+#[test]
+fn rate_that_jobs_wait_for_is_listed_and_shown() {
+    let cluster = Cluster::start();
+    let rates = "--rate requests=600/1h --rate tokens=30000/1h";
+    output(&cluster, &format!("quota set llm {rates}"));
+    let id = "quota:llm/tokens/3600s";
+    let show = format!("pool show {id}");
+    cluster.run_line(&show).assert_exit(0, "no open window");
+    output(&cluster, "quota charge llm --cost tokens=29700");
+    let submit = "job submit --quota llm --executor caller --cost tokens=3000";
+    output(&cluster, submit);
+
+    let pools = output(&cluster, "pool list");
+    assert!(pools.contains("/30000 tokens"), "{pools}");
+    assert!(pools.contains(id), "{pools}");
+    let shown = output(&cluster, &show);
+    for expected in ["throttled", "/30000 tokens", "cap:llm (1 queued)"] {
+        assert!(shown.contains(expected), "no {expected:?} in {shown}");
+    }
+    assert_eq!(cluster.json(&["pool", "show", id])["max"], 30_000);
+    assert_eq!(cluster.json(&["pool", "show", "llm"])["id"], "cap:llm");
+
+    let unused = cluster.run_line("pool show rate:gh");
+    unused.assert_exit(3, "unknown_window");
+    output(&cluster, "override set rate:gh --count 7");
+    let overridden = cluster.run_line("pool show rate:gh");
+    overridden.assert_exit(0, "count 7");
 }

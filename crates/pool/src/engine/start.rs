@@ -55,6 +55,7 @@ impl Pool {
         for (name, rate) in it.interned.buckets() {
             let scope = self.scope_of(name);
             taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
+            self.count_start(scope);
         }
         self.record_charge(it);
         self.header.stats.acquired += taken.as_slice().len() as u64;

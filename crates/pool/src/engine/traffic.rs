@@ -40,9 +40,9 @@ impl Pool {
         }
     }
 
-    pub(super) fn count_start(&mut self, pool: ScopeNumber) {
+    pub(super) fn count_start(&mut self, scope: ScopeNumber) {
         let now = self.now();
-        let known = self.index.scopes.get_mut(&pool);
+        let known = self.index.scopes.get_mut(&scope);
         if let Some(traffic) = known.and_then(|known| known.traffic.for_event(now)) {
             traffic.starts.record(now);
         }

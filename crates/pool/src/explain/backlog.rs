@@ -8,6 +8,7 @@ use crate::explain::supply::Supply;
 use crate::model::job::{ScopeNumber, TermsNumber};
 use crate::model::limits::Mode;
 use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::rate::Rate;
 use crate::model::time::Instant;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
@@ -32,6 +33,11 @@ impl InternedSpec {
         window.unit.is_some()
             || self.pool_rate.is_some_and(|rate| is_it((pool, rate)))
             || self.buckets().any(is_it)
+    }
+
+    fn resizes(&self, bucket: &str, settings: Rate) -> bool {
+        let mut buckets = self.buckets();
+        buckets.any(|(name, rate)| name == bucket && rate != settings)
     }
 
     fn may_be_skipped(&self) -> bool {
@@ -107,19 +113,33 @@ impl Pool {
         if window.unit.is_some() {
             return false;
         }
-        let differs = |spec: &InternedSpec| {
-            let mut buckets = spec.buckets();
-            buckets.any(|(name, rate)| window.name == name && window.rate != rate)
-        };
-        let demand = self.index.demand.buckets.get(&*window.name);
-        let pools = demand.into_iter().flat_map(|it| it.pools.0.iter());
-        let specs = pools.flat_map(|(pool, _)| self.specs_in(*pool));
+        let differs = |spec: &InternedSpec| spec.resizes(&window.name, window.rate);
         let delayed = self.index.delayed.iter().take(SCANNED_MAX);
         let mut delayed = delayed.filter_map(|(_, number)| self.jobs.get(number));
-        specs.take(SCANNED_MAX).any(|(spec, _)| differs(spec))
+        self.bucket_users_differ(&window.name, window.rate)
             || delayed.any(|job| {
                 job.pool.is_none() || (window.name != pool && differs(&self.interned(job)))
             })
+    }
+
+    /// Whether a pool that has queued jobs for a bucket has a job with other settings for it.
+    fn bucket_users_differ(&self, bucket: &str, rate: Rate) -> bool {
+        let demand = self.index.demand.buckets.get(bucket);
+        let pools = demand.into_iter().flat_map(|it| it.pools.0.iter());
+        let specs = pools.flat_map(|(pool, _)| self.specs_in(*pool));
+        let mut specs = specs.take(SCANNED_MAX);
+        specs.any(|(spec, _)| spec.resizes(bucket, rate))
+    }
+
+    /// Whether jobs that compete with this one have limits that its own do not describe.
+    pub(super) fn others_differ(&self, it: &Applicant) -> bool {
+        let own = &*it.interned;
+        let is_own = |bucket: (&str, Rate)| own.buckets().any(|it| it == bucket);
+        let mut specs = self.specs_in(it.pool).take(SCANNED_MAX);
+        let mut buckets = own.buckets();
+        (it.quota.is_none() && self.index.members.limits_differ(it.pool, own))
+            || specs.any(|(spec, _)| !spec.buckets().all(is_own))
+            || buckets.any(|(name, rate)| self.bucket_users_differ(name, rate))
     }
 
     /// Lowers a bound to the first time at which a job ahead may time out (S88).

@@ -53,15 +53,21 @@ impl Pool {
         let traffic = self.traffic_of(head.pool);
         let pace = traffic.and_then(|it| it.starts.pace_per_s(it.backlog_since, at));
         let (by_rates, binding) = self.estimate_by_rates(head, work, (at, from), calendar);
-        let allowed = binding.filter(|(load, _)| pace.is_none() || !load.is_tenants);
+        let allowed = binding.filter(|(load, _)| !work.limits_differ && !load.is_tenants);
         let allowed = allowed.map(|(load, units_per_s)| units_per_s * work.jobs / load.units);
-        let starts_per_s = pace.into_iter().chain(allowed).reduce(f64::min);
+        // The first window of a backlog has starts, but no pace yet.
+        let started = pace.or_else(|| {
+            let window_us = binding?.0.window.rate.length_us();
+            Some(traffic?.recent_starts_per_s(window_us, at))
+        });
+        let starts_per_s = started.map(|it| it.min(allowed.unwrap_or(it)));
         let is_paused = self.slots_in_pool(head, head.priority()) == Some(0);
         let gate = self.gate_of_head(head);
         let needs_pace = work.loads.is_empty()
             || (!is_paused && matches!(gate, Gate::Slot | Gate::TenantSlot | Gate::Server));
         let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
         let drain = match (by_rates, pace) {
+            _ if work.limits_differ => Drain::Unknown,
             (None, _) => Drain::Never,
             (Some(_), None) if needs_pace => Drain::Unknown,
             (Some(_), Some(pace)) if needs_pace && is_outrun(pace) => Drain::Never,

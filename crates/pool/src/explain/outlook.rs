@@ -65,7 +65,8 @@ pub enum Drain {
     At(Instant),
     /// Not while jobs arrive as fast as they do, or the pool stays blocked.
     Never,
-    /// It depends on how long jobs run, and none has started since the backlog formed.
+    /// It depends on how long jobs run, and none has started since the backlog formed. Or the jobs
+    /// disagree on their limits.
     Unknown,
 }
 
@@ -143,16 +144,20 @@ impl Pool {
         let mut flow = self.flow_behind(&head, u64::MAX, at, calendar)?;
         // A quota's window has no demand, since only its pool uses it.
         if let Some(demand) = self.index.demand.buckets.get(name) {
+            // Pools without a backlog, and those of single jobs, have used it too.
+            let own = head.interned.buckets().find(|(bucket, _)| *bucket == name);
+            let window_us = own.map_or(0, |(_, rate)| {
+                self.rate_under_override(name, rate).length_us()
+            });
+            let traffic = self.traffic_of(number);
+            flow.starts_per_s = traffic.map_or(0.0, |it| it.recent_starts_per_s(window_us, at));
             let others = demand
                 .pools
                 .0
                 .iter()
                 .filter(|(pool, _)| **pool != head.pool);
             for (pool, _) in others.take(POOLS_MAX) {
-                let traffic = self.traffic_of(*pool);
-                let pace = traffic.and_then(|it| it.starts.pace_per_s(it.backlog_since, at));
                 flow.arrivals_per_s += self.arrivals_per_s(*pool, at);
-                flow.starts_per_s += pace.unwrap_or(0.0);
             }
         }
         Some(flow)
@@ -167,6 +172,15 @@ impl Pool {
         let queues = largest.map(|(tenant, _)| queues_of(pool, Some(tenant)));
         let head = queues.iter().flatten().find_map(|it| self.head_of(it));
         self.applicant(head.or_else(|| self.first_head(pool))?.0)
+    }
+
+    /// Whether a pool's backlog has no estimate because its jobs, or those of other pools at its
+    /// buckets, disagree on their limits.
+    #[must_use]
+    pub fn backlog_has_mixed_limits(&self, pool: &str) -> bool {
+        let number = self.index.scope_names.get(pool);
+        let head = number.and_then(|number| self.slowest_head(*number));
+        head.is_some_and(|head| self.others_differ(&head))
     }
 
     /// When time alone lets the first head of a pool start, at the earliest.

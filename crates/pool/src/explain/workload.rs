@@ -28,6 +28,8 @@ pub(super) struct Workload {
     pub(super) own_jobs: f64,
     pub(super) inflow_per_s: f64,
     pub(super) loads: Vec<Load>,
+    /// Whether some of the jobs have other limits than `loads`, so that no time follows from those.
+    pub(super) limits_differ: bool,
 }
 
 /// What a workload takes from one rate.
@@ -136,6 +138,7 @@ impl Pool {
             own_jobs: jobs,
             inflow_per_s: 0.0,
             loads: windows.enumerate().map(load).collect(),
+            limits_differ: self.others_differ(it),
         }
     }
 

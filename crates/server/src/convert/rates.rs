@@ -25,6 +25,7 @@ pub(crate) fn named_pool(
     };
     let mut shown = pool(state, &view, seen);
     shown.flow = status::flow(state, id, seen);
+    status::add_disagreement(state, seen.0, &mut shown);
     shown.next_start_at = state.next_start(id, seen.0, seen.1).map(time);
     shown.head_without_tenant = state.head_without_tenant(id).map(str::to_owned);
     Some(shown)

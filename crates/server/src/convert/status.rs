@@ -21,10 +21,7 @@ pub(crate) fn status(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option
         jobs => Some(format!("{jobs} jobs failed in the last 24 hours")),
     };
     match (state.stall(id, at).map(|it| describe(&it)), failing) {
-        (Some((status, why)), Some(failing)) => {
-            let status = status.min(PoolStatus::Failing);
-            (status, Some(format!("{why}; {failing}")))
-        }
+        (Some((status, why)), Some(failing)) => (status, Some(format!("{why}; {failing}"))),
         (Some((status, why)), None) => (status, Some(why)),
         (None, Some(failing)) => (PoolStatus::Failing, Some(failing)),
         (None, None) => match state.window_usage(id, at) {
@@ -109,6 +106,24 @@ pub(super) fn add_status(state: &Pool, at: Instant, shown: &mut pools::Pool) {
     let (events, has_more) = state.events_in(&shown.id, EVENTS_MAX);
     shown.events = events.into_iter().map(str::to_owned).collect();
     shown.more_events = has_more;
+}
+
+/// Says why a backlog has no time to drain, if its jobs disagree on their limits.
+pub(super) fn add_disagreement(state: &Pool, at: Instant, shown: &mut pools::Pool) {
+    if !state.backlog_has_mixed_limits(&shown.id) {
+        return;
+    }
+    let view = state.scope_view(&shown.id, at);
+    let differences = view.iter().flat_map(|view| &view.differences);
+    let named = differences.map(|it| format!("{} ({} versus {})", it.what, it.ours, it.theirs));
+    let mut what = Vec::from_iter(named).join(" and ");
+    if what.is_empty() {
+        // Another pool's settings may be another owner's (S113).
+        "their rate buckets".clone_into(&mut what);
+    }
+    let reason = shown.status_detail.take();
+    let reason = reason.map_or_else(String::new, |it| format!("{it}; "));
+    shown.status_detail = Some(format!("{reason}jobs disagree on {what}"));
 }
 
 /// A pool of which only recent failures are left.

@@ -175,6 +175,27 @@ async fn pool_with_only_failures_left_is_listed() {
     assert_eq!(column(&event["rows"], "status"), ["failing"]);
     let detail = first(&node, "pool", "pool=cap:crm").await;
     assert_eq!(detail["row"]["recent_failures"], 1);
+
+    // A backlog sorts above failures, and its reason replaces them as the status.
+    launch(&node, "z", 2, json!({"limits": slots("z", 1)})).await;
+    let ids = paged(&node, "pools?sort=status", "id").await;
+    assert_eq!(ids, ["cap:z", "cap:crm"]);
+    launch(&node, "w", 6, json!({"limits": slots("crm", 5)})).await;
+    let pool = get(&node, "pools/cap:crm").await;
+    assert_eq!(pool["status"], "saturated");
+    let why = "all slots are taken; 1 job failed in the last 24 hours";
+    assert_eq!(pool["status_detail"], why);
+}
+
+#[tokio::test]
+async fn status_detail_names_the_limits_on_which_jobs_disagree() {
+    let node = node().await;
+    launch(&node, "a", 2, json!({"limits": slots("crm", 1)})).await;
+    launch(&node, "b", 1, json!({"limits": slots("crm", 9)})).await;
+    let pool = get(&node, "pools/cap:crm").await;
+    let why = "all slots are taken; jobs disagree on amount (1 versus 9)";
+    assert_eq!(pool["status_detail"], why);
+    assert_eq!(pool["flow"]["drain"], "unknown");
 }
 
 #[tokio::test]

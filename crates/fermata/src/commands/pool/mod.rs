@@ -1,6 +1,7 @@
 //! `fermata pool`: shows pools and their tenants, and resets rate windows.
 
 mod view;
+mod window;
 
 use clap::{ArgGroup, Subcommand, ValueEnum};
 use fermata_client::Client;
@@ -8,7 +9,7 @@ use fermata_client::Client;
 use super::batch::for_each;
 use super::impact::{Impact, count};
 use super::pagination::ListArgs;
-use crate::config::arguments::pool;
+use crate::config::arguments::{key, pool};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -47,8 +48,8 @@ enum PoolAction {
     /// Show why a pool's jobs wait, whose they are, and when they will have started
     #[command(visible_alias = "get")]
     Show {
-        /// Pool id
-        #[arg(value_parser = pool)]
+        /// A quota or event, or the id of a pool, rate bucket or quota's window
+        #[arg(value_parser = pool_or_name)]
         id: String,
     },
     /// List the tenants that have queued jobs in a pool
@@ -90,12 +91,28 @@ enum TenantOrder {
     Name,
 }
 
+/// The prefix of an id. `None` for the name of a quota or event.
+fn kind(id: &str) -> Option<&str> {
+    let (prefix, _) = id.split_once(':')?;
+    matches!(prefix, "cap" | "event" | "rate" | "job" | "node" | "quota").then_some(prefix)
+}
+
+fn pool_or_name(text: &str) -> Result<String, String> {
+    match kind(text) {
+        None => key(text).or_else(|_| pool(text)),
+        Some(_) => pool(text),
+    }
+}
+
 pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     block_on(async {
         match &args.action {
             PoolAction::List { sort, list } => view::show_list(&client, *sort, list, printer).await,
             PoolAction::Windows(list) => view::show_windows(&client, list, printer).await,
+            PoolAction::Show { id } if matches!(kind(id), Some("rate" | "quota")) => {
+                window::show(&client, id, printer).await
+            }
             PoolAction::Show { id } => view::show(&client, id, printer).await,
             PoolAction::Tenants { id, sort, list } => {
                 view::show_tenants(&client, id, *sort, list, printer).await

@@ -7,9 +7,10 @@ use fermata_api::incidents::ImpactView;
 use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
 use fermata_api::query::PageQuery;
 use fermata_api::quotas::TenantView;
-use fermata_client::Client;
+use fermata_api::time::Timestamp;
+use fermata_client::{Client, ClientError};
 
-use super::{PoolOrder, TenantOrder};
+use super::{PoolOrder, TenantOrder, kind};
 use crate::commands::impact::{count, unless_refused};
 use crate::commands::pagination::{ListArgs, quoted, show_page};
 use crate::config::time::after_s;
@@ -22,6 +23,9 @@ use crate::text::json_name;
 
 /// The tenants that `pool show` lists.
 const TENANTS_SHOWN: u32 = 5;
+
+/// The quotas of a list whose blocking window is looked up, with one request each.
+const WINDOWS_READ_MAX: usize = 20;
 
 pub(super) async fn show_list(
     client: &Client,
@@ -42,7 +46,10 @@ pub(super) async fn show_list(
         }
         client.list_pools(&query).await
     };
-    let page = list.fetch_unfiltered(fetch).await?;
+    let mut page = list.fetch_unfiltered(fetch).await?;
+    if printer.format == Format::Text {
+        use_blocking_windows(client, &mut page.items).await?;
+    }
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = [
@@ -63,8 +70,37 @@ pub(super) async fn show_list(
     })
 }
 
+/// Replaces the first window of a quota with the one that its head waits for.
+async fn use_blocking_windows(client: &Client, pools: &mut [Pool]) -> Result<(), ClientError> {
+    let blocked = pools.iter_mut().filter_map(|pool| match &pool.waits_for {
+        Some(Gate::Rate { id }) if kind(id) == Some("quota") => Some((id, &mut pool.window)),
+        _ => None,
+    });
+    for (id, window) in blocked.take(WINDOWS_READ_MAX) {
+        *window = unless_refused(client.get_window(id).await)?;
+    }
+    Ok(())
+}
+
+/// A name without the prefix of an id is a quota or capacity key, or else an event.
+async fn find(client: &Client, name: &str) -> Result<Pool, ClientError> {
+    if kind(name).is_some() {
+        return client.get_pool(name).await;
+    }
+    match client.get_pool(&format!("cap:{name}")).await {
+        Err(error) if error.is_refused() => {
+            if client.get_event(name).await.is_err() {
+                return Err(error);
+            }
+            client.get_pool(&format!("event:{name}")).await
+        }
+        response => response,
+    }
+}
+
 pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
-    let pool = client.get_pool(id).await?;
+    let pool = find(client, id).await?;
+    let id = pool.id.as_str();
     let is_text = printer.format == Format::Text;
     let (mut tenants, mut impact) = (Vec::new(), None);
     if is_text && pool.tenants > 0 {
@@ -149,16 +185,19 @@ fn tenant_row(queue: &TenantView) -> [Cell; 4] {
     ]
 }
 
-fn window_row(window: &Window) -> [Cell; 9] {
-    let Window { count, max, .. } = window;
-    // The time is for a cost of 1, and would say "now" while larger jobs wait.
+/// Leaves out a time that says "now" while larger jobs wait, since it is for a cost of 1.
+pub(super) fn next_at(window: &Window) -> Option<Timestamp> {
     let has_waiters = matches!(
         window.status,
         Some(PoolStatus::Throttled | PoolStatus::Blocked)
     );
-    let next_at = window
+    window
         .next_at
-        .filter(|at| !has_waiters || at.unix_ms() > after_s(0).unix_ms());
+        .filter(|at| !has_waiters || at.unix_ms() > after_s(0).unix_ms())
+}
+
+fn window_row(window: &Window) -> [Cell; 9] {
+    let Window { count, max, .. } = window;
     [
         cell(&window.id),
         flow::status(window.status),
@@ -166,7 +205,7 @@ fn window_row(window: &Window) -> [Cell; 9] {
         cell(length(window.window_s, window.period)),
         cell(json_name(&window.style)),
         maybe(window.expires_at),
-        maybe(next_at),
+        maybe(next_at(window)),
         maybe(window.backoff_until),
         maybe(window.r#override.as_ref()),
     ]

@@ -111,6 +111,13 @@ impl Members {
         self.differing_rate(pool, Some(rate)).is_some()
     }
 
+    /// Whether any job in the pool has a different amount or rate.
+    pub(crate) fn limits_differ(&self, pool: ScopeNumber, spec: &InternedSpec) -> bool {
+        let (amount, rate, _) = pool_settings(spec);
+        differing(&self.amounts, pool, amount).is_some()
+            || self.differing_rate(pool, rate).is_some()
+    }
+
     fn differing_rate(
         &self,
         pool: ScopeNumber,

@@ -189,7 +189,7 @@ fn noise(events: f64) -> f64 {
     ((events * 1_600.0) as u64).isqrt() as f64 / 10.0
 }
 
-/// What a pool has seen.
+/// What a pool has seen. A bucket records only starts.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) arrivals: Timeline,
@@ -198,6 +198,15 @@ pub(crate) struct Traffic {
     pub(crate) starts: Timeline,
     /// When a job last arrived while none waited, or else when the record began.
     pub(crate) backlog_since: Instant,
+}
+
+impl Traffic {
+    /// The mean starts per second in the last minute, or in the last window of a rate that is longer.
+    pub(crate) fn recent_starts_per_s(&self, window_us: i64, at: Instant) -> f64 {
+        let age_us = at.since_us(self.backlog_since);
+        let length_us = age_us.min(PACE_US).max(window_us).max(SECOND_US);
+        self.starts.events_after(at.plus_us(-length_us)) * SECOND_US as f64 / length_us as f64
+    }
 }
 
 /// The record of a pool, once it has one.

@@ -181,3 +181,56 @@ fn slot_limited_pool_drains_at_its_pace() {
         run.assert_drains_as_estimated(&["j119"], &format!("jobs of {job_s} s"));
     }
 }
+
+#[test]
+fn jobs_that_disagree_on_limits_have_no_estimate() {
+    let rate = |rate| {
+        slots(JobLimit {
+            cap_key: Some("crm".into()),
+            rate,
+            window: Some(60),
+            ..JobLimit::default()
+        })
+    };
+    let shared = |count| vec![bucket("k", count, 60, Style::Fixed)];
+    for (pool, slow, fast) in [
+        ("cap:crm", rate(2), rate(20)),
+        ("event:e", shared(2), shared(20)),
+    ] {
+        let mut run = Run::with_limits(slow);
+        run.pool = pool;
+        run.cluster.define("fast", fast);
+        run.burst(6, |_| 1);
+        run.until_s(1);
+        assert!(matches!(run.flow().drain, Some(Drain::At(_))), "{pool}");
+        for number in 0..30 {
+            run.at_ms(2_000, job(&format!("f{number}")).of("fast"));
+        }
+        run.until_s(3);
+        assert_eq!(run.flow().drain, Some(Drain::Unknown), "{pool}");
+        let (state, now) = (&run.cluster.pool, run.cluster.now);
+        let outlook = state.job_outlook("f29", now, &Boundaries::utc);
+        assert_eq!(outlook.map(|it| it.starts_at), Some(None), "{pool}");
+    }
+}
+
+#[test]
+fn start_rates_at_a_shared_bucket_are_observed() {
+    let mut run = Run::with_bucket(30, 60, Style::Sliding);
+    let limits = vec![bucket("k", 30, 60, Style::Sliding)];
+    run.cluster.define("other", limits);
+    for number in 0..30 {
+        run.at_ms(number * 1_000, job(&format!("o{number}")).of("other"));
+    }
+    for number in 0..10 {
+        run.at_ms(40_000, run.job(&format!("j{number}"), 1));
+    }
+    run.until_s(45);
+    assert_eq!(run.flow().starts_per_s, 0.0, "none of its jobs has started");
+    let (pool, now) = (&run.cluster.pool, run.cluster.now);
+    let flow = pool.flow("rate:k", now, &Boundaries::utc).expect("a flow");
+    assert!(
+        (24.0..=30.0).contains(&(flow.starts_per_s * 60.0)),
+        "{flow:?}"
+    );
+}

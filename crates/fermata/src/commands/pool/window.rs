@@ -1,0 +1,105 @@
+//! `fermata pool show` for a rate bucket or a quota's window.
+
+use fermata_api::bounds::PAGE_ITEMS_MAX;
+use fermata_api::pools::{Gate, Override, Window};
+use fermata_api::query::PageQuery;
+use fermata_api::time::Timestamp;
+use fermata_client::{Client, ClientError};
+use serde::Serialize;
+
+use super::view::next_at;
+use crate::commands::impact::unless_refused;
+use crate::error::CommandError;
+use crate::output::flow;
+use crate::output::limits::{counted, length};
+use crate::output::printer::{Format, Printer};
+use crate::output::table::{Cell, cell, fields};
+use crate::text::json_name;
+
+/// The waiting pools that are named.
+const POOLS_SHOWN: usize = 10;
+
+/// A rate without an open window. The fields are those of a [`Window`].
+#[derive(Serialize)]
+struct Closed<'a> {
+    id: &'a str,
+    r#override: Option<Override>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backoff_until: Option<Timestamp>,
+}
+
+pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    let window = client.get_window(id).await;
+    let waiting = match printer.format {
+        Format::Text => waiting_pools(client, id).await?,
+        _ => None,
+    };
+    let error = match window {
+        Ok(window) => return printer.show(&window, |printer| details(&window, waiting, printer)),
+        Err(error) if error.is_refused() => error,
+        Err(error) => return Err(error.into()),
+    };
+    let closed = closed(client, id).await?.ok_or(error)?;
+    printer.show(&closed, |printer| {
+        let lines = [
+            ("rate", Some(cell(id))),
+            ("count", Some(cell("no open window"))),
+            ("override", closed.r#override.as_ref().map(cell)),
+            ("backoff until", closed.backoff_until.map(cell)),
+            ("waiting pools", waiting),
+        ];
+        fields(printer, lines)
+    })
+}
+
+fn largest_page() -> PageQuery {
+    PageQuery {
+        limit: Some(PAGE_ITEMS_MAX),
+        ..PageQuery::default()
+    }
+}
+
+/// `None` if nothing uses the rate.
+async fn closed<'a>(client: &Client, id: &'a str) -> Result<Option<Closed<'a>>, ClientError> {
+    let is_used = unless_refused(client.impact(id).await)?.is_some_and(|it| it.in_use);
+    let set = unless_refused(client.override_of(id).await)?;
+    let backoffs = unless_refused(client.backoffs(&largest_page()).await)?;
+    let backoff = backoffs.and_then(|page| page.items.into_iter().find(|it| it.id == id));
+    let exists = is_used || set.is_some() || backoff.is_some();
+    Ok(exists.then(|| Closed {
+        id,
+        r#override: set.map(|it| it.r#override),
+        backoff_until: backoff.map(|it| it.until),
+    }))
+}
+
+/// Reads only the first page of pools, which has those in trouble.
+async fn waiting_pools(client: &Client, id: &str) -> Result<Option<Cell>, ClientError> {
+    let page = unless_refused(client.list_pools_by_status(&PageQuery::default()).await)?;
+    let gate = Some(Gate::Rate { id: id.to_owned() });
+    let pools = page.iter().flat_map(|page| &page.items);
+    let pools = pools.filter(|pool| pool.waits_for == gate);
+    let mut names = pools.map(|pool| format!("{} ({} queued)", pool.id, pool.waiting));
+    let shown = Vec::from_iter(names.by_ref().take(POOLS_SHOWN)).join(", ");
+    let more = names.next().map_or("", |_| " and more");
+    Ok((!shown.is_empty()).then(|| cell(format!("{shown}{more}"))))
+}
+
+fn details(window: &Window, waiting: Option<Cell>, printer: Printer) -> String {
+    let count = format!("{}/{} {}", window.count, window.max, counted(window));
+    let lines = [
+        ("rate", Some(cell(&window.id))),
+        ("status", flow::status_with_detail(window.status, None)),
+        ("quota", window.quota.as_ref().map(cell)),
+        ("tenant", window.tenant.as_ref().map(cell)),
+        ("count", Some(cell(count))),
+        ("window", Some(cell(length(window.window_s, window.period)))),
+        ("style", Some(cell(json_name(&window.style)))),
+        ("override", window.r#override.as_ref().map(cell)),
+        ("backoff until", window.backoff_until.map(cell)),
+        ("expires at", window.expires_at.map(cell)),
+        ("next at", next_at(window).map(cell)),
+        ("waiting pools", waiting),
+    ];
+    fields(printer, lines)
+}
