@@ -21,7 +21,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
 #[tokio::test(flavor = "multi_thread")]
 async fn store_passes_openraft_suite() {
     assert_eq!(OWNER.node, 1);
-    Suite::test_all(Builder)
+    Box::pin(Suite::test_all(Builder))
         .await
         .expect("openraft's suite passes");
 }
