@@ -915,7 +915,7 @@ export interface paths {
         put?: never;
         /**
          * Rerun matching jobs
-         * @description Role: admin.
+         * @description Role: submitter.
          */
         post: operations["retry_jobs"];
         delete?: never;
@@ -2736,7 +2736,7 @@ export interface components {
          * @description The state of a pool or bucket in one word. The most severe one applies, and sorts first.
          * @enum {string}
          */
-        PoolStatus: "blocked" | "no_server" | "paused" | "backing_off" | "failing" | "throttled" | "saturated" | "at_limit" | "ok";
+        PoolStatus: "blocked" | "no_server" | "paused" | "backing_off" | "throttled" | "saturated" | "failing" | "at_limit" | "ok";
         /** @description A pool in a response. */
         PoolView: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
@@ -3121,7 +3121,7 @@ export interface components {
             /** @description The job's id. */
             job: string;
         };
-        /** @description The result of one step of a bulk retry. Each matching job is in one count. */
+        /** @description The result of one step of a bulk retry. Each matching job is in one of the first five counts. */
         RetryProgress: {
             /**
              * Format: int64
@@ -3138,6 +3138,11 @@ export interface components {
              * @description Reruns that were started and did not succeed either. They need `again`.
              */
             failed_again: number;
+            /**
+             * Format: int64
+             * @description How many of `retried` are queued and have a queue timeout, which may abort them. A dry run
+             *     counts all that have one.
+             */
             may_time_out?: number;
             /**
              * Format: int64
