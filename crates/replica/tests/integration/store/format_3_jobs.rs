@@ -3,7 +3,7 @@
 use super::encoding::fixture_of;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, Launch};
+use fermata_pool::command::{Claim, Command, Entry, Event, Holder, Launch, ServerDefinition};
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::rerun::{BulkKind, BulkStep, JobLink};
@@ -39,6 +39,18 @@ fn entry() -> Entry {
                 event,
                 if_revision: None,
             },
+            Command::PutServer {
+                server: ServerDefinition {
+                    id: "s".into(),
+                    enabled: true,
+                    ..ServerDefinition::default()
+                },
+                if_revision: None,
+            },
+            Command::ServerSeen(Holder {
+                server: "s".into(),
+                incarnation: "1".into(),
+            }),
             launch("old"),
             audit(BulkKind::Cancel),
             Command::Cancel { job: "old".into() },
