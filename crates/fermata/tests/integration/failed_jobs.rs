@@ -104,10 +104,11 @@ fn retry_names_a_rerun_that_has_expired() {
     let rerun = cluster.json(&words("job retry j"));
     let rerun = rerun["id"].as_str().expect("an id");
     cluster.run(&["job", "watch", rerun]).assert_exit(0, "");
-    cluster
-        .run_line("settings set retention_s=1")
-        .assert_exit(0, "");
     let gone = wait_for("the rerun to expire", || {
+        // Only a write evicts a small job.
+        cluster
+            .run_line("settings set retention_s=1")
+            .assert_exit(0, "");
         Some(cluster.run_line("job retry j")).filter(|it| it.code != Some(0))
     });
     assert!(
