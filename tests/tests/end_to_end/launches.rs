@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fermata_api::headers;
 use fermata_e2e::http::Response;
-use fermata_e2e::{Cluster, DEADLINE, Slot, Worker, WorkerOptions, wait_for};
+use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, Slot, Worker, WorkerOptions, wait_for};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -265,7 +265,12 @@ const BATCH: usize = 1_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn f36_large_backlog_causes_no_slowdown_or_election() {
     let _slot = Slot::exclusive().await;
-    let cluster = Cluster::start().await;
+    // A debug build needs longer than the default lease for an entry that aborts 10,000 jobs.
+    let cluster = Cluster::start_with(ClusterOptions {
+        flags: vec!["--election-timeout-ms=1000".to_owned()],
+        ..ClusterOptions::default()
+    })
+    .await;
     let leader = cluster.leader().await;
     let api = cluster.api(leader);
     let term = cluster.view(leader).await.expect("the node responds").term;

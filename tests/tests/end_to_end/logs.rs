@@ -18,7 +18,8 @@ async fn f39_logs_contain_no_secrets() {
     let _slot = Slot::exclusive().await;
     let cluster = Cluster::start_with(ClusterOptions {
         nodes: 3,
-        flags: vec!["--log".to_owned(), "debug".to_owned()],
+        // Logging every heartbeat of the fast profile overloads a debug build.
+        flags: vec!["--log=debug".to_owned(), "--profile=wan".to_owned()],
         ..ClusterOptions::default()
     })
     .await;
