@@ -35,7 +35,7 @@ impl Pool {
             id => Some(&*self.key(id)?.key),
         };
         let owner = key.map_or(BOOTSTRAP, |key| &key.owner);
-        let is_own = |job: JobNumber| match self.owner_of_launch(job) {
+        let is_own = |job: JobNumber| match self.job_owner(job) {
             Some(other) => other == owner,
             None => key.is_none_or(|key| self.owns_job(key, job)),
         };
@@ -52,11 +52,7 @@ impl Pool {
     #[must_use]
     pub fn is_anonymous_job(&self, id: &str) -> bool {
         let job = self.holder_of_id(id);
-        job.is_some_and(|job| self.owner_of_launch(job).is_none())
-    }
-
-    fn owner_of_launch(&self, job: JobNumber) -> Option<&str> {
-        self.job_origins.get(&job)?.owner.as_deref()
+        job.is_some_and(|job| self.job_owner(job).is_none())
     }
 
     /// Rejects the form of an id that is reserved for another owner.
