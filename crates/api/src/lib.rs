@@ -33,6 +33,7 @@
 
 pub mod audit;
 pub mod auth;
+pub mod batch;
 pub mod bounds;
 pub mod cluster;
 mod compat;

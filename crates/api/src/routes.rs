@@ -20,6 +20,8 @@ pub const MEMORY: &str = "/v1/settings/memory";
 pub const RETENTION: &str = "/v1/settings/retention";
 /// Jobs: `POST` launches one or many, `GET` lists.
 pub const JOBS: &str = "/v1/jobs";
+/// `POST`: several launches, takes and reports in one request.
+pub const BATCH: &str = "/v1/batch";
 /// One job: `GET`.
 pub const JOB: &str = "/v1/jobs/{id}";
 /// Why a job waits: `GET`.

@@ -16,6 +16,7 @@ pub(crate) mod rejections;
 pub(crate) mod selector;
 pub(crate) mod status;
 pub(crate) mod submission;
+pub(crate) mod summary;
 pub(crate) mod to_api;
 pub(crate) mod usage;
 pub(crate) mod visibility;

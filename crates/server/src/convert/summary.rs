@@ -1,0 +1,50 @@
+//! Builds a job's summary, which costs a fraction of the whole job.
+
+use fermata_api::batch::JobSummary;
+use fermata_api::jobs::LogPlace;
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::job::State;
+use fermata_pool::query::JobView;
+
+use super::quotas::costs_by_window;
+use super::rejections::reason;
+use super::selector::result_of;
+use super::to_api::{state, text, time};
+
+/// The caller has checked that the sender may see the job.
+pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
+    let job = view.job;
+    let mut shown = JobSummary::default();
+    shown.id = String::from(&*job.id);
+    shown.state = state(&job.state);
+    shown.attempt = job.attempt;
+    let options = pool.launch_options(view.number);
+    if !options.is_default() {
+        shown.cost = costs_by_window(options);
+    }
+    for attribute in pool.job_attributes(view.number) {
+        match attribute {
+            Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
+            Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
+            _ => {}
+        }
+    }
+    let place = |index, ordinal| LogPlace { index, ordinal };
+    match &job.state {
+        State::Delayed { .. } | State::Queued => {}
+        State::Starting(attempt) | State::Active(attempt) => {
+            shown.start_index = Some(place(attempt.index, attempt.ordinal));
+            shown.cancel = attempt.stop.is_some();
+        }
+        State::Ended(end) => {
+            shown.ended_at = Some(time(end.at));
+            shown.code = job.exit_code();
+            shown.result = result_of(job);
+            shown.reason = end.result.err().map(reason);
+            shown.description = text(&end.description);
+            shown.start_index = end.last.as_ref().map(|it| place(it.index, it.ordinal));
+        }
+    }
+    shown
+}
