@@ -63,4 +63,5 @@ pub mod stats;
 pub mod time;
 pub mod trace;
 pub mod usage;
+pub mod watches;
 pub mod why;

@@ -42,6 +42,8 @@ pub const JOB_STARTED: &str = "/v1/jobs/{id}/started";
 pub const JOB_HEARTBEAT: &str = "/v1/jobs/{id}/heartbeat";
 /// `POST`: the executor's result.
 pub const JOB_COMPLETED: &str = "/v1/jobs/{id}/completed";
+/// `POST`: one long poll for many jobs.
+pub const WATCH: &str = "/v1/watches/{id}";
 /// One server: `PUT`, `GET`, `DELETE`.
 pub const SERVER: &str = "/v1/servers/{id}";
 /// All servers: `GET`.

@@ -1,0 +1,79 @@
+//! `POST /v1/watches/{id}`: one long poll for many jobs.
+//!
+//! The client picks a random id. The leader keeps the watch in memory, for the API key that created
+//! it. A request removes and adds jobs, and then waits until some have reached their state. Each
+//! job is reported once, and thereby removed.
+//!
+//! - A request ends the previous one of its watch, if that still waits. So a client adds jobs by
+//!   sending a second request, and closes no connection.
+//! - After any failed request, a report may have been lost. The client then picks a new id and
+//!   sends its whole list with `new`.
+//! - A watch renews no lease.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::batch::JobSummary;
+use crate::{bounds, integer};
+
+/// Maximum ids in all lists of one request.
+pub const REQUEST_IDS_MAX: usize = 20_000;
+/// Maximum jobs in one watch.
+pub const JOBS_MAX: usize = 100_000;
+/// Maximum jobs and unknown ids in one response. The rest follow in the next.
+pub const REPORTS_MAX: usize = 1_000;
+/// Maximum `wait_ms`.
+pub const WAIT_MS_MAX: u64 = bounds::POLL_WAIT_MS_MAX;
+/// The leader drops a watch that has had no request for this long.
+pub const IDLE_MS_MAX: u64 = 60_000;
+
+/// Changes a watch and waits for its jobs. The lists may have 20,000 ids in all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "a watch request: an object")]
+#[non_exhaustive]
+pub struct WatchRequest {
+    /// Creates the watch if the leader does not know it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new: bool,
+    /// A sequence number, for a client with concurrent requests. A request that arrives after one
+    /// with a higher number removes nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<u64>,
+    /// Jobs to report once they have started or ended.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, REQUEST_IDS_MAX>"
+    )]
+    pub start: Vec<String>,
+    /// Jobs to report once they have ended. One that is also watched for its start is reported then.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, REQUEST_IDS_MAX>"
+    )]
+    pub end: Vec<String>,
+    /// Jobs to remove, before the others are added.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, REQUEST_IDS_MAX>"
+    )]
+    pub remove: Vec<String>,
+    /// The maximum wait for a report in milliseconds, up to 30,000. The default is 0.
+    #[serde(default, deserialize_with = "integer::number::<_, _, 0, WAIT_MS_MAX>")]
+    pub wait_ms: u64,
+}
+
+/// What a watch reports.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct WatchResponse {
+    /// The jobs that have reached their state, each under the id by which it was watched.
+    pub jobs: Vec<JobSummary>,
+    /// The ids of jobs that do not exist, or that the sender may not see.
+    pub unknown: Vec<String>,
+    /// Whether the leader does not know the watch, and so changed nothing; absent if it does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expired: bool,
+}
