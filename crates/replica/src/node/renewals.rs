@@ -4,7 +4,7 @@ use super::replica::Replica;
 use crate::core::RaftInstant;
 use crate::core::leases::{Renewal, ServerLease};
 use crate::format::raft::TypeConfig;
-use crate::model::request_error::HeardError;
+use crate::model::request_error::{HeardError, ProposeError};
 use crate::platform::time::from_us;
 use fermata_pool::Pool;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Holder};
@@ -199,25 +199,49 @@ impl Replica {
     /// # Errors
     /// See [`HeardError`]. The lease was not renewed.
     pub async fn caller_heard(&self, job: &str) -> Result<(), HeardError> {
+        let mut heard = self.callers_heard(&[job]).await?;
+        heard.pop().unwrap_or(Ok(())).map_err(HeardError::Refused)
+    }
+
+    /// Renews several callers' leases with one quorum confirmation, which even an empty list gets.
+    /// Returns a result for each job.
+    ///
+    /// # Errors
+    /// See [`ProposeError`]. The callers must not rely on any renewal.
+    pub async fn callers_heard(
+        &self,
+        jobs: &[&str],
+    ) -> Result<Vec<Result<(), Refusal>>, ProposeError> {
         let core = &self.inner.core;
         let arrived_us = core.time.monotonic_us();
         self.confirm().await?;
-        let renewal = match core.leases().as_mut() {
-            Some(leases) => leases.renew_caller(job, arrived_us),
-            None => return Err(self.not_leader().into()),
+        let renewals = match core.leases().as_mut() {
+            Some(leases) => {
+                Vec::from_iter(jobs.iter().map(|job| leases.renew_caller(job, arrived_us)))
+            }
+            None => return Err(self.not_leader()),
         };
-        let ended = self.read(|pool| match pool.standing(job) {
-            None => Some(Refusal::UnknownJob),
-            Some(standing) => standing.is_final().then_some(Refusal::Final),
+        let mut results = self.read(|pool| {
+            Vec::from_iter(jobs.iter().map(|job| match pool.standing(job) {
+                None => Err(Refusal::UnknownJob),
+                Some(standing) if standing.is_final() => Err(Refusal::Final),
+                Some(_) => Ok(()),
+            }))
         });
-        if let Some(refusal) = ended {
-            return Err(HeardError::Refused(refusal));
+        let needs_commit = |at: &usize| renewals[*at] == Renewal::Commit && results[*at].is_ok();
+        let unseen = Vec::from_iter((0..jobs.len()).filter(needs_commit));
+        if !unseen.is_empty() {
+            let seen = |at: &usize| Command::CallerSeen {
+                job: jobs[*at].into(),
+            };
+            let proposed = self.propose_all(unseen.iter().map(seen).collect()).await?;
+            for (at, outcome) in unseen.into_iter().zip(proposed.outcomes) {
+                if let Outcome::Refused(refusal) = outcome {
+                    results[at] = Err(refusal);
+                }
+            }
         }
-        if renewal == Renewal::Commit {
-            let seen = Command::CallerSeen { job: job.into() };
-            ensure_accepted(self.propose(seen).await?)?;
-        }
-        Ok(())
+        Ok(results)
     }
 }
 
