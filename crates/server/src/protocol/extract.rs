@@ -268,9 +268,14 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Probl
         )
         .with_field(headers::IDEMPOTENCY_KEY)
     })?;
+    check_idempotency_key(text).map(Some)
+}
+
+/// Validates a key, which may be quoted.
+pub(crate) fn check_idempotency_key(text: &str) -> Result<&str, ProblemDetails> {
     let bare = job_id::unquote(text);
     from_api::key(headers::IDEMPOTENCY_KEY, bare.as_deref().unwrap_or(text))?;
-    Ok(Some(text))
+    Ok(text)
 }
 
 /// Whether the first `return` preference is `minimal` (RFC 7240). Other preferences are ignored.

@@ -9,6 +9,7 @@ use fermata_replica::{HeardError, MembershipError, ProposeError};
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::convert::rejections;
 
@@ -16,7 +17,7 @@ use crate::convert::rejections;
 pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
 
 /// A failed request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ApiError {
     pub(crate) problem: Box<ProblemDetails>,
     /// The request had no effect because this node is not the leader, so it is safe to retry.
@@ -151,7 +152,7 @@ pub(crate) fn problem(problem: &ProblemDetails) -> Response {
 }
 
 /// No released error code has status 401 or 403, so `reason` carries the precise cause.
-fn denied(denial: Denial, problem: &ProblemDetails) -> Response {
+pub(crate) fn denial_body(denial: Denial, problem: &ProblemDetails) -> (StatusCode, Value) {
     let (status, title) = match denial {
         Denial::Unauthenticated => (StatusCode::UNAUTHORIZED, "Authentication required"),
         _ => (StatusCode::FORBIDDEN, "Permission denied"),
@@ -160,6 +161,11 @@ fn denied(denial: Denial, problem: &ProblemDetails) -> Response {
     body["status"] = status.as_u16().into();
     body["title"] = title.into();
     body["reason"] = serde_json::json!(denial);
+    (status, body)
+}
+
+fn denied(denial: Denial, problem: &ProblemDetails) -> Response {
+    let (status, body) = denial_body(denial, problem);
     let mut response = serialize(status, headers::PROBLEM_JSON, &body);
     if status == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static("Bearer realm=\"fermata\"");

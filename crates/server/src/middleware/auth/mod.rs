@@ -116,15 +116,8 @@ async fn authorize(
         return Ok(principal);
     }
     let principal = principal.ok_or_else(ApiError::missing_key)?;
+    check_role(access, &principal)?;
     match &principal.key {
-        Some(key) if !access.allows(key.role) => {
-            let (role, needed) = (keys::role(key.role), access.name());
-            let detail = format!(
-                "API key \"{}\" has the role {role}, but this request needs {needed}",
-                key.id
-            );
-            Err(ApiError::denied(Denial::Forbidden, detail))
-        }
         None if access == Access::AdminKey && app.auth_status() == AuthStatus::Off => {
             let detail = "authentication is off; start the nodes with --bootstrap-key-file";
             Err(ApiError::denied(Denial::Forbidden, detail))
@@ -137,6 +130,19 @@ async fn authorize(
         }
         _ => Ok(Some(principal)),
     }
+}
+
+/// Rejects a key whose role does not have this access.
+pub(crate) fn check_role(access: Access, principal: &Principal) -> Result<(), ApiError> {
+    let Some(key) = principal.key.as_ref().filter(|it| !access.allows(it.role)) else {
+        return Ok(());
+    };
+    let (role, needed) = (keys::role(key.role), access.name());
+    let detail = format!(
+        "API key \"{}\" has the role {role}, but this request needs {needed}",
+        key.id
+    );
+    Err(ApiError::denied(Denial::Forbidden, detail))
 }
 
 /// Rejects requests from other sites. `Host` proves nothing, because DNS rebinding makes it match.
