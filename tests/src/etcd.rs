@@ -130,6 +130,12 @@ impl Etcd {
         .await
     }
 
+    /// The process of a running member.
+    #[must_use]
+    pub fn process(&self, member: usize) -> &Process {
+        self.members[member - 1].as_ref().expect("a running member")
+    }
+
     /// Kills a running member with SIGKILL.
     pub async fn kill(&mut self, member: usize) {
         let process = self.members[member - 1].take();

@@ -34,7 +34,9 @@ mod wait;
 mod worker;
 
 pub use api::{Api, job_status};
-pub use chaos::{ChaosOptions, ChaosReport, FaultScenario, NetworkScenario, chaos, secure_chaos};
+pub use chaos::{
+    ChaosOptions, ChaosReport, DelayedPeers, FaultScenario, NetworkScenario, chaos, secure_chaos,
+};
 pub use cluster::{BOOTSTRAP_KEY, Cluster, ClusterOptions, Host, Node, Security};
 pub use directory::{copy_directory, read_files};
 pub use etcd::{Etcd, free_addresses};

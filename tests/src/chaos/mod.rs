@@ -9,6 +9,7 @@
 
 mod availability;
 mod clocks;
+mod delayed_peers;
 mod disks;
 mod linearizability;
 mod load;
@@ -27,6 +28,7 @@ use std::time::{Duration, Instant};
 use fermata_audit::Report;
 
 pub use availability::NetworkScenario;
+pub use delayed_peers::DelayedPeers;
 use testbed::Testbed;
 
 /// One kind of fault.
