@@ -226,10 +226,15 @@ impl Pool {
             job.assign_pool(pool, self.now(), differences);
         }
         let pool = job.pool;
-        self.index.job_ids.insert(hash_of(&*job.id), number);
-        self.jobs.insert(number, job);
+        self.insert_job(number, job);
         self.header.unfinished += 1;
         pool
+    }
+
+    /// Inserts the row of a job whose id is free.
+    pub(super) fn insert_job(&mut self, number: JobNumber, job: Job) {
+        self.index.job_ids.insert(hash_of(&*job.id), number);
+        self.jobs.insert(number, job);
     }
 
     /// Adds a job to a pool and returns its mismatch warnings (S35, S80).

@@ -227,11 +227,11 @@ impl Pool {
             launch, options, ..
         } = submission;
         let definition = self.check_launch(submission, pending)?;
-        let terms = Arc::new(self.resolve_spec(submission, &definition)?);
-        let interned = InternedSpec::of(terms);
+        let terms = self.resolve_spec(submission, &definition)?;
+        let interned = self.index.interner.describe(terms);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
         let resolved = ResolvedLaunch {
-            interned: Arc::new(interned),
+            interned,
             priority: definition.priority(launch),
             pool_name,
             is_late: definition.is_late(launch),

@@ -59,6 +59,27 @@ impl Pool {
         self.forecast(&take, 0, at, calendar).all_open(at)
     }
 
+    /// Whether a new take without a timeout would certainly be denied at `at`. It is false for an
+    /// invalid take, which has another error (S86).
+    #[must_use]
+    pub fn denies_quota_use(
+        &self,
+        request: &QuotaUse,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> bool {
+        let at = at.max(self.now());
+        let Ok(take) = self.applicant_of_use(request) else {
+            return false;
+        };
+        if self.first_ahead(&take).is_none() && self.check_gates(&take, 0, at).is_ok() {
+            return false;
+        }
+        // Work that is due may remove what blocks the take.
+        self.next_deadline().is_none_or(|due| due > at)
+            || self.forecast(&take, 0, at, calendar).all_open(at) > Some(at)
+    }
+
     /// When the scope's rate is fully replenished, if only time passes. Returns `None` if it
     /// already is, or if the time is unknown.
     #[must_use]

@@ -9,16 +9,17 @@ use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::definitions::check_count;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
-use crate::model::job::{JobNumber, State};
+use crate::model::job::{End, Job, JobNumber, Note, State};
 use crate::model::job_spec::{Source, SourcedLimit, Terms};
 use crate::model::limits::{Limit, Style};
 use crate::model::named_quota::{QuotaUse, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::queue_order::order;
 use crate::model::quota::{HISTORY_RUNS_MAX, OPEN_WINDOWS_MAX};
+use crate::model::retention::Tier;
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
-use crate::state::index::interner::InternedSpec;
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -31,19 +32,21 @@ impl Pool {
             limit: Limit::of_quota(&request.quota, true),
             source: Source::Launch,
         };
-        let spec = InternedSpec::of(Arc::new(Terms {
+        let spec = self.index.interner.describe(Terms {
             limits: Vec::from([limit]),
             executor: Executor::Caller,
             ..Terms::default()
-        }));
+        });
         let options = Some(Arc::new(request.options()));
         let order = order(request.priority, JobNumber(self.header.last.job + 1));
         let it = Applicant {
             may_wait: request.timeout_s > 0,
-            ..self.new_applicant(pool, Arc::new(spec), options, None, order)
+            ..self.new_applicant(pool, spec, options, None, order)
         };
-        self.check_cost_names(&it, &pool_of(&request.quota))
-            .map_err(Refusal::Invalid)?;
+        if !request.costs.is_empty() {
+            self.check_cost_names(&it, &pool_of(&request.quota))
+                .map_err(Refusal::Invalid)?;
+        }
         if !request.is_charge {
             self.check_quota_capacities(&it).map_err(Refusal::Invalid)?;
         }
@@ -72,19 +75,13 @@ impl Pool {
         }
         let it = self.applicant_of_use(request)?;
         self.check_window_room(&it)?;
-        if !request.is_charge {
-            match self.decide_now(&it, context) {
-                Decision::Abort(_) | Decision::TimeOut(_) => return Err(Refusal::RateLimited),
-                Decision::Queue(_) => self.check_sender_room(attributes)?,
-                Decision::Start(_) => {}
-            }
-        }
+        let waits = match (!request.is_charge).then(|| self.decide_now(&it, context)) {
+            Some(Decision::Abort(_) | Decision::TimeOut(_)) => return Err(Refusal::RateLimited),
+            Some(Decision::Queue(_)) => self.check_sender_room(attributes).map(|()| true)?,
+            Some(Decision::Start(_)) | None => false,
+        };
         let Some(id) = &request.id else {
-            match request.is_charge {
-                true => self.account_for_charge(&it),
-                false => self.account_for_start(&it),
-            }
-            self.charge_start(&it, context);
+            self.charge_use(request, &it, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
         };
         self.check_cluster_room()?;
@@ -95,24 +92,58 @@ impl Pool {
             id: id.clone(),
             ..Launch::default()
         };
-        let terms = self.spec_number(Terms::clone(&it.interned.terms));
+        let known = self.index.interner.find(&it.interned.terms);
+        let terms = known.unwrap_or_else(|| self.spec_number(Terms::clone(&it.interned.terms)));
         let interned = self.acquire_spec(terms);
         let mut job = self.new_job(&launch, fingerprint, terms, &interned);
         job.priority = request.priority;
         self.header.last.job += 1;
         let number = it.number();
-        self.create(number, job, &interned);
-        self.job_options.insert(number, Arc::new(request.options()));
+        if let Some(options) = &it.options {
+            self.job_options.insert(number, Arc::clone(options));
+        }
         let timeout = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
         self.store_job_attributes(number, owner, &timeout);
-        self.add_usage(number);
-        if request.is_charge {
-            self.account_for_charge(&it);
-            self.start(&it, None, context);
-        } else {
+        if waits {
+            self.create(number, job, &interned);
+            self.add_usage(number);
             self.consider_now(&it, context);
+        } else {
+            if !request.is_charge {
+                self.count_arrival(&it, Decision::Start(None));
+            }
+            self.count_start(it.pool);
+            self.charge_use(request, &it, context);
+            context.starts += 1;
+            self.store_charged(number, job, context);
         }
         Ok(PendingOutcome::first(number))
+    }
+
+    fn charge_use(&mut self, request: &QuotaUse, it: &Applicant, context: &mut ApplyContext) {
+        match request.is_charge {
+            true => self.account_for_charge(it),
+            false => self.account_for_start(it),
+        }
+        self.charge_start(it, context);
+    }
+
+    /// Stores a take that never waited as a finished job. Joining its pool and leaving it again would
+    /// give the same row, at twice the cost.
+    fn store_charged(&mut self, number: JobNumber, mut job: Job, context: &mut ApplyContext) {
+        let at = self.now();
+        job.log(at, Note::Ended);
+        job.state = State::Ended(Box::new(End {
+            at,
+            result: Ok(0),
+            description: "".into(),
+            last: None,
+        }));
+        self.free_id(&job.id);
+        self.insert_job(number, job);
+        self.add_usage(number);
+        self.index.finished.insert(Tier::Ordinary, (at, number));
+        self.notify(number, context);
     }
 
     /// Takes open windows without being jobs, so they have the bounds of S72.

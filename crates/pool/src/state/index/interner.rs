@@ -103,6 +103,12 @@ impl Interner {
         self.by_terms.get(terms).copied()
     }
 
+    /// A spec with its derived values, which are computed only if it is not interned.
+    pub(crate) fn describe(&self, terms: Terms) -> Arc<InternedSpec> {
+        let known = self.find(&terms).and_then(|number| self.get(number));
+        known.map_or_else(|| Arc::new(InternedSpec::of(Arc::new(terms))), Arc::clone)
+    }
+
     /// Adds a spec with a reference count of zero.
     pub(crate) fn insert(&mut self, number: TermsNumber, terms: Arc<Terms>) {
         let interned = Arc::new(InternedSpec::of(Arc::clone(&terms)));

@@ -95,7 +95,15 @@ enum Items {
 
 fn child_of(children: &[Node], number: u64) -> usize {
     let later = children.get(1..).unwrap_or_default();
-    later.partition_point(|child| child.first <= number)
+    position(later, |child| child.first <= number)
+}
+
+/// Like `partition_point`, but tries the end first, where new jobs go.
+fn position<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+    match items.last().is_none_or(&is_before) {
+        true => items.len(),
+        false => items.partition_point(is_before),
+    }
 }
 
 /// Inserts an item, and returns the second part of a list that was full. Numbers mostly ascend, so
@@ -151,7 +159,7 @@ impl Node {
         count(1);
         match &mut self.items {
             Items::Numbers(numbers) => {
-                let at = numbers.partition_point(|it| it.number() < number);
+                let at = position(numbers, |it| it.number() < number);
                 let rest = insert_at(numbers, at, Posting::new(number, job));
                 if at == ITEMS_MAX {
                     return rest.map(|rest| Node::leaf(rest, *job));
