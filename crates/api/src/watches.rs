@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::batch::JobSummary;
+use crate::jobs::Job;
 use crate::{bounds, integer};
 
 /// Maximum ids in all lists of one request.
@@ -63,6 +64,9 @@ pub struct WatchRequest {
     /// The maximum wait for a report in milliseconds, up to 30,000. The default is 0.
     #[serde(default, deserialize_with = "integer::number::<_, _, 0, WAIT_MS_MAX>")]
     pub wait_ms: u64,
+    /// Asks for whole jobs in `full_jobs` instead of summaries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub full: bool,
 }
 
 /// What a watch reports.
@@ -71,6 +75,9 @@ pub struct WatchRequest {
 pub struct WatchResponse {
     /// The jobs that have reached their state, each under the id by which it was watched.
     pub jobs: Vec<JobSummary>,
+    /// With `full`, they are here instead, unless they are no longer retained.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub full_jobs: Vec<Job>,
     /// The ids of jobs that do not exist, or that the sender may not see.
     pub unknown: Vec<String>,
     /// Whether the leader does not know the watch, and so changed nothing; absent if it does.

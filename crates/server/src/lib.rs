@@ -144,6 +144,7 @@ async fn run(
     let audit = tokio::spawn(AuditLog::new(replica.clone()).follow(audit_stopped));
     let router = routes::router(&app);
     let notifications = tokio::spawn(app.notifications.clone().follow(replica.clone()));
+    let watches = tokio::spawn(app.notifications.watches.clone().expire(replica.clone()));
     let keys = tokio::spawn(middleware::auth::maintain(app.clone()));
     let metrics = tokio::spawn(telemetry::metrics::follow(app.clone()));
     let actions = tokio::spawn(start_actions::run(app));
@@ -164,6 +165,7 @@ async fn run(
     )
     .await;
     notifications.abort();
+    watches.abort();
     keys.abort();
     metrics.abort();
     actions.abort();

@@ -1,16 +1,18 @@
 //! Builds a job's summary, which costs a fraction of the whole job.
 
 use fermata_api::batch::JobSummary;
-use fermata_api::jobs::LogPlace;
+use fermata_api::jobs::{JobResult, LogPlace};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::job::State;
+use fermata_pool::outcome::{Reason, Standing};
 use fermata_pool::query::JobView;
+use fermata_pool::time::Instant;
 
 use super::quotas::costs_by_window;
 use super::rejections::reason;
 use super::selector::result_of;
-use super::to_api::{state, text, time};
+use super::to_api::{standing, state, text, time};
 
 /// The caller has checked that the sender may see the job.
 pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
@@ -46,5 +48,25 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
             shown.start_index = end.last.as_ref().map(|it| place(it.index, it.ordinal));
         }
     }
+    shown
+}
+
+/// What the last move of an admitted job says about it, for when it is no longer retained.
+pub(crate) fn removed_job(id: &str, attempt: u32, end: &Standing, at: Instant) -> JobSummary {
+    let mut shown = JobSummary::default();
+    (shown.id, shown.state, shown.attempt) = (id.to_owned(), standing(end), attempt);
+    shown.ended_at = Some(time(at));
+    match end {
+        Standing::Complete { code } => shown.code = Some(*code),
+        Standing::Aborted { reason: why } => shown.reason = Some(reason(*why)),
+        _ => {}
+    }
+    shown.result = Some(match end {
+        Standing::Complete { code: 0 } => JobResult::Succeeded,
+        Standing::Aborted {
+            reason: Reason::Cancelled,
+        } => JobResult::Cancelled,
+        _ => JobResult::Failed,
+    });
     shown
 }

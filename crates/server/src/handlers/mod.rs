@@ -33,4 +33,5 @@ pub(crate) mod servers;
 pub(crate) mod take;
 pub(crate) mod upgrade;
 pub(crate) mod usage;
+pub(crate) mod watch;
 pub(crate) mod why;

@@ -18,6 +18,7 @@ mod quotas;
 mod route;
 mod servers;
 mod usage;
+mod watches;
 
 use std::sync::LazyLock;
 
@@ -44,6 +45,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let resources = [
         jobs::routes(),
         jobs::incident_routes(),
+        watches::routes(),
         servers::routes(),
         named_quotas::routes(),
         quotas::routes(),

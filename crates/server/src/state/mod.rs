@@ -10,6 +10,7 @@ pub(crate) mod notifications;
 pub(crate) mod polls;
 mod rejections;
 pub(crate) mod start_actions;
+pub(crate) mod watches;
 
 use std::ops::Deref;
 use std::sync::Arc;

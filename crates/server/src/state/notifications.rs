@@ -13,6 +13,8 @@ use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::futures::Notified;
 
+use crate::state::watches::Watches;
+
 /// All waiters on this node.
 #[derive(Clone, Default)]
 pub(crate) struct Notifications {
@@ -20,6 +22,7 @@ pub(crate) struct Notifications {
     pub(crate) jobs: Waiters,
     /// Waiting for work for a server.
     pub(crate) servers: Waiters,
+    pub(crate) watches: Watches,
 }
 
 /// Waiters by id. An id is removed with its last waiter.
@@ -105,10 +108,12 @@ impl Notifications {
     fn wake_all(&self) {
         self.jobs.wake_all();
         self.servers.wake_all();
+        self.watches.wake_all();
     }
 
     fn notify_applied(&self, applied: &Applied) {
         let moves = &applied.moves;
+        self.watches.notify_applied(applied);
         self.jobs.wake_each(moves.iter().map(|moved| &*moved.job));
         // Wake a worker when one of its attempts starts, must stop or is taken away.
         self.servers.wake_each(moves.iter().flat_map(|moved| {

@@ -36,4 +36,5 @@ mod stream;
 mod threads;
 mod trace_context;
 mod upgrade;
+mod watches;
 mod why;

@@ -4,6 +4,7 @@ mod capacity;
 mod teams;
 mod views;
 mod walk;
+mod watches;
 
 use axum::body::Body;
 use http::Request;

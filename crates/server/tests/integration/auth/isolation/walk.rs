@@ -75,6 +75,7 @@ fn names_for(field: &str) -> Vec<String> {
         "event" | "quota" | "tenant" | "server" | "category" => vec![format!("{B}-{field}")],
         "targets" | "groups" => vec![format!("{B}-group"), format!("{B}-server")],
         "job" => vec![format!("{B}-running")],
+        "start" | "end" => vec![format!("{B}-running"), format!("{B}-failed")],
         "owner" => vec![B.to_owned()],
         "pool" | "window" => scopes(B),
         _ => Vec::new(),

@@ -1,0 +1,127 @@
+//! `POST /v1/watches/{id}`: one long poll for many jobs.
+//!
+//! A request writes nothing to the log, but it is not a read that can be repeated: each job is
+//! reported once. So a follower that loses the leader's response says `unknown_outcome`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::query::CallQuery;
+use fermata_api::watches::{REQUEST_IDS_MAX, WatchRequest, WatchResponse};
+use fermata_pool::command::Claim;
+use fermata_replica::Leadership;
+use http::StatusCode;
+use tokio::time::{Instant, sleep_until};
+
+use crate::convert::visibility::Visibility;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::deferred::Deferred;
+use crate::protocol::extract::{Id, Json, Query};
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{ApiError, json};
+use crate::state::AppState;
+use crate::state::capacity::RequestSlot;
+use crate::state::watches::{Next, Reports, Turn};
+
+pub(crate) async fn watch(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Extension(slot): Extension<Arc<RequestSlot>>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(request): Json<WatchRequest>,
+) -> Result<Response, ApiError> {
+    check_size(&request)?;
+    let mut until = Instant::now() + Duration::from_millis(request.wait_ms);
+    if deadline.is_given {
+        until = until.min(deadline.at);
+    }
+    let Leadership::Leader { claim } = *app.replica.leadership().borrow() else {
+        return Err(ApiError::no_leader("this node is not the leader"));
+    };
+    // A deposed leader would not know a new job, or would report an attempt that is over.
+    if !request.start.is_empty() || !request.end.is_empty() {
+        Box::pin(app.confirm(deadline)).await?;
+    }
+    let watches = &app.notifications.watches;
+    let Some(turn) = watches.begin(principal.key.as_deref(), id, claim, request)? else {
+        let mut body = WatchResponse::default();
+        body.expired = true;
+        return Ok(json(StatusCode::OK, &body));
+    };
+    let deferred = Deferred::new(async move {
+        let visibility = principal.visibility();
+        let mut response = match wait(&app, &turn, claim, &visibility, &slot, until).await {
+            Ok(body) => {
+                turn.finish();
+                json(StatusCode::OK, &body)
+            }
+            Err(error) => error.into_response(),
+        };
+        app.set_leader_headers(response.headers_mut());
+        response
+    });
+    Ok(deferred.into_response())
+}
+
+fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
+    let mut count = 0;
+    for (field, ids) in [
+        ("remove", &request.remove),
+        ("start", &request.start),
+        ("end", &request.end),
+    ] {
+        count += ids.len();
+        if count > REQUEST_IDS_MAX {
+            let detail = format!(
+                "invalid {field}: too many items, expected at most {REQUEST_IDS_MAX} in remove, \
+                 start and end together"
+            );
+            return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
+        }
+    }
+    Ok(())
+}
+
+/// Waits for reports or for the watch's next request, at most until `until`.
+async fn wait(
+    app: &AppState,
+    turn: &Turn,
+    claim: Claim,
+    visibility: &Visibility,
+    slot: &RequestSlot,
+    until: Instant,
+) -> Result<WatchResponse, ApiError> {
+    let mut leadership = app.replica.leadership();
+    let mut reports = Reports::default();
+    loop {
+        let notified = turn.notified();
+        // These errors drop the watch, so the request may be forwarded again.
+        if app.is_detached() || leadership.has_changed().is_err() {
+            return Err(ApiError::no_leader("this node is shutting down"));
+        }
+        if *leadership.borrow_and_update() != (Leadership::Leader { claim }) {
+            return Err(ApiError::no_leader(
+                "leadership was lost during the long poll",
+            ));
+        }
+        match turn.collect(&app.replica, visibility, &mut reports) {
+            Next::Collect => tokio::task::yield_now().await,
+            Next::Wait if Instant::now() < until => {
+                slot.hold()?;
+                tokio::select! {
+                    () = notified => {}
+                    () = sleep_until(until) => {}
+                    () = app.detached() => {}
+                    _ = leadership.changed() => {}
+                }
+            }
+            Next::Wait | Next::Respond => return Ok(reports.body),
+        }
+    }
+}

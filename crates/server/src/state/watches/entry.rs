@@ -1,0 +1,140 @@
+//! One watched job, and when to report it.
+//!
+//! The state decides, as long as it has the job. A job can be removed as soon as it ends (S47), and
+//! a take that is reported as unknown would be charged again, so its last move is kept as well.
+
+use std::sync::Arc;
+
+use fermata_api::batch::JobSummary;
+use fermata_api::jobs::{Job, Wait};
+use fermata_pool::Pool;
+use fermata_pool::job::JobNumber;
+use fermata_pool::outcome::{Applied, Move, Standing};
+use fermata_pool::time::Instant;
+
+use crate::convert::to_api::Detail;
+use crate::convert::visibility::Visibility;
+use crate::convert::{summary, to_api};
+use crate::state::budget::Share;
+
+pub(super) struct Entry {
+    pub(super) wait: Wait,
+    /// Whether it must be checked.
+    pub(super) is_pending: bool,
+    /// `None` until the first check.
+    tracked: Option<Tracked>,
+    _share: Share,
+}
+
+/// A job that was unfinished at its last check.
+struct Tracked {
+    /// Differs from the watched id if that launch joined this job (S101).
+    id: Arc<str>,
+    /// Tells it from a later job with the same id, which may be another owner's.
+    number: JobNumber,
+    attempt: u32,
+    /// The log index of the check. `None` if moves were missed since, so that the next one may be
+    /// a later job's.
+    checked_at: Option<u64>,
+    end: Option<(Standing, Instant)>,
+}
+
+/// The state as one sender sees it.
+pub(super) struct Reader<'a> {
+    pub(super) pool: &'a Pool,
+    pub(super) visibility: &'a Visibility,
+    /// A log index that `pool` has applied.
+    pub(super) index: u64,
+    pub(super) wants_full_jobs: bool,
+}
+
+pub(super) enum Report {
+    Summary(Box<JobSummary>),
+    Full(Box<Job>),
+    Unknown,
+}
+
+impl Entry {
+    pub(super) fn new(wait: Wait, share: Share) -> Self {
+        Self {
+            wait,
+            is_pending: true,
+            tracked: None,
+            _share: share,
+        }
+    }
+
+    /// The id under which the job's moves arrive.
+    pub(super) fn job(&self) -> Option<&Arc<str>> {
+        self.tracked.as_ref().map(|it| &it.id)
+    }
+
+    /// Returns whether the job may have reached its state.
+    pub(super) fn observe(&mut self, moved: &Move, applied: &Applied) -> bool {
+        if let Some(tracked) = &mut self.tracked
+            && tracked.end.is_none()
+            && tracked.checked_at.is_some_and(|at| at < applied.index)
+        {
+            match &moved.standing {
+                Standing::Delayed | Standing::Queued => {}
+                Standing::Starting { attempt, .. } | Standing::Active { attempt, .. } => {
+                    tracked.attempt = *attempt;
+                }
+                end @ (Standing::Complete { .. } | Standing::Aborted { .. }) => {
+                    tracked.end = Some((end.clone(), applied.at));
+                }
+            }
+        }
+        to_api::standing(&moved.standing).has_come(self.wait)
+    }
+
+    pub(super) fn miss_moves(&mut self) {
+        if let Some(tracked) = &mut self.tracked {
+            tracked.checked_at = None;
+        }
+    }
+
+    /// Returns `None` if the job must be watched further.
+    pub(super) fn check(&mut self, id: &str, reader: &Reader<'_>) -> Option<Report> {
+        let pool = reader.pool;
+        let view = match &self.tracked {
+            None => pool.job(id),
+            Some(tracked) => match pool.job(&tracked.id) {
+                Some(view) if view.number == tracked.number => Some(view),
+                _ => return tracked.report_removed(),
+            },
+        };
+        let Some(view) = view.filter(|it| reader.visibility.sees_job(pool, it)) else {
+            return Some(Report::Unknown);
+        };
+        if to_api::state(&view.job.state).has_come(self.wait) {
+            let detail = Detail::Full(reader.visibility);
+            return Some(match reader.wants_full_jobs {
+                true => Report::Full(Box::new(to_api::job(pool, &view, detail))),
+                false => Report::Summary(Box::new(summary::job(pool, &view))),
+            });
+        }
+        self.tracked = Some(Tracked {
+            id: Arc::clone(&view.job.id),
+            number: view.number,
+            attempt: view.job.attempt,
+            checked_at: Some(reader.index),
+            end: None,
+        });
+        None
+    }
+}
+
+impl Tracked {
+    fn report_removed(&self) -> Option<Report> {
+        match (&self.end, self.checked_at) {
+            (Some((end, at)), _) => {
+                let job = summary::removed_job(&self.id, self.attempt, end, *at);
+                Some(Report::Summary(Box::new(job)))
+            }
+            // Its last move is on the way.
+            (None, Some(_)) => None,
+            (None, None) => Some(Report::Unknown),
+        }
+    }
+}
