@@ -17,6 +17,7 @@ from harness.vendor import Vendor  # noqa: E402
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--driver", action="append", choices=KINDS, help="run only these drivers")
+    parser.addoption("--waiters", type=int, default=500, help="permits that wait in one process")
 
 
 def pytest_configure() -> None:

@@ -69,7 +69,7 @@ def test_cancellation_releases_a_permit_whose_grant_is_in_flight(each: Each, clu
     @each
     def _(case: Case):
         (driver, relay), quota = case.relayed_driver(), case.quota(max=1)
-        relay.withholds = lambda request: request is relay.requests[0]
+        relay.withhold_response("POST /v1/jobs")
         driver.send("permit", quota=quota, lease_s=LONG_LEASE_S)
         cluster.wait_for_usage(quota, running=1)
         driver.cancel()
@@ -135,10 +135,9 @@ def test_work_sees_a_lost_lease_before_the_slot_is_reused(each: Each, cluster):
     def _(case: Case):
         (driver, relay), quota = case.relayed_driver(), case.quota(max=1)
         id = driver.call("permit", quota=quota, lease_s=SHORT_LEASE_S)["id"]
-        relay.is_partitioned = True
-        cluster.wait_for_usage(quota, running=0)
-        assert driver.call("lost") == {"lost": True}
-        relay.is_partitioned = False
+        with relay.partitioned():
+            cluster.wait_for_usage(quota, running=0)
+            assert driver.call("lost") == {"lost": True}
         driver.send("leave")
         assert driver.reply().get("error") in (None, "LeaseLost")
         assert cluster.job(id)["reason"] == "lease_expired"

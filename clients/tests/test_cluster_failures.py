@@ -4,11 +4,13 @@ import signal
 import socket
 import subprocess
 import time
+from collections import Counter
+from functools import partial
 
 import pytest
 
-from harness.scenario import Case, Each
-from harness.wait import keep_checking
+from harness.scenario import LONG_LEASE_S, Case, Each
+from harness.wait import keep_checking, wait_for
 
 # Leaves time for an election, and for giving up on a node that does not respond.
 FAILOVER_LEASE_S = 9
@@ -68,9 +70,9 @@ def test_request_with_a_lost_response_takes_effect_once(each: Each, cluster):
         driver, relay = case.relayed_driver()
         quota = case.quota(max=1, tokens=1000)
         relay.lose_first_responses()
-        id = driver.call("permit", quota=quota, cost={"tokens": 500})["id"]
+        held = driver.call("permit", quota=quota, cost={"tokens": 500})["id"]
         driver.call("leave", settle={"tokens": 100})
-        assert cluster.job(id)["state"] == "complete"
+        assert cluster.job(held)["state"] == "complete"
         driver.call("take", quota=quota, cost={"tokens": 20})
         assert driver.call("try_take", quota=quota, cost={"tokens": 3})["ok"]
         driver.call("charge", quota=quota, cost={"tokens": 4000})
@@ -81,7 +83,26 @@ def test_request_with_a_lost_response_takes_effect_once(each: Each, cluster):
         id = driver.call("submit", event=event)["id"]
         assert [job["id"] for job in cluster.jobs(full, "queued")] == [id]
         assert driver.call("cancel_job", id=id)["state"] == "aborted"
-        assert len(relay.requests) >= 2 * 7
+        paths = ["jobs", f"jobs/{held}/completed", *[f"quotas/{quota}/take"] * 2]
+        paths += [f"quotas/{quota}/charge", "jobs", f"jobs/{id}/cancel"]
+        assert not Counter(f"POST /v1/{path}" for path in paths) - Counter(relay.lost)
+
+
+def test_lost_report_of_a_watch_is_recovered(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, relay = case.relayed_driver()
+        relay.lose_first_responses()
+        # With a long lease, no renewal tells the permit of its start.
+        for op, lease in (("take", {}), ("use", {"lease_s": LONG_LEASE_S})):
+            full = case.full_quota()
+            driver.send(op, quota=full, **lease)
+            (job,) = wait_for(partial(cluster.jobs, full, "queued"), "the waiter")
+            wait_for(partial(relay.watches, job["id"]), "its watch")
+            cluster.api("DELETE", f"/v1/windows/cap:{full}")
+            driver.result()
+            assert job["id"] in relay.lost
+            assert cluster.used(full) == {"requests": 1}
 
 
 def test_dead_url_is_skipped(each: Each, cluster, closed_url):
@@ -108,8 +129,8 @@ def test_silent_cluster_fails_closed(each: Each):
     @each
     def _(case: Case):
         driver, relay = case.relayed_driver(unavailable_timeout_s=1)
-        relay.is_partitioned = True
-        driver.fails("Unavailable", "permit", quota="any", lease_s=3)
+        with relay.partitioned():
+            driver.fails("Unavailable", "permit", quota="any", lease_s=3)
 
 
 def test_fail_open_proceeds_with_a_warning(each: Each, closed_url):

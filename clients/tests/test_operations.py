@@ -175,7 +175,7 @@ def test_unknown_fields_and_codes_are_tolerated(each: Each, cluster):
     @each
     def _(case: Case):
         relay, quota, event = case.relay(), case.name(), case.name()
-        relay.edit = add_unknown_data
+        relay.edit_responses(add_unknown_data)
         driver = case.driver({**cluster.env("admin"), "FERMATA_URL": relay.url})
         driver.call("define", quota=quota, max=1, rate="3/1h")
         assert driver.call("permit", quota=quota)["fencing_token"]["index"] > 0

@@ -120,7 +120,7 @@ def test_keys_stay_apart_and_outage_is_no_rate_limit(each: Each, cluster, vendor
     def _(case: Case):
         (driver, relay), account = case.relayed_driver(), vendor.account()
         driver.call("chat", **chat(vendor, account, "openai", case.quota(tokens=1000)))
-        wait_for(lambda: any("completed" in r.path for r in relay.requests), "the completion")
+        wait_for(lambda: any("completed" in route for route in relay.routes()), "the completion")
         for private in (account.key, "Say hello", vendor.url, "chat/completions"):
             assert private not in repr(relay.requests)
         assert cluster.keys["submitter"] not in account.calls[0].headers

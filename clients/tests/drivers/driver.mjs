@@ -20,6 +20,8 @@ const fermata = new Fermata({
 const sdkClients = new Map();
 let lines;
 let current;
+let spawned = [];
+let isStopped = false;
 
 const chargeOptions = ({ cost, tenant }) => ({ cost, tenant });
 const takeOptions = (command) => ({
@@ -50,6 +52,26 @@ const operations = {
       if (leave?.settle) permit.settle(leave.settle);
       if (leave?.raise) throw new WorkError("the work failed");
     }, permitOptions(command)),
+  use: (command) => fermata.quota(command.quota).run(permitReply, permitOptions(command)),
+  spawn({ calls }) {
+    spawned = calls.map((command) => {
+      const call = { controller: new AbortController(), result: null };
+      void execute(command, call.controller).then((result) => (call.result = result));
+      return call;
+    });
+  },
+  results: () => ({ results: spawned.map((call) => call.result) }),
+  abort({ calls }) {
+    for (const index of calls) spawned[index].controller.abort(new Cancelled());
+  },
+  async repeat({ call }) {
+    let count = 0;
+    for (; !isStopped; count++) await operations[call.op](call);
+    return { count };
+  },
+  stop() {
+    isStopped = true;
+  },
   acquire: async (command) =>
     permitReply(await fermata.quota(command.quota).acquire(permitOptions(command))),
   lost: (_, permit) => ({ lost: permit.signal.aborted }),
@@ -119,20 +141,25 @@ async function chat(call) {
   return text;
 }
 
+/** Returns the reply to a command. */
+async function execute(command, controller, permit) {
+  current = controller;
+  try {
+    return (await operations[command.op](command, permit)) ?? {};
+  } catch (thrown) {
+    const error = controller.signal.reason ?? thrown;
+    const { message, status, code, field, retryAfterMs } = error;
+    const retry_after_s = seconds(retryAfterMs) ?? undefined;
+    return { error: error.constructor.name, message, status, code, field, retry_after_s };
+  }
+}
+
 /** Runs commands until the input ends, or until `leave`, which it returns. */
 async function serve(permit) {
   for (let line; !(line = await lines.next()).done;) {
     const command = JSON.parse(line.value);
     if (command.op === "leave") return command;
-    const controller = (current = new AbortController());
-    try {
-      reply((await operations[command.op](command, permit)) ?? {});
-    } catch (thrown) {
-      const error = controller.signal.reason ?? thrown;
-      const { message, status, code, field, retryAfterMs } = error;
-      const retry_after_s = seconds(retryAfterMs) ?? undefined;
-      reply({ error: error.constructor.name, message, status, code, field, retry_after_s });
-    }
+    reply(await execute(command, new AbortController(), permit));
   }
 }
 

@@ -13,6 +13,7 @@ import json
 import os
 import signal
 import sys
+import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -74,6 +75,7 @@ class Driver:
     def __init__(self, settings):
         self.fermata = (AsyncFermata if IS_ASYNC else Fermata)(**options(settings))
         self.permits = []
+        self.spawned, self.replies, self.is_stopped = [], [], False
         self.input = b""
         self.is_cancelled = False
         self.sdk = functools.cache(self.create_sdk)
@@ -153,6 +155,48 @@ class Driver:
                 raise WorkError("the work failed")
 
         await self.under_permit(work, quota, arguments)
+
+    async def use(self, quota, **arguments):
+        async def work(permit):
+            return describe_permit(permit)
+
+        return await self.under_permit(work, quota, arguments)
+
+    async def spawn(self, calls):
+        replies = self.replies = [None] * len(calls)
+
+        async def call(index, op, **arguments):
+            try:
+                replies[index] = await getattr(self, op)(**arguments) or {}
+            except Exception as error:
+                replies[index] = describe_error(error)
+            except asyncio.CancelledError:
+                replies[index] = {"error": "Cancelled"}
+
+        coroutines = [call(index, **command) for index, command in enumerate(calls)]
+        if IS_ASYNC:
+            self.spawned = [asyncio.create_task(each) for each in coroutines]
+            await asyncio.sleep(0)
+            return
+        for each in coroutines:
+            threading.Thread(target=run, args=[each], daemon=True).start()
+
+    async def results(self):
+        return {"results": self.replies}
+
+    async def abort(self, calls):
+        for index in calls:
+            self.spawned[index].cancel()
+
+    async def repeat(self, call):
+        arguments, count = {name: call[name] for name in call.keys() - {"op"}}, 0
+        while not self.is_stopped:
+            await getattr(self, call["op"])(**arguments)
+            count += 1
+        return {"count": count}
+
+    async def stop(self):
+        self.is_stopped = True
 
     async def acquire(self, quota, **arguments):
         self.permits.append(await result(self.fermata.quota(quota).acquire(**options(arguments))))

@@ -7,9 +7,11 @@ import signal
 import subprocess
 import tempfile
 import threading
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
-from .wait import TIMEOUT_S
+from .wait import TIMEOUT_S, wait_for
 
 
 def client_environment(variables: dict[str, str]) -> dict[str, str]:
@@ -78,6 +80,24 @@ class Driver:
         self.process.send_signal(signal.SIGUSR2)
         reply = self.reply()
         assert reply.get("error") == "Cancelled", reply
+
+    def join(self) -> list[Any]:
+        """Waits for the calls of the last `spawn`, and returns their replies."""
+
+        def finished() -> list[Any] | None:
+            results = self.call("results")["results"]
+            return None if None in results else results
+
+        return wait_for(finished, "the spawned calls")
+
+    def sockets(self) -> int:
+        """The number of its TCP connections."""
+        process, files = Path(f"/proc/{self.process.pid}"), set()
+        for descriptor in (process / "fd").iterdir():
+            with suppress(FileNotFoundError):
+                files.add(os.readlink(descriptor))
+        rows = (process / "net/tcp").read_text().splitlines()[1:]
+        return len(files & {f"socket:[{row.split()[9]}]" for row in rows})
 
     def end_input(self) -> None:
         assert self.process.stdin

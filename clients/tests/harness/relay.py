@@ -1,8 +1,10 @@
 """A TLS proxy in front of the leader, which records requests and can lose or edit responses."""
 
+import json
 import ssl
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,6 +14,18 @@ from .cluster import Cluster
 from .server import Exchange, Server
 
 HOP_BY_HOP = {"host", "connection", "content-length", "transfer-encoding", "content-encoding"}
+BATCH = "/v1/batch"
+WATCHES = "/v1/watches/"
+
+
+@dataclass(frozen=True)
+class Call:
+    """An item of a batch, or any other request."""
+
+    # `METHOD /path`, without the query.
+    route: str
+    body: str
+    idempotency_key: str | None
 
 
 @dataclass
@@ -21,22 +35,46 @@ class Request:
     headers: dict[str, str]
     body: bytes
     status: int | None = None
+    response: Any = None
 
     @property
     def path(self) -> str:
         return self.target.partition("?")[0]
 
+    @property
+    def calls(self) -> list[Call]:
+        if self.path != BATCH:
+            key = self.headers.get("idempotency-key")
+            return [Call(f"{self.method} {self.path}", self.body.decode(), key)]
+        return [
+            Call(
+                f"POST {item['path'].partition('?')[0]}",
+                json.dumps(item.get("body")),
+                item.get("idempotency_key"),
+            )
+            for item in json.loads(self.body)["requests"]
+        ]
+
+    @property
+    def was_unavailable(self) -> bool:
+        items = self.response["responses"] if (self.path, self.status) == (BATCH, 200) else []
+        return self.status == 503 or any(item["status"] == 503 for item in items)
+
 
 class Relay:
+    """A scenario fails if it sets up a fault that affects no request."""
+
     def __init__(self, cluster: Cluster) -> None:
         self.requests: list[Request] = []
-        # These two see a request that the cluster has executed.
-        self.loses: Callable[[Request], bool] = lambda _: False
-        self.withholds: Callable[[Request], bool] = lambda _: False
-        self.edit: Callable[[Any], Any] = lambda body: body
-        # Requests then reach no node and get no response.
-        self.is_partitioned = False
-        self._closed = threading.Event()
+        # The routes of the calls, and the IDs of the watched jobs, whose responses were lost.
+        self.lost: list[str] = []
+        self.unused_faults: set[str] = set()
+        self._seen: set[object] | None = None
+        self._withheld: str | None = None
+        self._edit: Callable[[Any], Any] | None = None
+        self._is_partitioned = False
+        self._resumed, self._closed = threading.Event(), threading.Event()
+        self._resumed.set()
         self._http, self._upstream = cluster.http, cluster.leader().url
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(cluster.directory / "n1.pem", cluster.directory / "n1-key.pem")
@@ -44,32 +82,64 @@ class Relay:
         self.url = self._server.url
 
     def take_requests(self) -> list[str]:
-        """The requests since the last call, except those that an election forced to repeat."""
+        """The routes of each request since the last call, unless an election forced its repeat."""
         requests, self.requests = self.requests, []
-        return [f"{each.method} {each.path}" for each in requests if each.status != 503]
+        answered = (each for each in requests if not each.was_unavailable)
+        return [" + ".join(call.route for call in each.calls) for each in answered]
+
+    def routes(self) -> list[str]:
+        """The route of every call."""
+        return [call.route for request in list(self.requests) for call in request.calls]
+
+    def watches(self, job: str) -> bool:
+        """Whether the leader has accepted a watch for the job, or is waiting on one."""
+        watches = (each for each in list(self.requests) if each.path.startswith(WATCHES))
+        return any(job.encode() in each.body and each.status in (None, 200) for each in watches)
 
     def lose_first_responses(self) -> None:
-        """Makes the client send every request twice."""
-        seen = set()
+        """Makes the client send every call twice, and loses a watch's first report of each job."""
+        self.unused_faults.add("lose")
+        self._seen = set()
 
-        def is_first_attempt(request: Request) -> bool:
-            identity = (request.path, request.body, request.headers.get("idempotency-key"))
-            is_new = identity not in seen
-            seen.add(identity)
-            return is_new
+    def withhold_response(self, route: str) -> None:
+        """The cluster executes the next request with such a call, but no response follows."""
+        self.unused_faults.add("withhold")
+        self._withheld = route
 
-        self.loses = is_first_attempt
+    def edit_responses(self, edit: Callable[[Any], Any]) -> None:
+        self.unused_faults.add("edit")
+        self._edit = edit
+
+    @contextmanager
+    def partitioned(self) -> Iterator[None]:
+        """Requests reach no node and get no response."""
+        self.unused_faults.add("partition")
+        self._is_partitioned = True
+        yield
+        self._is_partitioned = False
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Requests wait in the relay until the block ends."""
+        self.unused_faults.add("pause")
+        self._resumed.clear()
+        yield
+        self._resumed.set()
 
     def close(self) -> None:
         self._closed.set()
+        self._resumed.set()
         self._server.close()
 
     def _forward(self, exchange: Exchange) -> None:
         headers = end_to_end(exchange.headers)
         request = Request(exchange.command, exchange.path, headers, exchange.body)
+        if not self._resumed.is_set():
+            self.unused_faults.discard("pause")
         self.requests.append(request)
-        if self.is_partitioned:
-            return self._stay_silent(exchange)
+        self._resumed.wait()
+        if self._is_partitioned:
+            return self._stay_silent(exchange, "partition")
         url = self._upstream + request.target
         try:
             response = self._http.request(
@@ -78,22 +148,40 @@ class Relay:
         except httpx.TransportError:
             exchange.close_connection = True
             return
+        body = request.response = response.json() if response.content else None
         request.status = response.status_code
-        if self.withholds(request):
-            return self._stay_silent(exchange)
-        if self.loses(request):
+        if self._withheld and any(call.route == self._withheld for call in request.calls):
+            self._withheld = None
+            return self._stay_silent(exchange, "withhold")
+        if self._loses(request):
+            self.unused_faults.discard("lose")
             exchange.close_connection = True
             return
         headers = end_to_end(response.headers)
         # A client would follow these hints around the relay.
         for hint in headers.keys() & {"fermata-leader", "fermata-members"}:
             headers[hint] = self.url
-        body = self.edit(response.json()) if response.content else None
+        if self._edit and body is not None:
+            self.unused_faults.discard("edit")
+            body = self._edit(body)
         if request.path == "/v1/cluster/leader" and body and "leader" in body:
             body["leader"]["url"] = self.url
         exchange.respond(response.status_code, body, headers)
 
-    def _stay_silent(self, exchange: Exchange) -> None:
+    def _loses(self, request: Request) -> bool:
+        if self._seen is None:
+            return False
+        names: dict[object, str] = {call: call.route for call in request.calls}
+        if request.path.startswith(WATCHES):
+            # A watch is never repeated: its replacement has another ID.
+            names = {job["id"]: job["id"] for job in request.response.get("jobs", [])}
+        new = names.keys() - self._seen
+        self._seen |= new
+        self.lost.extend(names[each] for each in new)
+        return bool(new)
+
+    def _stay_silent(self, exchange: Exchange, fault: str) -> None:
+        self.unused_faults.discard(fault)
         self._closed.wait()
         exchange.close_connection = True
 

@@ -32,6 +32,7 @@ class Case:
         self.cleanup = ExitStack()
         self.barrier = threading.Barrier(1)
         self.drivers: list[Driver] = []
+        self.relays: list[Relay] = []
         self._command = command
 
     def driver(self, env: dict[str, str] | None = None, **options: Any) -> Driver:
@@ -48,8 +49,16 @@ class Case:
         assert created.returncode == 0, created.stderr
         return self.driver({"FERMATA_API_KEY": created.stdout.strip()})
 
+    def key(self, **bindings: list[str]) -> str:
+        """Creates a submitter's key, and returns its secret."""
+        secret = f"fermata_{secrets.token_hex(32)}"
+        key = {"id": self.name(), "role": "submitter", "secret": secret, **bindings}
+        self.cluster.api("POST", "/v1/keys", key)
+        return secret
+
     def relay(self) -> Relay:
         relay = Relay(self.cluster)
+        self.relays.append(relay)
         self.cleanup.callback(relay.close)
         return relay
 
@@ -91,6 +100,8 @@ def run_all(cases: list[Case], scenario: Callable[[Case], None]) -> None:
         case.barrier = barrier
         try:
             scenario(case)
+            for relay in case.relays:
+                assert not relay.unused_faults, f"never injected: {relay.unused_faults}"
             return ""
         except Exception:
             barrier.abort()
