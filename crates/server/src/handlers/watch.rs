@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_api::jobs::AbortReason;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::watches::{REQUEST_IDS_MAX, WatchRequest, WatchResponse};
@@ -17,6 +18,7 @@ use fermata_replica::Leadership;
 use http::StatusCode;
 use tokio::time::{Instant, sleep_until};
 
+use crate::convert::to_api::millis_until;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::deferred::Deferred;
@@ -57,7 +59,8 @@ pub(crate) async fn watch(
     let deferred = Deferred::new(async move {
         let visibility = principal.visibility();
         let mut response = match wait(&app, &turn, claim, &visibility, &slot, until).await {
-            Ok(body) => {
+            Ok(mut body) => {
+                add_retry_delays(&app, &visibility, &mut body);
                 turn.finish();
                 json(StatusCode::OK, &body)
             }
@@ -86,6 +89,25 @@ fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
         }
     }
     Ok(())
+}
+
+/// A repeated launch gets its error without a delay (S40), so a waiter can learn it only here.
+fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchResponse) {
+    let summaries = body.jobs.iter().map(|job| (&job.id, job.reason));
+    let full = body.full_jobs.iter().map(|job| (&job.id, job.reason));
+    for (id, reason) in summaries.chain(full) {
+        if reason.and_then(AbortReason::refuses_launch).is_none() {
+            continue;
+        }
+        let delay_ms = app.replica.read(|pool| {
+            let at = pool.stamp().at;
+            let admits = pool.admits_at(id, at, &app.calendar());
+            let admits = admits.filter(|_| visibility.sees_job_id(pool, id))?;
+            Some(millis_until(admits, at))
+        });
+        let delay = delay_ms.map(|ms| (id.clone(), ms));
+        body.retry_after_ms.extend(delay);
+    }
 }
 
 /// Waits for reports or for the watch's next request, at most until `until`.

@@ -132,6 +132,20 @@ async fn throttled_job_is_reported_at_its_next_start() {
 }
 
 #[tokio::test]
+async fn job_that_a_rate_aborted_has_a_retry_delay() {
+    let node = harness::single_node().await;
+    let quota = json!({"rates": [{"count": 1, "per_seconds": 3600}]});
+    assert_eq!(node.put("/v1/quotas/q", quota).await.status, 200);
+    ok(&node, "/v1/quotas/q/take", json!({})).await;
+    let job = json!({"id": "j", "quota": "q", "executor": "caller", "queue_timeout_s": 1});
+    ok(&node, "/v1/jobs", job).await;
+    let request = json!({"new": true, "start": ["j"], "wait_ms": WAIT_MS});
+    let response = watch(&node, request).await;
+    assert_eq!(response["jobs"][0]["reason"], "rate_limited");
+    assert!(response["retry_after_ms"]["j"].as_u64() > Some(3_000_000));
+}
+
+#[tokio::test]
 async fn joined_launch_is_reported_under_its_own_id() {
     let node = harness::single_node().await;
     assert_eq!(node.put("/v1/events/e", json!({})).await.status, 200);
