@@ -8,22 +8,28 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
 use fermata_api::jobs::{
-    AttemptAnswer, CompletionReport, Executor, HeartbeatRequest, Job, StartedRequest,
+    AttemptAnswer, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command};
+use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::format::QUOTAS;
-use fermata_pool::outcome::Refusal;
-use fermata_replica::{HeardError, Leadership};
+use fermata_pool::job;
+use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::query::JobView;
+use fermata_replica::Leadership;
 use http::StatusCode;
 use serde::Deserialize;
 use tokio::time::timeout_at;
 
+use super::operation::{Operation, Pending, Reply, Runner, Step};
+use super::ownership::Confirmation;
 use crate::convert::from_api::invalid;
+use crate::convert::quotas;
+use crate::convert::rejections::{self, unknown_job};
+use crate::convert::to_api::{self, Detail};
 use crate::convert::visibility::Visibility;
-use crate::convert::{quotas, rejections};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, OptionalJson, Query};
 use crate::protocol::principal::Principal;
@@ -44,12 +50,8 @@ pub(crate) async fn cancel(
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
 ) -> Result<Response, ApiError> {
-    let visibility = &principal.visibility();
-    app.authorize_cancel(&principal, deadline, &job).await?;
-    let command = Command::Cancel { job: job.clone() };
-    app.propose_for_job(deadline, &job, visibility, command)
-        .await?;
-    Ok(json(StatusCode::OK, &app.job(&job, visibility)?))
+    app.run_alone(&principal, deadline, Operation::Cancel(job))
+        .await
 }
 
 pub(crate) async fn started(
@@ -62,7 +64,8 @@ pub(crate) async fn started(
     Json(StartedRequest { attempt }): Json<StartedRequest>,
 ) -> Result<Response, ApiError> {
     let visibility = &principal.visibility();
-    app.authorize_attempt(&principal, deadline, &job, Some(attempt))
+    let confirmation = &mut Confirmation::new(deadline);
+    app.authorize_attempt(&principal, confirmation, &job, Some(attempt))
         .await?;
     let command = Command::Started {
         job: job.clone(),
@@ -78,7 +81,11 @@ pub(crate) async fn started(
     };
     let confirmed = confirmed.await;
     confirmed.map_err(|error| with_attempt_detail(error, attempt))?;
-    Ok(json(StatusCode::OK, &respond(&app.job(&job, visibility)?)))
+    let answer = app
+        .replica
+        .read(|pool| pool.job(&job).as_ref().map(respond));
+    let answer = answer.ok_or_else(|| unknown_job(&job))?;
+    Ok(json(StatusCode::OK, &answer))
 }
 
 pub(crate) async fn completed(
@@ -89,35 +96,8 @@ pub(crate) async fn completed(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(body): Json<CompletionReport>,
 ) -> Result<Response, ApiError> {
-    let attempt = body.attempt;
-    let visibility = &principal.visibility();
-    app.authorize_attempt(&principal, deadline, &job, Some(attempt))
-        .await?;
-    let description = description("description", body.description)?;
-    let report = quotas::report(body.cost, body.throttled, app.replica.read(Pool::features));
-    if !report.is_empty() {
-        report.check().map_err(invalid)?;
-        app.require_format(QUOTAS).await?;
-        let checked = app.replica.read(|pool| pool.check_report(&job, &report));
-        checked.map_err(invalid)?;
-    }
-    let command = Command::Completed {
-        job: job.clone(),
-        attempt,
-        code: body.code,
-        description,
-        from: None,
-    };
-    let sender = report
-        .throttle
-        .as_ref()
-        .and_then(|_| app.sender_attribute(&principal));
-    let command = command.with(report.into_attributes().into_iter().chain(sender).collect());
-    let proposed = app
-        .propose_for_job(deadline, &job, visibility, command)
-        .await;
-    proposed.map_err(|error| with_attempt_detail(error, attempt))?;
-    Ok(json(StatusCode::OK, &app.job(&job, visibility)?))
+    app.run_alone(&principal, deadline, Operation::Complete(job, body))
+        .await
 }
 
 pub(crate) async fn heartbeat(
@@ -128,49 +108,124 @@ pub(crate) async fn heartbeat(
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(body): OptionalJson<HeartbeatRequest>,
 ) -> Result<Response, ApiError> {
-    let visibility = &principal.visibility();
-    app.authorize_attempt(&principal, deadline, &job, body.attempt)
-        .await?;
-    // A server's job has no lease of its own; the worker's polls keep it alive. An unknown job may
-    // just mean that this node is a deposed leader, which the renewal below detects.
-    let is_servers = app
-        .job(&job, visibility)
-        .is_ok_and(|view| view.executor == Executor::Server);
-    let heard = async {
-        if is_servers {
-            return Ok::<_, ApiError>(app.replica.confirm().await?);
+    let operation = Operation::Heartbeat(job, body.attempt);
+    app.run_alone(&principal, deadline, operation).await
+}
+
+/// An authorized heartbeat.
+pub(super) struct Heartbeat {
+    job: Box<str>,
+    attempt: Option<u32>,
+    /// A server's job has no lease of its own; the worker's polls keep it alive.
+    is_servers: bool,
+}
+
+impl Runner<'_> {
+    pub(super) async fn prepare_cancel(&mut self, job: Box<str>) -> Result<Step, ApiError> {
+        self.app
+            .authorize_cancel(self.principal, &mut self.confirmation, &job)
+            .await?;
+        let command = Command::Cancel { job: job.clone() };
+        Ok(Step::Propose(command, Pending::End(job, None)))
+    }
+
+    pub(super) async fn prepare_completion(
+        &mut self,
+        job: Box<str>,
+        body: CompletionReport,
+    ) -> Result<Step, ApiError> {
+        let (app, principal, attempt) = (self.app, self.principal, body.attempt);
+        app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
+            .await?;
+        let description = description("description", body.description)?;
+        let report = quotas::report(body.cost, body.throttled, app.replica.read(Pool::features));
+        if !report.is_empty() {
+            report.check().map_err(invalid)?;
+            self.require_format(QUOTAS).await?;
+            let checked = app.replica.read(|pool| pool.check_report(&job, &report));
+            checked.map_err(invalid)?;
         }
-        match app.replica.caller_heard(&job).await {
-            // Reported below, as for a server's job.
-            Err(HeardError::Refused(Refusal::Final | Refusal::UnknownJob)) => Ok(()),
-            heard => Ok(heard?),
-        }
-    };
-    let heard = timeout_at(deadline.at, heard).await;
-    heard.map_err(|_| ApiError::quorum_timeout())??;
-    let view = app.job(&job, visibility)?;
-    match heartbeat_rejection(&view, body.attempt) {
-        None => Ok(json(StatusCode::OK, &respond(&view))),
-        Some(mut problem) => {
-            problem.job = Some(Box::new(view));
-            Err(problem.into())
-        }
+        let command = Command::Completed {
+            job: job.clone(),
+            attempt,
+            code: body.code,
+            description,
+            from: None,
+        };
+        let sender = report
+            .throttle
+            .as_ref()
+            .and_then(|_| app.sender_attribute(principal));
+        let command = command.with(report.into_attributes().into_iter().chain(sender).collect());
+        Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
+    }
+
+    /// A rejection includes the job, which saves the executor a request.
+    pub(super) fn finish_end(
+        &self,
+        job: Box<str>,
+        attempt: Option<u32>,
+        outcome: Outcome,
+    ) -> Result<Step, ApiError> {
+        let Outcome::Refused(refusal) = outcome else {
+            return Ok(Step::Done(Reply::Job(job)));
+        };
+        let error = rejections::refusal(refusal).into();
+        let error = self.app.with_job(&job, &self.visibility, error);
+        Err(match attempt {
+            Some(attempt) => with_attempt_detail(error, attempt),
+            None => error,
+        })
+    }
+
+    pub(super) async fn prepare_heartbeat(
+        &mut self,
+        job: Box<str>,
+        attempt: Option<u32>,
+    ) -> Result<Step, ApiError> {
+        self.app
+            .authorize_attempt(self.principal, &mut self.confirmation, &job, attempt)
+            .await?;
+        // An unknown job may just mean that this node is a deposed leader, which the renewal detects.
+        let executor = |pool: &Pool| Some(pool.job(&job)?.terms.executor);
+        let is_servers = self.app.replica.read(executor) == Some(Executor::Server);
+        Ok(Step::Renew(Heartbeat {
+            job,
+            attempt,
+            is_servers,
+        }))
+    }
+
+    pub(super) fn finish_heartbeat(&self, heartbeat: &Heartbeat) -> Result<Step, ApiError> {
+        self.app.replica.read(|pool| {
+            let view = pool.job(&heartbeat.job);
+            let view = view.ok_or_else(|| unknown_job(&heartbeat.job))?;
+            let answer = respond(&view);
+            match heartbeat_rejection(&view.job.id, answer, heartbeat.attempt) {
+                None => Ok(Step::Done(Reply::Attempt(answer))),
+                Some(mut problem) => {
+                    let job = to_api::job(pool, &view, Detail::Full(&self.visibility));
+                    problem.job = Some(Box::new(job));
+                    Err(problem.into())
+                }
+            }
+        })
     }
 }
 
 /// Checks that the sender still owns the attempt, by the same rules as a confirmation (S14).
-fn heartbeat_rejection(view: &Job, given: Option<u32>) -> Option<ProblemDetails> {
-    let is_other = given.is_some_and(|given| given != view.attempt);
-    if view.state.is_final() && !is_other {
-        let detail = format!("job \"{}\" has ended", view.id);
+fn heartbeat_rejection(id: &str, now: AttemptAnswer, given: Option<u32>) -> Option<ProblemDetails> {
+    let is_other = given.is_some_and(|given| given != now.attempt);
+    if now.state.is_final() && !is_other {
+        let detail = format!("job \"{id}\" has ended");
         return Some(ProblemDetails::new(ErrorCode::Final, detail));
     }
-    let given = given.filter(|_| is_other || !is_running(view))?;
-    Some(stale(view, given))
+    let is_running = matches!(now.state, JobState::Starting | JobState::Active);
+    let given = given.filter(|_| is_other || !is_running)?;
+    Some(stale(now.attempt, given))
 }
 
-fn stale(view: &Job, given: u32) -> ProblemDetails {
-    let now = view.attempt;
+fn stale(now: u32, given: u32) -> ProblemDetails {
     let detail = if now == given {
         format!("attempt {given} has ended, and the job may start again")
     } else {
@@ -184,7 +239,7 @@ fn with_attempt_detail(mut error: ApiError, given: u32) -> ApiError {
     if error.problem.code == ErrorCode::StaleAttempt
         && let Some(view) = error.problem.job.take()
     {
-        error.problem = stale(&view, given).into();
+        error.problem = stale(view.attempt, given).into();
         error.problem.job = Some(view);
     }
     error
@@ -201,6 +256,27 @@ pub(crate) enum NotReady {
 }
 
 impl AppState {
+    /// Returns a result for each heartbeat. All share one quorum confirmation.
+    pub(super) async fn renew_leases(
+        &self,
+        deadline: Deadline,
+        heartbeats: &[Heartbeat],
+    ) -> Vec<Result<(), ApiError>> {
+        let of_callers = heartbeats.iter().filter(|it| !it.is_servers);
+        let jobs = Vec::from_iter(of_callers.map(|it| &*it.job));
+        let mut heard = match timeout_at(deadline.at, self.replica.callers_heard(&jobs)).await {
+            Ok(Ok(heard)) => heard.into_iter(),
+            Ok(Err(error)) => return vec![Err(error.into()); heartbeats.len()],
+            Err(_) => return vec![Err(ApiError::quorum_timeout()); heartbeats.len()],
+        };
+        let result = |it: &Heartbeat| match (!it.is_servers).then(|| heard.next()).flatten() {
+            // The job's state reports these, as for a server's job.
+            None | Some(Ok(()) | Err(Refusal::Final | Refusal::UnknownJob)) => Ok(()),
+            Some(Err(refusal)) => Err(rejections::refusal(refusal).into()),
+        };
+        heartbeats.iter().map(result).collect()
+    }
+
     /// Returns `None` if the confirmation can be proposed under this claim.
     pub(crate) fn not_ready(
         &self,
@@ -276,19 +352,19 @@ pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>
     Ok(text.into())
 }
 
-fn is_running(view: &Job) -> bool {
-    use fermata_api::jobs::JobState::{Active, Starting};
-    matches!(view.state, Starting | Active)
-}
-
-fn respond(view: &Job) -> AttemptAnswer {
+fn respond(view: &JobView<'_>) -> AttemptAnswer {
+    let job = view.job;
     AttemptAnswer {
-        state: view.state,
-        attempt: view.attempt,
-        lease_s: match view.executor {
-            Executor::Caller => view.lease_s,
+        state: to_api::state(&job.state),
+        attempt: job.attempt,
+        lease_s: match view.terms.executor {
+            Executor::Caller => job.lease.as_deref().map(|lease| lease.lease_s.into()),
             Executor::Server => None,
         },
-        cancel: view.cancel || view.state.is_final(),
+        cancel: match &job.state {
+            job::State::Delayed { .. } | job::State::Queued => false,
+            job::State::Starting(attempt) | job::State::Active(attempt) => attempt.stop.is_some(),
+            job::State::Ended(_) => true,
+        },
     }
 }

@@ -8,6 +8,7 @@ use fermata_pool::command::Launch;
 use fermata_pool::outcome::Refusal;
 
 use super::launch::in_batch;
+use super::ownership::Confirmation;
 use crate::convert::rejections;
 use crate::convert::submission::NewJob;
 use crate::convert::visibility::Visibility;
@@ -20,7 +21,7 @@ impl AppState {
     pub(super) async fn hide_from_launch(
         &self,
         visibility: &Visibility,
-        deadline: Deadline,
+        confirmation: &mut Confirmation,
         job: &NewJob,
     ) -> Result<(), ApiError> {
         let find = |pool: &Pool| hidden(pool, visibility, &job.launch, &HashSet::new());
@@ -28,7 +29,7 @@ impl AppState {
             return Ok(());
         }
         // A new leader may not have applied the definition yet.
-        Box::pin(self.confirm(deadline)).await?;
+        confirmation.wait(self).await?;
         let refusal = self.replica.read(find);
         refusal.map_or(Ok(()), |it| Err(rejections::refusal(it).into()))
     }

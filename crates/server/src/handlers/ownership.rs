@@ -28,6 +28,27 @@ pub(crate) enum ServerAction<'a> {
     Delete,
 }
 
+/// One quorum confirmation for all checks of a request, made when the first of them needs it.
+pub(crate) struct Confirmation {
+    deadline: Deadline,
+    result: Option<Result<(), ApiError>>,
+}
+
+impl Confirmation {
+    pub(crate) fn new(deadline: Deadline) -> Self {
+        let result = None;
+        Self { deadline, result }
+    }
+
+    pub(super) async fn wait(&mut self, app: &AppState) -> Result<(), ApiError> {
+        if let Some(result) = &self.result {
+            return result.clone();
+        }
+        let result = Box::pin(app.confirm(self.deadline)).await;
+        self.result.insert(result).clone()
+    }
+}
+
 impl AppState {
     /// The id of the sender's key, unless the format cannot store owners.
     pub(crate) fn owning_key(&self, principal: &Principal) -> Option<Arc<str>> {
@@ -61,7 +82,7 @@ impl AppState {
     async fn authorize(
         &self,
         principal: &Principal,
-        deadline: Deadline,
+        confirmation: &mut Confirmation,
         check: impl Fn(&Pool, &ApiKey) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
         let Some(key) = principal.restricted_key() else {
@@ -70,21 +91,21 @@ impl AppState {
         if self.replica.read(|pool| check(pool, key)).is_ok() {
             return Ok(());
         }
-        Box::pin(self.confirm(deadline)).await?;
+        confirmation.wait(self).await?;
         self.replica.read(|pool| check(pool, key))
     }
 
     pub(crate) async fn authorize_launch(
         &self,
         principal: &Principal,
-        deadline: Deadline,
+        confirmation: &mut Confirmation,
         job: &NewJob,
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
             pool.authorize_submissions(key, &[(0, job.submission())])
                 .map_err(|(_, fault)| ApiError::forbidden_field(key, fault))
         };
-        self.authorize(principal, deadline, check).await
+        self.authorize(principal, confirmation, check).await
     }
 
     /// One forbidden item rejects the whole batch.
@@ -105,14 +126,15 @@ impl AppState {
                     ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))
                 })
         };
-        self.authorize(principal, deadline, check).await
+        self.authorize(principal, &mut Confirmation::new(deadline), check)
+            .await
     }
 
     /// Checks that the sender may take from a quota or charge it, and repeats only its own request.
     pub(crate) async fn authorize_use(
         &self,
         principal: &Principal,
-        deadline: Deadline,
+        confirmation: &mut Confirmation,
         request: &QuotaUse,
     ) -> Result<(), ApiError> {
         let check = |pool: &Pool, key: &ApiKey| {
@@ -134,14 +156,14 @@ impl AppState {
                 )
             })
         };
-        self.authorize(principal, deadline, check).await
+        self.authorize(principal, confirmation, check).await
     }
 
     /// Checks that the sender may cancel or rerun a job.
     pub(crate) async fn authorize_cancel(
         &self,
         principal: &Principal,
-        deadline: Deadline,
+        confirmation: &mut Confirmation,
         job: &str,
     ) -> Result<(), ApiError> {
         let visibility = &principal.visibility();
@@ -155,14 +177,14 @@ impl AppState {
                 job,
             )
         };
-        self.authorize(principal, deadline, check).await
+        self.authorize(principal, confirmation, check).await
     }
 
     /// Checks that the sender may confirm, renew or complete an attempt.
     pub(crate) async fn authorize_attempt(
         &self,
         principal: &Principal,
-        deadline: Deadline,
+        confirmation: &mut Confirmation,
         job: &str,
         attempt: Option<u32>,
     ) -> Result<(), ApiError> {
@@ -182,7 +204,7 @@ impl AppState {
             };
             require(is_executor, key, "is not the executor of job", job)
         };
-        let checked = self.authorize(principal, deadline, check).await;
+        let checked = self.authorize(principal, confirmation, check).await;
         checked.map_err(|error| self.with_job(job, visibility, error))
     }
 
@@ -228,7 +250,8 @@ impl AppState {
                 }
             }
         };
-        self.authorize(principal, deadline, check).await
+        self.authorize(principal, &mut Confirmation::new(deadline), check)
+            .await
     }
 
     /// Authorizes a poll, and makes the sender the server's owner if it is not yet.

@@ -1,7 +1,11 @@
 //! Takes from a named quota, and charges to it (S86).
 //!
-//! As in [`super::take`], a plain take that the leader's state rules out is denied without a log
-//! entry. One with an idempotency key always goes through the log, which knows if it is a repeat.
+//! As in [`super::take`], a take without a timeout that the leader's state rules out is denied
+//! without a log entry. One with an idempotency key may repeat a take that is granted, waiting or
+//! still being committed. It is denied only if its id is unused once earlier proposals are applied,
+//! and otherwise goes through the log.
+
+use std::sync::{Arc, OnceLock};
 
 use axum::Extension;
 use axum::extract::State;
@@ -15,10 +19,11 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::named_quota::{QuotaUse, pool_of};
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{Outcome, Refusal, Standing};
 use http::{HeaderMap, StatusCode};
 
-use super::take::CONTENDED_RETRY_MS;
+use super::operation::{Operation, Pending, Reply, Runner, Step};
+use super::take::contended_if_zero;
 use super::{full_queue, rate_headers};
 use crate::convert::from_api::invalid;
 use crate::convert::visibility::Visibility;
@@ -30,6 +35,9 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 
+/// How many distinct takes of a batch are remembered.
+const SHARED_USES_MAX: usize = 32;
+
 /// Responds 202 if the take waits. The node with the client's connection then does the waiting.
 pub(crate) async fn take(
     State(app): State<AppState>,
@@ -40,16 +48,15 @@ pub(crate) async fn take(
     headers: HeaderMap,
     OptionalJson(body): OptionalJson<QuotaTake>,
 ) -> Result<Response, ApiError> {
-    let mut request = named_quotas::quota_use(&name, body.cost, body.tenant);
-    let default = principal.restrictions().cap_priority(0);
-    request.priority = body.priority.map_or(default, Priority::get);
-    request.timeout_s = query.timeout_s.unwrap_or(0);
-    request.id = app.id_of_key(&headers)?;
-    let is_derived = request.id.is_some();
-    if !is_derived && request.timeout_s > 0 {
-        request.id = Some(IdSeed::read(&headers).id(0).into());
+    let (key, timeout_s) = (
+        extract::idempotency_key(&headers)?,
+        query.timeout_s.unwrap_or(0),
+    );
+    let mut take = QuotaRequest::take(&app, &principal, &name, body, key, timeout_s);
+    if key.is_none() && timeout_s > 0 {
+        take.request.id = Some(IdSeed::read(&headers).id(0).into());
     }
-    app.use_quota(&principal, deadline, request, is_derived)
+    app.run_alone(&principal, deadline, Operation::UseQuota(take))
         .await
 }
 
@@ -62,75 +69,204 @@ pub(crate) async fn charge(
     headers: HeaderMap,
     OptionalJson(body): OptionalJson<QuotaCharge>,
 ) -> Result<Response, ApiError> {
-    let mut request = named_quotas::quota_use(&name, body.cost, body.tenant);
-    request.is_charge = true;
-    request.priority = principal.restrictions().cap_priority(0);
-    request.id = app.id_of_key(&headers)?;
-    let is_derived = request.id.is_some();
-    app.use_quota(&principal, deadline, request, is_derived)
+    let key = extract::idempotency_key(&headers)?;
+    let charge = QuotaRequest::charge(&app, &principal, &name, body, key);
+    app.run_alone(&principal, deadline, Operation::UseQuota(charge))
         .await
 }
 
-impl AppState {
-    fn id_of_key(&self, headers: &HeaderMap) -> Result<Option<Box<str>>, ProblemDetails> {
-        let key = extract::idempotency_key(headers)?;
-        let key = key.map(|key| self.canonical_key(key.to_owned(), 1));
-        Ok(key.map(|key| job_id::choose(None, Some(&key), 0).into()))
+/// A parsed take or charge.
+pub(super) struct QuotaRequest {
+    pub(super) request: QuotaUse,
+    /// Whether the id comes from an idempotency key.
+    is_derived: bool,
+    /// Whether that id belongs to the sender's owner (S111).
+    is_scoped: bool,
+}
+
+impl QuotaRequest {
+    pub(super) fn take(
+        app: &AppState,
+        principal: &Principal,
+        name: &str,
+        body: QuotaTake,
+        key: Option<&str>,
+        timeout_s: u64,
+    ) -> Self {
+        let mut request = named_quotas::quota_use(name, body.cost, body.tenant);
+        let default = principal.restrictions().cap_priority(0);
+        request.priority = body.priority.map_or(default, Priority::get);
+        request.timeout_s = timeout_s;
+        Self::new(app, request, key)
     }
 
-    async fn use_quota(
-        &self,
+    pub(super) fn charge(
+        app: &AppState,
         principal: &Principal,
-        deadline: Deadline,
-        mut request: QuotaUse,
-        is_derived: bool,
-    ) -> Result<Response, ApiError> {
+        name: &str,
+        body: QuotaCharge,
+        key: Option<&str>,
+    ) -> Self {
+        let mut request = named_quotas::quota_use(name, body.cost, body.tenant);
+        request.is_charge = true;
+        request.priority = principal.restrictions().cap_priority(0);
+        Self::new(app, request, key)
+    }
+
+    fn new(app: &AppState, mut request: QuotaUse, key: Option<&str>) -> Self {
+        let key = key.map(|key| app.canonical_key(key.to_owned(), 1));
+        request.id = key.map(|key| job_id::choose(None, Some(&key), 0).into());
+        Self {
+            is_derived: request.id.is_some(),
+            is_scoped: false,
+            request,
+        }
+    }
+}
+
+/// What is worked out once for the takes of a batch that differ only in their ids.
+pub(super) struct SharedUse {
+    /// The first of them.
+    pub(super) request: QuotaUse,
+    is_ruled_out: bool,
+    denial: OnceLock<Arc<ProblemDetails>>,
+}
+
+impl SharedUse {
+    fn covers(&self, other: &QuotaUse) -> bool {
+        let it = &self.request;
+        (&it.quota, &it.costs, &it.tenant) == (&other.quota, &other.costs, &other.tenant)
+            && (it.priority, it.timeout_s, it.is_charge)
+                == (other.priority, other.timeout_s, other.is_charge)
+    }
+}
+
+impl Runner<'_> {
+    pub(super) async fn prepare_use(&mut self, mut it: QuotaRequest) -> Result<Step, ApiError> {
+        let (app, principal, request) = (self.app, self.principal, &mut it.request);
         if request.tenant.is_none() {
             request.tenant = principal.restrictions().default_tenant();
         }
         request.check().map_err(invalid)?;
-        let given = request.id.as_deref().filter(|_| is_derived);
-        let scoped = given.and_then(|id| self.scoped_id(principal, id));
-        let derived = scoped.is_some().then_some(Attribute::DerivedId);
-        if scoped.is_some() {
-            request.id = scoped;
+        let given = request.id.as_deref().filter(|_| it.is_derived);
+        if let Some(scoped) = given.and_then(|id| app.scoped_id(principal, id)) {
+            request.id = Some(scoped);
+            it.is_scoped = true;
         }
-        self.authorize_use(principal, deadline, &request).await?;
-        let visibility = &principal.visibility();
-        let is_plain = request.id.is_none() && !request.is_charge;
-        if is_plain && self.quota_wait_ms(&request).is_some_and(|ms| ms > 0) {
-            return Ok(self.deny_use(&request, visibility));
+        app.authorize_use(principal, &mut self.confirmation, request)
+            .await?;
+        let shared = self.share(request);
+        if !shared.is_ruled_out || self.may_free_quota || app.is_repeat(request) {
+            return Ok(self.propose_use(it, shared));
         }
-        let owner = self.owning_key(principal).map(Attribute::Key);
-        let sender = Vec::from_iter(owner.into_iter().chain(derived));
-        let command = Command::UseQuota(Box::new(request.clone())).with(sender);
-        let explain = |refusal| self.rejection(refusal, visibility);
-        match self.propose_with(deadline, command, explain).await {
-            Ok(Outcome::Job(it)) if !it.standing.is_final() => {
-                // It was queued, so it is missing only if its retention is over already.
-                let job = self
-                    .job(&it.job, visibility)
-                    .map_err(|_| ApiError::unknown())?;
-                Ok(json(StatusCode::ACCEPTED, &job))
+        // Built now, while the state still shows the cause.
+        let denial = self.denial(&shared);
+        Ok(match request.id {
+            Some(_) => Step::Verify(it, shared),
+            None => Step::Done(Reply::Denied(shared, denial)),
+        })
+    }
+
+    fn share(&mut self, request: &QuotaUse) -> Arc<SharedUse> {
+        if let Some(shared) = self.uses.iter().rfind(|it| it.covers(request)) {
+            return Arc::clone(shared);
+        }
+        let app = self.app;
+        let is_ruled_out = !request.is_charge && request.timeout_s == 0 && {
+            let now = app.replica.now();
+            app.replica
+                .read(|pool| pool.denies_quota_use(request, now, &app.calendar()))
+        };
+        let shared = Arc::new(SharedUse {
+            request: request.clone(),
+            is_ruled_out,
+            denial: OnceLock::new(),
+        });
+        if self.uses.len() == SHARED_USES_MAX {
+            self.uses.remove(0);
+        }
+        self.uses.push(Arc::clone(&shared));
+        shared
+    }
+
+    fn propose_use(&self, it: QuotaRequest, shared: Arc<SharedUse>) -> Step {
+        let derived = it.is_scoped.then_some(Attribute::DerivedId);
+        let sender = Vec::from_iter(self.owner.clone().into_iter().chain(derived));
+        let command = Command::UseQuota(Box::new(it.request)).with(sender);
+        Step::Propose(command, Pending::UseQuota(shared))
+    }
+
+    /// Requires that earlier proposals are applied. The state is not asked again, so that of two
+    /// concurrent attempts that it ruled out, neither is charged.
+    pub(super) fn finish_denial(&self, take: QuotaRequest, shared: Arc<SharedUse>) -> Step {
+        match self.app.is_repeat(&take.request) {
+            true => self.propose_use(take, shared),
+            false => self.deny(shared),
+        }
+    }
+
+    pub(super) fn finish_use(
+        &mut self,
+        shared: Arc<SharedUse>,
+        outcome: Outcome,
+    ) -> Result<Step, ApiError> {
+        Ok(match outcome {
+            Outcome::Job(it) if !it.standing.is_final() && shared.request.timeout_s == 0 => {
+                // A repeat without a timeout withdraws a waiting take.
+                let job = Box::from(&*it.job);
+                Step::Propose(Command::Cancel { job }, Pending::Withdrawal(shared, it.job))
             }
-            Ok(Outcome::Job(it)) if matches!(it.standing, Standing::Aborted { .. }) => {
-                Ok(self.deny_use(&request, visibility))
+            Outcome::Job(it) if !it.standing.is_final() => Step::Done(Reply::Waiting(it.job)),
+            Outcome::Job(it) if matches!(it.standing, Standing::Aborted { .. }) => {
+                let problem = self.app.deny_use(&shared.request, &self.visibility);
+                Step::Done(Reply::Denied(shared, Arc::new(problem)))
             }
-            Ok(_) => Ok(self.receipt(&request)),
-            Err(mut error) => match error.problem.code {
-                ErrorCode::RateLimited if request.timeout_s > 0 => {
-                    Ok(self.deny_wait(&request, visibility))
+            Outcome::Refused(Refusal::RateLimited) => self.deny(shared),
+            Outcome::Refused(refusal) => {
+                let mut problem = self.rejection(refusal);
+                if problem.code == ErrorCode::IdConflict {
+                    problem.detail = "the key was already used for a different request".into();
+                    problem.field = Some(IDEMPOTENCY_KEY.to_owned());
                 }
-                ErrorCode::RateLimited => Ok(self.deny_use(&request, visibility)),
-                ErrorCode::IdConflict => {
-                    error.problem.detail =
-                        "the key was already used for a different request".into();
-                    error.problem.field = Some(IDEMPOTENCY_KEY.to_owned());
-                    Err(error)
-                }
-                _ => Err(error),
-            },
+                return Err(problem.into());
+            }
+            _ => Step::Done(Reply::Charged(shared)),
+        })
+    }
+
+    /// The take may have been charged before its cancellation.
+    pub(super) fn finish_withdrawal(
+        &self,
+        shared: Arc<SharedUse>,
+        id: &str,
+    ) -> Result<Step, ApiError> {
+        match self.app.replica.read(|pool| pool.standing(id)) {
+            Some(Standing::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared))),
+            Some(Standing::Aborted { .. }) => Ok(self.deny(shared)),
+            _ => Err(ApiError::unknown()),
         }
+    }
+
+    fn deny(&self, shared: Arc<SharedUse>) -> Step {
+        let denial = self.denial(&shared);
+        Step::Done(Reply::Denied(shared, denial))
+    }
+
+    fn denial(&self, shared: &SharedUse) -> Arc<ProblemDetails> {
+        let (request, visibility) = (&shared.request, &self.visibility);
+        Arc::clone(shared.denial.get_or_init(|| {
+            Arc::new(match request.timeout_s {
+                0 => self.app.deny_use(request, visibility),
+                _ => self.app.deny_wait(request, visibility),
+            })
+        }))
+    }
+}
+
+impl AppState {
+    fn is_repeat(&self, request: &QuotaUse) -> bool {
+        let id = request.id.as_deref();
+        id.is_some_and(|id| self.replica.read(|pool| pool.holder_of_id(id).is_some()))
     }
 
     /// The response to a take that waited and has ended. One whose time is up is withdrawn by
@@ -147,10 +283,11 @@ impl AppState {
         }
         let is_charged = job.state == JobState::Complete;
         let request = named_quotas::use_of_job(job);
-        match is_charged {
-            true => self.receipt(&request),
-            false => self.deny_use(&request, visibility),
+        if is_charged {
+            return self.receipt_response(&request);
         }
+        let denial = response::problem(&self.deny_use(&request, visibility));
+        self.with_quota_headers(&request, denial)
     }
 
     /// A lower bound on the wait until the take succeeds, or `None` if time alone does not help.
@@ -163,7 +300,11 @@ impl AppState {
         })
     }
 
-    fn receipt(&self, request: &QuotaUse) -> Response {
+    pub(super) fn receipt_response(&self, request: &QuotaUse) -> Response {
+        self.with_quota_headers(request, json(StatusCode::OK, &self.receipt(request)))
+    }
+
+    pub(super) fn receipt(&self, request: &QuotaUse) -> QuotaReceipt {
         let at = self.replica.now();
         let usage = self
             .replica
@@ -172,12 +313,12 @@ impl AppState {
         receipt.quota = request.quota.to_string();
         // The quota may have been deleted since, but the take has succeeded.
         receipt.usage = usage.unwrap_or_default();
-        self.with_quota_headers(request, json(StatusCode::OK, &receipt))
+        receipt
     }
 
     /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the
     /// blocked gate is the cause (S80).
-    fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> Response {
+    fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
         let name = pool_of(&request.quota);
         let cause = self.replica.read(|pool| {
             let has_queue = pool.quota_of_pool(&name)?.queue > 0;
@@ -189,7 +330,7 @@ impl AppState {
         }
     }
 
-    fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> Response {
+    fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
         let (name, at) = (pool_of(&request.quota), self.replica.now());
         let cause = self.replica.read(|pool| {
             let needs = pool.quota_use_rates(request, at);
@@ -209,16 +350,17 @@ impl AppState {
         self.denial(request, ErrorCode::RateLimited, &cause)
     }
 
-    fn denial(&self, request: &QuotaUse, code: ErrorCode, cause: &str) -> Response {
+    fn denial(&self, request: &QuotaUse, code: ErrorCode, cause: &str) -> ProblemDetails {
         let mut problem = ProblemDetails::new(code, format!("take denied; {cause}"));
-        problem.retry_after_ms = self.quota_wait_ms(request).map(|ms| match ms {
-            0 => CONTENDED_RETRY_MS,
-            ms => ms,
-        });
-        self.with_quota_headers(request, response::problem(&problem))
+        problem.retry_after_ms = self.quota_wait_ms(request).map(contended_if_zero);
+        problem
     }
 
-    fn with_quota_headers(&self, request: &QuotaUse, mut response: Response) -> Response {
+    pub(super) fn with_quota_headers(
+        &self,
+        request: &QuotaUse,
+        mut response: Response,
+    ) -> Response {
         let at = self.replica.now();
         let rate = self.replica.read(|pool| {
             let needs = pool.quota_use_rates(request, at);

@@ -23,6 +23,7 @@ use http::StatusCode;
 use super::attempts::EmptyBody;
 use super::bulk::{self, JOBS_MAX, ROWS_MAX};
 use super::hidden::hidden;
+use super::ownership::Confirmation;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::submission::NewJob;
 use crate::idempotency::job_id;
@@ -55,8 +56,9 @@ pub(crate) async fn one(
 ) -> Result<Response, ApiError> {
     let visibility = &principal.visibility();
     // A new leader may not have applied the job's end yet.
-    app.confirm(deadline).await?;
-    app.authorize_cancel(&principal, deadline, &id).await?;
+    let confirmation = &mut Confirmation::new(deadline);
+    confirmation.wait(&app).await?;
+    app.authorize_cancel(&principal, confirmation, &id).await?;
     let (earlier, job) = app.replica.read(|pool| {
         let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it));
         let view = view.ok_or_else(|| unknown_job(&id))?;
@@ -80,8 +82,8 @@ pub(crate) async fn one(
     };
     let mut job = job.map_err(explain)?;
     app.restrict(&principal, [&mut job]);
-    app.hide_from_launch(visibility, deadline, &job).await?;
-    app.authorize_launch(&principal, deadline, &job).await?;
+    app.hide_from_launch(visibility, confirmation, &job).await?;
+    app.authorize_launch(&principal, confirmation, &job).await?;
     let sender = app.owning_key(&principal).map(Attribute::Key);
     let command = job.into_command(sender.as_slice());
     let outcome = match app.propose_with(deadline, command, explain).await? {

@@ -11,11 +11,13 @@ use fermata_api::query::CallQuery;
 use fermata_api::quotas::{TakeRequest, TakeView};
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
+use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::quota::Take;
 use http::StatusCode;
 
+use super::operation::{Operation, Pending, Reply, Runner, Step};
 use super::rate_headers::Rate;
-use crate::convert::{quotas, to_api};
+use crate::convert::{quotas, rejections, to_api};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query};
 use crate::protocol::principal::Principal;
@@ -23,7 +25,10 @@ use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 
 /// The suggested delay if a take was denied in the log and time alone does not explain it.
-pub(super) const CONTENDED_RETRY_MS: u64 = 50;
+const CONTENDED_RETRY_MS: u64 = 50;
+
+/// A denial has the milliseconds until a retry may succeed, if they are known.
+pub(super) type RateResult = Result<(), Option<u64>>;
 
 pub(crate) async fn take(
     State(app): State<AppState>,
@@ -33,32 +38,44 @@ pub(crate) async fn take(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(body): Json<TakeRequest>,
 ) -> Result<Response, ApiError> {
-    let id = format!("rate:{key}");
-    let take = quotas::take(body, key)?;
-    principal.authorize_scope(&id)?;
-    app.require_format(QUOTAS).await?;
-    let wait_ms = app.wait_ms(&take);
-    if wait_ms != Some(0) {
-        return Ok(app.deny(id, &take, wait_ms));
-    }
-    let command = Command::Take(Box::new(take.clone()));
-    match app.propose(deadline, command).await {
-        Ok(_) => {
-            let rate = app.bucket_rate(id.clone(), &take);
-            let view = TakeView::new(id, take.cost, rate.remaining());
-            let mut response = json(StatusCode::OK, &view);
-            rate.write(response.headers_mut());
-            Ok(response)
+    let operation = Operation::TakeRate(quotas::take(body, key)?);
+    app.run_alone(&principal, deadline, operation).await
+}
+
+impl Runner<'_> {
+    pub(super) async fn prepare_rate_take(&mut self, take: Take) -> Result<Step, ApiError> {
+        self.principal.authorize_scope(&bucket_id(&take))?;
+        self.require_format(QUOTAS).await?;
+        let wait_ms = self.app.wait_ms(&take);
+        if wait_ms != Some(0) && !self.may_free_quota {
+            return Ok(Step::Done(Reply::Rate(take, Err(wait_ms))));
         }
-        Err(error) if error.problem.code == ErrorCode::RateLimited => {
-            let wait_ms = app.wait_ms(&take).map(|ms| match ms {
-                0 => CONTENDED_RETRY_MS,
-                ms => ms,
-            });
-            Ok(app.deny(id, &take, wait_ms))
-        }
-        Err(error) => Err(error),
+        let command = Command::Take(Box::new(take.clone()));
+        Ok(Step::Propose(command, Pending::TakeRate(take)))
     }
+
+    pub(super) fn finish_rate_take(&self, take: Take, outcome: Outcome) -> Result<Step, ApiError> {
+        let result = match outcome {
+            Outcome::Refused(Refusal::RateLimited) => {
+                Err(self.app.wait_ms(&take).map(contended_if_zero))
+            }
+            Outcome::Refused(refusal) => return Err(rejections::refusal(refusal).into()),
+            _ => Ok(()),
+        };
+        Ok(Step::Done(Reply::Rate(take, result)))
+    }
+}
+
+/// The suggested delay after a denial.
+pub(super) fn contended_if_zero(wait_ms: u64) -> u64 {
+    match wait_ms {
+        0 => CONTENDED_RETRY_MS,
+        ms => ms,
+    }
+}
+
+fn bucket_id(take: &Take) -> String {
+    format!("rate:{}", take.limit.key)
 }
 
 impl AppState {
@@ -72,20 +89,33 @@ impl AppState {
         })
     }
 
-    fn bucket_rate(&self, id: String, take: &Take) -> Rate {
-        let at = self.replica.now();
-        self.replica
-            .read(|pool| Rate::of_bucket(pool, id, take.rate(), at, &self.calendar()))
-    }
-
-    fn deny(&self, id: String, take: &Take, wait_ms: Option<u64>) -> Response {
-        let contended = format!("{id} is in use by waiting jobs or other takes");
-        let rate = self.bucket_rate(id, take);
-        let cause = rate.shortfall(take.cost).unwrap_or(contended);
+    /// The body of the response, and the state of the bucket.
+    pub(super) fn rate_body(
+        &self,
+        take: &Take,
+        result: RateResult,
+    ) -> (Result<TakeView, ProblemDetails>, Rate) {
+        let (id, at) = (bucket_id(take), self.replica.now());
+        let rate = self
+            .replica
+            .read(|pool| Rate::of_bucket(pool, id.clone(), take.rate(), at, &self.calendar()));
+        let Err(wait_ms) = result else {
+            return (Ok(TakeView::new(id, take.cost, rate.remaining())), rate);
+        };
+        let contended = || format!("{id} is in use by waiting jobs or other takes");
+        let cause = rate.shortfall(take.cost).unwrap_or_else(contended);
         let mut problem =
             ProblemDetails::new(ErrorCode::RateLimited, format!("take denied; {cause}"));
         problem.retry_after_ms = wait_ms;
-        let mut response = response::problem(&problem);
+        (Err(problem), rate)
+    }
+
+    pub(super) fn rate_response(&self, take: &Take, result: RateResult) -> Response {
+        let (body, rate) = self.rate_body(take, result);
+        let mut response = match body {
+            Ok(view) => json(StatusCode::OK, &view),
+            Err(problem) => response::problem(&problem),
+        };
         rate.write(response.headers_mut());
         response
     }

@@ -7,6 +7,7 @@
 //! the long poll for a job or take, leader forwarding, and the handler.
 
 mod access;
+mod batch;
 mod cluster;
 mod definitions;
 mod dispatch;
@@ -43,6 +44,7 @@ use crate::state::AppState;
 /// The policy is searched in this order, so the busiest resources come first.
 static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let resources = [
+        batch::routes(),
         jobs::routes(),
         jobs::incident_routes(),
         watches::routes(),

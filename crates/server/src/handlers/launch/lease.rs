@@ -6,11 +6,9 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::outcome::{JobOutcome, Refusal};
-use fermata_replica::HeardError;
 use tokio::time::timeout_at;
 
 use crate::protocol::deadline::Deadline;
-use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 impl AppState {
@@ -24,21 +22,25 @@ impl AppState {
             })
     }
 
-    /// Renews the lease, or updates `outcome` if the job has ended meanwhile.
+    /// Renews each lease, or updates the outcome if its job has ended meanwhile. Returns false for
+    /// those whose outcome is unknown. That is never `no_leader`, because a launch was applied.
     pub(super) async fn renew_repeated(
         &self,
         deadline: Deadline,
-        outcome: &mut JobOutcome,
-    ) -> Result<(), ApiError> {
-        match timeout_at(deadline.at, self.replica.caller_heard(&outcome.job)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(HeardError::Refused(Refusal::Final))) => {
+        outcomes: Vec<&mut JobOutcome>,
+    ) -> Vec<bool> {
+        let jobs = Vec::from_iter(outcomes.iter().map(|it| &*it.job));
+        let Ok(Ok(heard)) = timeout_at(deadline.at, self.replica.callers_heard(&jobs)).await else {
+            return vec![false; outcomes.len()];
+        };
+        let finish = |(outcome, heard): (&mut JobOutcome, Result<(), Refusal>)| match heard {
+            Ok(()) => true,
+            Err(Refusal::Final) => {
                 let standing = self.replica.read(|pool| pool.standing(&outcome.job));
-                outcome.standing = standing.ok_or_else(ApiError::unknown)?;
-                Ok(())
+                standing.map(|it| outcome.standing = it).is_some()
             }
-            // Not `no_leader`, because other items of a batch may have been launched.
-            Ok(Err(_)) | Err(_) => Err(ApiError::unknown()),
-        }
+            Err(_) => false,
+        };
+        outcomes.into_iter().zip(heard).map(finish).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 mod lease;
 pub(crate) mod response;
+pub(super) mod single;
 
 use std::sync::Arc;
 
@@ -12,10 +13,11 @@ use fermata_api::jobs::{LaunchBody, LaunchQuery, ParsedLaunch};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::outcome::{Outcome, Refusal};
-use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
 use self::response::Form;
+use self::single::{IdSource, SingleLaunch};
+use super::operation::{Operation, Runner};
 use crate::convert::rejections;
 use crate::convert::submission::NewJob;
 use crate::convert::visibility::Visibility;
@@ -32,7 +34,6 @@ use crate::telemetry::trace_context;
 
 pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response, ApiError> {
     let principal = Principal::of_request(request.extensions())?;
-    let visibility = &principal.visibility();
     let deadline = Deadline::of_request(request.extensions())?;
     let query: LaunchQuery = extract::query(request.uri())?;
     let is_dry = query.dry_run == Some(true);
@@ -44,9 +45,7 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
     }
     let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
     let seed = key.is_none().then(|| IdSeed::read(request.headers()));
-    let owner = app.owning_key(&principal).map(Attribute::Key);
-    let trace = trace_context::of_launch(app, &request).map(Attribute::Trace);
-    let sender = Vec::from_iter(owner.into_iter().chain(trace));
+    let trace = trace_context::of_launch(app, &request);
     // A long poll needs the full job.
     let form = match query.wait.is_none() && extract::prefers_minimal(request.headers()) {
         true => Form::Minimal,
@@ -57,39 +56,24 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
     let body = extract::body(request).await?;
     match LaunchBody::decode(&body)? {
         LaunchBody::One(request) => {
-            app.check_params(request.params.as_ref())?;
-            let key = key.map(|key| app.canonical_key(key, 1));
-            let own = request.id.clone().or_else(|| Some(seed?.id(0)));
-            let is_derived = own.is_none();
-            let id = job_id::choose(own, key.as_deref(), 0);
+            let source = match key {
+                Some(key) => IdSource::Key(key),
+                None => IdSource::Seed(seed.unwrap_or_else(IdSeed::generate), 0),
+            };
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(&body).unwrap_or_default();
-            let mut launch = NewJob::new(*request, &id, fingerprint::of_launch(json))?;
-            if is_derived {
-                app.scope_job(&principal, &mut launch);
-            }
-            app.restrict(&principal, [&mut launch]);
-            app.hide_from_launch(visibility, deadline, &launch).await?;
-            app.authorize_launch(&principal, deadline, &launch).await?;
+            let mut launch = SingleLaunch::new(app, *request, json, source, trace)?;
+            let mut runner = Runner::new(app, &principal, deadline, body.len());
             if is_dry {
-                return Box::pin(app.dry_run_one(&principal, launch)).await;
+                runner.authorize_launch(&mut launch).await?;
+                return Box::pin(app.dry_run_one(&principal, launch.job)).await;
             }
-            let _share = app.capacity.reserve_commands(&principal, 1, body.len())?;
-            let dedup_id = launch.dedup_id();
-            let command = launch.into_command(&sender);
-            let explain = |refusal| app.rejection(refusal, visibility);
-            match app.propose_with(deadline, command, explain).await? {
-                Outcome::Job(mut outcome) => {
-                    if app.needs_renewal(&outcome) {
-                        Box::pin(app.renew_repeated(deadline, &mut outcome)).await?;
-                    }
-                    let has_joined = dedup_id.is_some_and(|id| app.has_joined(&id));
-                    Ok(app.respond_to_launch((&outcome, has_joined), form, visibility)?)
-                }
-                outcome => Err(unexpected(&outcome)),
-            }
+            runner.run_alone(Operation::Launch(launch), form).await
         }
         LaunchBody::Batch(items) => {
+            let visibility = &principal.visibility();
+            let owner = app.owning_key(&principal).map(Attribute::Key);
+            let sender = Vec::from_iter(owner.into_iter().chain(trace.map(Attribute::Trace)));
             let key = key.map(|key| app.canonical_key(key, items.len()));
             let mut checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
             app.restrict(&principal, checked.iter_mut().flatten());
@@ -206,13 +190,16 @@ impl AppState {
                 Ok(None) => return Err(ApiError::unknown()),
             });
         }
-        let mut renewals = Vec::new();
-        for outcome in items.iter_mut().flatten() {
-            if self.needs_renewal(outcome) {
-                renewals.push(self.renew_repeated(deadline, outcome));
-            }
+        let repeated = items.iter_mut().flatten();
+        let repeated = Vec::from_iter(repeated.filter(|outcome| self.needs_renewal(outcome)));
+        if !repeated.is_empty()
+            && self
+                .renew_repeated(deadline, repeated)
+                .await
+                .contains(&false)
+        {
+            return Err(ApiError::unknown());
         }
-        try_join_all(renewals).await?;
         let joined = dedup_ids.iter().filter(|(_, id)| self.has_joined(id));
         let joined = Vec::from_iter(joined.map(|(index, _)| *index));
         reservation

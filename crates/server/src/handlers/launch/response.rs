@@ -1,6 +1,7 @@
 //! Builds the responses to launches, in full or minimal form.
 
 use axum::response::Response;
+use fermata_api::batch::JobSummary;
 use fermata_api::headers::{PREFERENCE_APPLIED, RETURN_MINIMAL};
 use fermata_api::jobs::{
     AbortReason, BatchResponse, BatchResult, Job, MinimalBatchResponse, MinimalJob,
@@ -12,7 +13,7 @@ use http::{HeaderValue, StatusCode};
 
 use super::in_batch;
 use crate::convert::visibility::Visibility;
-use crate::convert::{rates, to_api};
+use crate::convert::{rates, summary, to_api};
 use crate::handlers::full_queue;
 use crate::handlers::rate_headers::{self, Rate};
 use crate::protocol::response::{self, json};
@@ -20,7 +21,7 @@ use crate::state::AppState;
 
 /// How much a response says about each job. A problem always has the full job.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(crate) enum Form {
     Full,
     /// Only the id and state, taken from the result of applying the launch.
     Minimal,
@@ -29,7 +30,7 @@ pub(super) enum Form {
 /// The outcome of a launch, and whether it joined another job (S101).
 type Launched<'a> = (&'a JobOutcome, bool);
 
-fn mark_minimal(mut response: Response) -> Response {
+pub(crate) fn mark_minimal(mut response: Response) -> Response {
     let value = HeaderValue::from_static(RETURN_MINIMAL);
     response.headers_mut().insert(PREFERENCE_APPLIED, value);
     response
@@ -69,24 +70,54 @@ fn launched_id(result: &BatchResult) -> Option<&str> {
 }
 
 impl AppState {
-    pub(super) fn respond_to_launch(
+    pub(crate) fn respond_to_launch(
         &self,
         launched: Launched<'_>,
         form: Form,
         visibility: &Visibility,
-    ) -> Result<Response, ProblemDetails> {
-        let (outcome, has_joined) = launched;
-        if form == Form::Full {
-            let mut job = self.job(&outcome.job, visibility)?;
-            job.deduplicated = has_joined;
-            let response = created_or_rejected(self.explain(job, outcome, visibility));
-            return Ok(self.with_rate_headers(&[&outcome.job], response));
-        }
-        let response = match self.minimal(launched, visibility) {
-            Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
-            Err(problem) => response::problem(&problem),
+    ) -> Response {
+        let response = match form {
+            Form::Full => created_or_rejected(self.launched_job(launched, visibility)),
+            Form::Minimal => match self.minimal(launched, visibility) {
+                Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
+                Err(problem) => response::problem(&problem),
+            },
         };
-        Ok(self.with_rate_headers(&[&outcome.job], response))
+        self.with_rate_headers(&[&launched.0.job], response)
+    }
+
+    pub(crate) fn launched_job(
+        &self,
+        (outcome, has_joined): Launched<'_>,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
+        let mut job = self.job(&outcome.job, visibility)?;
+        job.deduplicated = has_joined;
+        self.explain(job, outcome, visibility)
+    }
+
+    pub(crate) fn launch_summary(
+        &self,
+        launched: Launched<'_>,
+        visibility: &Visibility,
+    ) -> Result<JobSummary, ProblemDetails> {
+        let (outcome, has_joined) = launched;
+        let read = |pool: &Pool| Some(summary::job(pool, &pool.job(&outcome.job)?));
+        let mut summary: JobSummary = match self.replica.read(read).filter(|it| it.reason.is_none())
+        {
+            Some(summary) => summary,
+            // The problem of an aborted job has all of it.
+            None => {
+                let job = self.job(&outcome.job, visibility)?;
+                // A client that watched its job time out repeats the launch to learn when to retry.
+                match job.queue_timeout_s > Some(0) {
+                    true => self.launched(job, visibility)?.into(),
+                    false => self.explain(job, outcome, visibility)?.into(),
+                }
+            }
+        };
+        summary.deduplicated = has_joined;
+        Ok(summary)
     }
 
     /// The problems in `items` must already name their batch item.
@@ -99,11 +130,7 @@ impl AppState {
     ) -> Response {
         match form {
             Form::Full => {
-                let full = |(outcome, has_joined): Launched<'_>| {
-                    let mut job = self.job(&outcome.job, visibility)?;
-                    job.deduplicated = has_joined;
-                    self.explain(job, outcome, visibility)
-                };
+                let full = |it: Launched<'_>| self.launched_job(it, visibility);
                 self.batch_response(&describe_each(items, joined, full).collect())
             }
             Form::Minimal => {

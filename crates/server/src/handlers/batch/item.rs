@@ -1,0 +1,200 @@
+//! Routes and parses the items of a batch, with the checks in the same order as on their own routes.
+
+use std::borrow::Cow;
+
+use fermata_api::batch::ItemRequest;
+use fermata_api::decode::parse;
+use fermata_api::excerpt::excerpt;
+use fermata_api::jobs::HeartbeatRequest;
+use fermata_api::named_quotas::TakeQuery;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::routes;
+use fermata_pool::trace::TraceContext;
+use http::Uri;
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+
+use crate::convert::{from_api, quotas};
+use crate::handlers::attempts::EmptyBody;
+use crate::handlers::launch::single::{IdSource, SingleLaunch};
+use crate::handlers::operation::Operation;
+use crate::handlers::quota_use::QuotaRequest;
+use crate::idempotency::job_id::IdSeed;
+use crate::protocol::extract;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+/// Checks that the sender may `POST` to a path template.
+pub(crate) type Authorize = fn(&'static str, &Principal) -> Result<(), ApiError>;
+
+pub(super) struct Item {
+    /// The path template, which labels the item in metrics.
+    pub(super) route: &'static str,
+    /// The size of the body.
+    pub(super) bytes: usize,
+    pub(super) operation: Result<Operation, ApiError>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Launch,
+    Take,
+    Charge,
+    RateTake,
+    Heartbeat,
+    Complete,
+    Cancel,
+}
+
+/// Returns the kind, the path template and the undecoded id.
+fn route(path: &str) -> Option<(Kind, &'static str, &str)> {
+    if path == routes::JOBS {
+        return Some((Kind::Launch, routes::JOBS, ""));
+    }
+    let (resource, rest) = path.strip_prefix("/v1/")?.split_once('/')?;
+    let (id, action) = rest.split_once('/')?;
+    let (kind, template) = match (resource, action) {
+        ("quotas", "take") => (Kind::Take, routes::QUOTA_TAKE),
+        ("quotas", "charge") => (Kind::Charge, routes::QUOTA_CHARGE),
+        ("rates", "take") => (Kind::RateTake, routes::RATE_TAKE),
+        ("jobs", "heartbeat") => (Kind::Heartbeat, routes::JOB_HEARTBEAT),
+        ("jobs", "completed") => (Kind::Complete, routes::JOB_COMPLETED),
+        ("jobs", "cancel") => (Kind::Cancel, routes::JOB_CANCEL),
+        _ => return None,
+    };
+    Some((kind, template, id))
+}
+
+/// What the items of a batch have in common.
+pub(super) struct Parser<'a> {
+    pub(super) app: &'a AppState,
+    pub(super) principal: &'a Principal,
+    pub(super) authorize: Authorize,
+    pub(super) seed: IdSeed,
+    /// Applies to the launches without a `traceparent` of their own.
+    pub(super) trace: Option<TraceContext>,
+    pub(super) keeps_traces: bool,
+}
+
+impl Parser<'_> {
+    pub(super) fn item(&self, item: &ItemRequest<'_>, place: usize) -> Item {
+        let (path, query) = item.path.split_once('?').unwrap_or((&item.path, ""));
+        let bytes = item.body.map_or(0, |body| body.get().len());
+        let Some((kind, route, id)) = route(path) else {
+            return Item {
+                route: "unmatched",
+                bytes,
+                operation: Err(not_allowed(path).into()),
+            };
+        };
+        let operation = (self.authorize)(route, self.principal).and_then(|()| {
+            let timeout_s = timeout_s(kind, query)?;
+            Ok(self.operation(kind, &decode(id)?, timeout_s, item, place)?)
+        });
+        Item {
+            route,
+            bytes,
+            operation,
+        }
+    }
+
+    fn operation(
+        &self,
+        kind: Kind,
+        id: &str,
+        timeout_s: u64,
+        item: &ItemRequest<'_>,
+        place: usize,
+    ) -> Result<Operation, ProblemDetails> {
+        let (app, principal) = (self.app, self.principal);
+        let body = item.body.map_or("", |body| body.get());
+        let (job, name) = (|| from_api::id("id", id), || from_api::key("id", id));
+        Ok(match kind {
+            Kind::Launch => {
+                let source = match key(item)? {
+                    Some(key) => IdSource::Key(key.to_owned()),
+                    None => IdSource::Seed(self.seed, place),
+                };
+                let own = item.traceparent.as_deref().and_then(TraceContext::parse);
+                let trace = own.or(self.trace).filter(|_| self.keeps_traces);
+                let request = parse(body.as_bytes())?;
+                Operation::Launch(SingleLaunch::new(app, request, body, source, trace)?)
+            }
+            Kind::Take => {
+                let (name, body, key) = (name()?, optional(body)?, key(item)?);
+                if timeout_s > 0 && key.is_none() {
+                    let detail = "a take with timeout_s needs an idempotency_key in a batch";
+                    let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
+                    return Err(problem.with_field("idempotency_key"));
+                }
+                let take = QuotaRequest::take(app, principal, name, body, key, timeout_s);
+                Operation::UseQuota(take)
+            }
+            Kind::Charge => {
+                let (name, body, key) = (name()?, optional(body)?, key(item)?);
+                Operation::UseQuota(QuotaRequest::charge(app, principal, name, body, key))
+            }
+            Kind::RateTake => {
+                let name = name()?;
+                Operation::TakeRate(quotas::take(parse(body.as_bytes())?, name.into())?)
+            }
+            Kind::Heartbeat => {
+                Operation::Heartbeat(job()?, optional::<HeartbeatRequest>(body)?.attempt)
+            }
+            Kind::Complete => Operation::Complete(job()?, parse(body.as_bytes())?),
+            Kind::Cancel => {
+                let job = job()?;
+                optional::<EmptyBody>(body)?;
+                Operation::Cancel(job)
+            }
+        })
+    }
+}
+
+fn not_allowed(path: &str) -> ProblemDetails {
+    let detail = format!(
+        "path \"{}\" not found in a batch, which takes launches, takes, charges, heartbeats, \
+         completions and cancellations",
+        excerpt(path)
+    );
+    ProblemDetails::new(ErrorCode::NotFound, detail).with_field("path")
+}
+
+fn decode(id: &str) -> Result<Cow<'_, str>, ProblemDetails> {
+    percent_decode_str(id).decode_utf8().map_err(|_| {
+        let detail = "invalid id in the path: Invalid URL: Invalid UTF-8 in `id`";
+        ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id")
+    })
+}
+
+fn timeout_s(kind: Kind, query: &str) -> Result<u64, ProblemDetails> {
+    if query.is_empty() {
+        return Ok(0);
+    }
+    let is_allowed = |name: &str| kind == Kind::Take && name == "timeout_s";
+    let uri = Uri::try_from(format!("/?{query}")).ok();
+    let mut pairs = form_urlencoded::parse(query.as_bytes());
+    let Some(uri) = uri.filter(|_| pairs.all(|(name, _)| is_allowed(&name))) else {
+        let detail = format!(
+            "invalid query: got \"{}\", but a batch allows only timeout_s on a quota's take",
+            excerpt(query)
+        );
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("path"));
+    };
+    Ok(extract::query::<TakeQuery>(&uri)?.timeout_s.unwrap_or(0))
+}
+
+/// A header loses its surrounding whitespace, and the same key must yield the same id.
+fn key<'a>(item: &'a ItemRequest<'_>) -> Result<Option<&'a str>, ProblemDetails> {
+    let key = item.idempotency_key.as_deref();
+    key.map(|key| extract::check_idempotency_key(key.trim_matches([' ', '\t'])))
+        .transpose()
+}
+
+fn optional<T: DeserializeOwned + Default>(body: &str) -> Result<T, ProblemDetails> {
+    match body {
+        "" => Ok(T::default()),
+        body => parse(body.as_bytes()),
+    }
+}

@@ -1,0 +1,147 @@
+//! Writes the responses of a batch into one buffer, and counts them.
+
+use axum::body::Body;
+use axum::response::Response;
+use fermata_api::headers::JSON;
+use fermata_api::problem::ProblemDetails;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use serde::Serialize;
+
+use crate::convert::rejections::unknown_job;
+use crate::convert::summary;
+use crate::convert::visibility::Visibility;
+use crate::handlers::launch::response::{Form, mark_minimal};
+use crate::handlers::operation::Reply;
+use crate::protocol::response::{ApiError, denial_body};
+use crate::state::AppState;
+
+/// Fits the summary of a job that has started.
+const ITEM_BYTES_TYPICAL: usize = 160;
+
+/// The JSON form of `ItemResponse`, with a body that is not serialized yet.
+#[derive(Serialize)]
+struct Written<'a, T> {
+    status: u16,
+    body: &'a T,
+}
+
+#[derive(Serialize)]
+struct Empty {}
+
+pub(super) struct Output<'a> {
+    app: &'a AppState,
+    visibility: Visibility,
+    form: Form,
+    json: Vec<u8>,
+    /// The number of items by route and status.
+    counts: Vec<((&'static str, u16), u64)>,
+}
+
+impl<'a> Output<'a> {
+    pub(super) fn new(app: &'a AppState, visibility: Visibility, form: Form, items: usize) -> Self {
+        let mut json = Vec::with_capacity((items + 1) * ITEM_BYTES_TYPICAL);
+        json.extend_from_slice(b"{\"responses\":[");
+        Self {
+            app,
+            visibility,
+            form,
+            json,
+            counts: Vec::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, route: &'static str, reply: Result<Reply, ApiError>) {
+        if !self.counts.is_empty() {
+            self.json.push(b',');
+        }
+        let status = match reply.and_then(|reply| self.write_reply(reply)) {
+            Ok(status) => status,
+            Err(error) => self.write_error(&error),
+        };
+        match self.counts.iter_mut().find(|it| it.0 == (route, status)) {
+            Some((_, count)) => *count += 1,
+            None => self.counts.push(((route, status), 1)),
+        }
+    }
+
+    /// Also counts each item as a request to its own route.
+    pub(super) fn into_response(mut self) -> Response {
+        for ((route, status), count) in self.counts {
+            let status = status.to_string();
+            let requests = &self.app.metrics.requests;
+            let labels = ["POST", route, status.as_str()];
+            requests.with_label_values(&labels).inc_by(count);
+        }
+        self.json.extend_from_slice(b"]}");
+        let mut response = Response::new(Body::from(self.json));
+        let media_type = HeaderValue::from_static(JSON);
+        response.headers_mut().insert(CONTENT_TYPE, media_type);
+        match self.form {
+            Form::Full => response,
+            Form::Minimal => mark_minimal(response),
+        }
+    }
+
+    /// Writes nothing if it fails.
+    fn write_reply(&mut self, reply: Reply) -> Result<u16, ApiError> {
+        let (app, ok) = (self.app, StatusCode::OK);
+        let is_minimal = self.form == Form::Minimal;
+        Ok(match reply {
+            Reply::Launched(outcome, has_joined) if is_minimal => {
+                let job = app.launch_summary((&outcome, has_joined), &self.visibility)?;
+                self.write(StatusCode::CREATED, &job)
+            }
+            Reply::Launched(outcome, has_joined) => {
+                let job = app.launched_job((&outcome, has_joined), &self.visibility)?;
+                self.write(StatusCode::CREATED, &job)
+            }
+            Reply::Job(id) => self.write_job(ok, &id)?,
+            // It was queued, so it is missing only if its retention is over already.
+            Reply::Waiting(id) => self
+                .write_job(StatusCode::ACCEPTED, &id)
+                .map_err(|_| ApiError::unknown())?,
+            Reply::Attempt(answer) => self.write(ok, &answer),
+            Reply::Charged(_) | Reply::Rate(_, Ok(())) if is_minimal => self.write(ok, &Empty {}),
+            Reply::Charged(it) => self.write(ok, &app.receipt(&it.request)),
+            Reply::Denied(_, problem) => self.write_problem(&problem),
+            Reply::Rate(take, result) => {
+                let view = app.rate_body(&take, result).0?;
+                self.write(ok, &view)
+            }
+        })
+    }
+
+    fn write_job(&mut self, status: StatusCode, id: &str) -> Result<u16, ProblemDetails> {
+        if self.form == Form::Full {
+            let job = self.app.job(id, &self.visibility)?;
+            return Ok(self.write(status, &job));
+        }
+        let replica = &self.app.replica;
+        let job = replica.read(|pool| Some(summary::job(pool, &pool.job(id)?)));
+        Ok(self.write(status, &job.ok_or_else(|| unknown_job(id))?))
+    }
+
+    fn write_error(&mut self, error: &ApiError) -> u16 {
+        let Some(denial) = error.denial else {
+            return self.write_problem(&error.problem);
+        };
+        let (status, body) = denial_body(denial, &error.problem);
+        self.write(status, &body)
+    }
+
+    fn write_problem(&mut self, problem: &ProblemDetails) -> u16 {
+        self.write(problem.code.status(), problem)
+    }
+
+    fn write<T: Serialize>(&mut self, status: impl Into<u16>, body: &T) -> u16 {
+        let (status, start) = (status.into(), self.json.len());
+        let Err(error) = serde_json::to_writer(&mut self.json, &Written { status, body }) else {
+            return status;
+        };
+        tracing::error!(%error, "cannot serialize the response");
+        self.json.truncate(start);
+        self.json.extend_from_slice(br#"{"status":500,"body":{}}"#);
+        500
+    }
+}

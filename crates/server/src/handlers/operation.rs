@@ -1,0 +1,340 @@
+//! Runs the requests that may be items of a batch. A request on its own route is a list of one.
+//!
+//! Each operation is *prepared*, which authorizes it and yields its command. The commands are then
+//! proposed together, and each outcome is *finished* into a [`Reply`]. The resource's own file has
+//! both steps.
+
+use std::mem;
+use std::sync::Arc;
+
+use axum::response::Response;
+use fermata_api::jobs::{AttemptAnswer, CompletionReport};
+use fermata_api::problem::ProblemDetails;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use fermata_pool::outcome::{JobOutcome, Outcome, Refusal};
+use fermata_pool::quota::Take;
+use futures_util::future::join;
+use http::StatusCode;
+use tokio::time::timeout_at;
+
+use super::attempts::Heartbeat;
+use super::launch::response::Form;
+use super::launch::single::SingleLaunch;
+use super::ownership::Confirmation;
+use super::quota_use::{QuotaRequest, SharedUse};
+use super::take::RateResult;
+use crate::convert::rejections;
+use crate::convert::visibility::Visibility;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{self, ApiError, json};
+use crate::state::AppState;
+
+/// How many unknown quota names of one list get a suggestion, which costs a search.
+const SUGGESTIONS_MAX: usize = 4;
+
+/// A parsed request.
+pub(super) enum Operation {
+    Launch(SingleLaunch),
+    UseQuota(QuotaRequest),
+    TakeRate(Take),
+    Heartbeat(Box<str>, Option<u32>),
+    Complete(Box<str>, CompletionReport),
+    Cancel(Box<str>),
+}
+
+/// What an operation needs next.
+pub(super) enum Step {
+    Propose(Command, Pending),
+    Renew(Heartbeat),
+    /// A take with an id that the state denies, unless an earlier proposal has that id.
+    Verify(QuotaRequest, Arc<SharedUse>),
+    Done(Reply),
+}
+
+/// What is needed to finish an operation whose command was proposed.
+pub(super) enum Pending {
+    /// Has the id of a launch that may join another job.
+    Launch(Option<Box<str>>),
+    UseQuota(Arc<SharedUse>),
+    Withdrawal(Arc<SharedUse>, Arc<str>),
+    TakeRate(Take),
+    /// A cancellation of this job, or the completion of this attempt.
+    End(Box<str>, Option<u32>),
+}
+
+/// The result of an operation, from which its response is built.
+pub(super) enum Reply {
+    /// Also has whether the launch joined another job (S101).
+    Launched(JobOutcome, bool),
+    Job(Box<str>),
+    Attempt(AttemptAnswer),
+    Charged(Arc<SharedUse>),
+    Denied(Arc<SharedUse>, Arc<ProblemDetails>),
+    /// The id of a take that waits its turn.
+    Waiting(Arc<str>),
+    Rate(Take, RateResult),
+}
+
+/// Runs operations of one sender, which share their quorum confirmations and their proposal.
+pub(super) struct Runner<'a> {
+    pub(super) app: &'a AppState,
+    pub(super) principal: &'a Principal,
+    pub(super) visibility: Visibility,
+    pub(super) deadline: Deadline,
+    pub(super) confirmation: Confirmation,
+    /// Names the sender as the owner of new jobs.
+    pub(super) owner: Option<Attribute>,
+    /// The most recent distinct takes and charges.
+    pub(super) uses: Vec<Arc<SharedUse>>,
+    /// An earlier operation may return units or end a reservation, so the state cannot deny a take.
+    pub(super) may_free_quota: bool,
+    /// Whether a command was applied or may still be.
+    pub(super) has_effect: bool,
+    body_bytes: usize,
+    formats: Vec<(u32, Result<(), ApiError>)>,
+    unknown_quotas: Vec<(Refusal, ProblemDetails)>,
+}
+
+/// The operations by their next step, each with its position.
+#[derive(Default)]
+struct Progress {
+    commands: Vec<Command>,
+    pending: Vec<(usize, Pending)>,
+    heartbeats: Vec<(usize, Heartbeat)>,
+    unverified: Vec<(usize, QuotaRequest, Arc<SharedUse>)>,
+    replies: Vec<Option<Result<Reply, ApiError>>>,
+}
+
+impl Progress {
+    fn record(&mut self, place: usize, step: Result<Step, ApiError>) {
+        match step {
+            Ok(Step::Propose(command, pending)) => {
+                self.commands.push(command);
+                self.pending.push((place, pending));
+            }
+            Ok(Step::Renew(heartbeat)) => self.heartbeats.push((place, heartbeat)),
+            Ok(Step::Verify(take, shared)) => self.unverified.push((place, take, shared)),
+            Ok(Step::Done(reply)) => self.replies[place] = Some(Ok(reply)),
+            Err(error) => self.replies[place] = Some(Err(error)),
+        }
+    }
+}
+
+impl<'a> Runner<'a> {
+    /// `body_bytes` counts against the sender's share of the proposal queue.
+    pub(super) fn new(
+        app: &'a AppState,
+        principal: &'a Principal,
+        deadline: Deadline,
+        body_bytes: usize,
+    ) -> Self {
+        Self {
+            app,
+            principal,
+            visibility: principal.visibility(),
+            deadline,
+            confirmation: Confirmation::new(deadline),
+            owner: app.owning_key(principal).map(Attribute::Key),
+            uses: Vec::new(),
+            may_free_quota: false,
+            has_effect: false,
+            body_bytes,
+            formats: Vec::new(),
+            unknown_quotas: Vec::new(),
+        }
+    }
+
+    /// Runs a request on its own route. `form` applies only to a launch.
+    pub(super) async fn run_alone(
+        &mut self,
+        operation: Operation,
+        form: Form,
+    ) -> Result<Response, ApiError> {
+        let reply = self.run(vec![Ok(operation)]).await.pop();
+        let (app, visibility) = (self.app, &self.visibility);
+        Ok(match reply.ok_or_else(ApiError::unknown)?? {
+            Reply::Launched(outcome, has_joined) => {
+                app.respond_to_launch((&outcome, has_joined), form, visibility)
+            }
+            Reply::Job(id) => json(StatusCode::OK, &app.job(&id, visibility)?),
+            Reply::Attempt(answer) => json(StatusCode::OK, &answer),
+            Reply::Charged(it) => app.receipt_response(&it.request),
+            Reply::Denied(it, problem) => {
+                app.with_quota_headers(&it.request, response::problem(&problem))
+            }
+            Reply::Waiting(id) => {
+                // It was queued, so it is missing only if its retention is over already.
+                let job = app.job(&id, visibility).map_err(|_| ApiError::unknown())?;
+                json(StatusCode::ACCEPTED, &job)
+            }
+            Reply::Rate(take, result) => app.rate_response(&take, result),
+        })
+    }
+
+    /// Returns a result for each operation. All are authorized before the first is applied.
+    pub(super) async fn run(
+        &mut self,
+        operations: Vec<Result<Operation, ApiError>>,
+    ) -> Vec<Result<Reply, ApiError>> {
+        let mut progress = Progress::default();
+        progress.replies.resize_with(operations.len(), || None);
+        for (place, operation) in operations.into_iter().enumerate() {
+            let step = match operation {
+                Ok(operation) => self.prepare(operation).await,
+                Err(error) => Err(error),
+            };
+            progress.record(place, step);
+        }
+        match progress.heartbeats.is_empty() {
+            true => self.commit_all(&mut progress).await,
+            false => Box::pin(self.commit_and_renew(&mut progress)).await,
+        }
+        let replies = progress.replies.into_iter();
+        let mut replies: Vec<_> = replies
+            .map(|reply| reply.unwrap_or_else(|| Err(ApiError::unknown())))
+            .collect();
+        self.renew_repeated_launches(&mut replies).await;
+        replies
+    }
+
+    async fn prepare(&mut self, operation: Operation) -> Result<Step, ApiError> {
+        let step = match operation {
+            Operation::Launch(launch) => self.prepare_launch(launch).await?,
+            Operation::UseQuota(request) => self.prepare_use(request).await?,
+            Operation::TakeRate(take) => self.prepare_rate_take(take).await?,
+            Operation::Heartbeat(job, attempt) => self.prepare_heartbeat(job, attempt).await?,
+            Operation::Complete(job, report) => self.prepare_completion(job, report).await?,
+            Operation::Cancel(job) => self.prepare_cancel(job).await?,
+        };
+        if let Step::Propose(command, pending) = &step {
+            self.require_format(command.format_min()).await?;
+            self.may_free_quota |= matches!(pending, Pending::End(..));
+        }
+        Ok(step)
+    }
+
+    fn finish(&mut self, pending: Pending, outcome: Outcome) -> Result<Step, ApiError> {
+        match pending {
+            Pending::Launch(dedup_id) => self.finish_launch(dedup_id.as_deref(), outcome),
+            Pending::UseQuota(shared) => self.finish_use(shared, outcome),
+            Pending::Withdrawal(shared, id) => self.finish_withdrawal(shared, &id),
+            Pending::TakeRate(take) => self.finish_rate_take(take, outcome),
+            Pending::End(job, attempt) => self.finish_end(job, attempt, outcome),
+        }
+    }
+
+    async fn commit_and_renew(&mut self, progress: &mut Progress) {
+        let (places, heartbeats): (Vec<_>, Vec<_>) =
+            mem::take(&mut progress.heartbeats).into_iter().unzip();
+        let (app, deadline) = (self.app, self.deadline);
+        let renewed = app.renew_leases(deadline, &heartbeats);
+        let (renewed, ()) = join(renewed, self.commit_all(progress)).await;
+        for ((place, heartbeat), renewed) in places.into_iter().zip(&heartbeats).zip(renewed) {
+            progress.record(
+                place,
+                renewed.and_then(|()| self.finish_heartbeat(heartbeat)),
+            );
+        }
+    }
+
+    /// Takes at most three rounds: a verified take may be a repeat, which may need a withdrawal.
+    async fn commit_all(&mut self, progress: &mut Progress) {
+        loop {
+            let has_committed = !progress.commands.is_empty() && self.commit(progress).await;
+            if !progress.unverified.is_empty() {
+                Box::pin(self.verify(progress, has_committed)).await;
+            }
+            if progress.commands.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the commands were applied.
+    async fn commit(&mut self, progress: &mut Progress) -> bool {
+        let commands = mem::take(&mut progress.commands);
+        let pending = mem::take(&mut progress.pending);
+        let (app, bytes) = (self.app, self.body_bytes);
+        let share = app
+            .capacity
+            .reserve_commands(self.principal, commands.len(), bytes);
+        let proposed = match share {
+            Ok(share) => app.propose_reserved(self.deadline, commands, share).await,
+            Err(error) => Err(error),
+        };
+        self.has_effect |= !proposed.as_ref().is_err_and(|error| error.is_no_leader);
+        match proposed {
+            Ok(outcomes) => {
+                for ((place, pending), outcome) in pending.into_iter().zip(outcomes) {
+                    progress.record(place, self.finish(pending, outcome));
+                }
+                true
+            }
+            Err(error) => {
+                for (place, _) in pending {
+                    progress.record(place, Err(error.clone()));
+                }
+                false
+            }
+        }
+    }
+
+    /// Waits until earlier proposals are applied by a confirmed leader. A commit proves both.
+    async fn verify(&mut self, progress: &mut Progress, has_committed: bool) {
+        let confirmed = match has_committed {
+            true => Ok(()),
+            false => self.confirm_proposals().await,
+        };
+        for (place, take, shared) in mem::take(&mut progress.unverified) {
+            let step = confirmed.clone().map(|()| self.finish_denial(take, shared));
+            progress.record(place, step);
+        }
+    }
+
+    async fn confirm_proposals(&self) -> Result<(), ApiError> {
+        match timeout_at(self.deadline.at, self.app.replica.confirm_proposals()).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) => Err(self.app.no_leader()),
+            Err(_) => Err(ApiError::quorum_timeout()),
+        }
+    }
+
+    /// Checks each format once, because a failure polls all nodes.
+    pub(super) async fn require_format(&mut self, format: u32) -> Result<(), ApiError> {
+        if let Some((_, result)) = self.formats.iter().find(|(it, _)| *it == format) {
+            return result.clone();
+        }
+        let result = self.app.require_format(format).await;
+        self.formats.push((format, result.clone()));
+        result
+    }
+
+    /// Like [`AppState::rejection`], with a bounded number of searches.
+    pub(super) fn rejection(&mut self, refusal: Refusal) -> ProblemDetails {
+        let known = &mut self.unknown_quotas;
+        if let Some((_, problem)) = known.iter().find(|(it, _)| *it == refusal) {
+            return problem.clone();
+        }
+        if !matches!(refusal, Refusal::UnknownQuota { .. }) || known.len() == SUGGESTIONS_MAX {
+            return rejections::refusal(refusal);
+        }
+        let problem = self.app.rejection(refusal.clone(), &self.visibility);
+        known.push((refusal, problem.clone()));
+        problem
+    }
+}
+
+impl AppState {
+    /// Runs a request other than a launch on its own route.
+    pub(super) async fn run_alone(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        operation: Operation,
+    ) -> Result<Response, ApiError> {
+        let mut runner = Runner::new(self, principal, deadline, 0);
+        runner.run_alone(operation, Form::Full).await
+    }
+}
