@@ -9,6 +9,7 @@ mod backlogs;
 mod certificate_expiry;
 mod certificates;
 mod compatibility;
+mod concurrent_calls;
 mod credentials;
 mod definitions;
 mod exec;

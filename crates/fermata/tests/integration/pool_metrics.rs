@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::harness::{Cluster, Node};
 
-fn scrape(node: &Node) -> String {
+pub(crate) fn scrape(node: &Node) -> String {
     let mut stream = TcpStream::connect(&node.address).expect("a connection");
     write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").expect("a request");
     read_to_string(stream).expect("a response")

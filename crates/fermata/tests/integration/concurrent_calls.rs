@@ -1,0 +1,67 @@
+//! The Rust client's batches and shared watch against a real node.
+
+use std::time::Duration;
+
+use fermata_api::named_quotas::{Quota, QuotaRate};
+use fermata_client::{Client, ClientOptions};
+use tokio::task::JoinSet;
+
+use crate::harness::Cluster;
+use crate::pool_metrics::scrape;
+
+const CALLS: u32 = 200;
+const HOUR: Duration = Duration::from_secs(3_600);
+
+fn requests_to(metrics: &str, route: &str) -> u32 {
+    let label = format!("route=\"{route}\"");
+    let lines = metrics.lines();
+    lines
+        .filter(|it| it.starts_with("fermata_http_requests_total{") && it.contains(&label))
+        .filter_map(|it| it.rsplit(' ').next()?.parse::<u32>().ok())
+        .sum()
+}
+
+#[tokio::test]
+async fn concurrent_takes_and_permits_share_requests() {
+    let cluster = Cluster::start();
+    let options = ClientOptions {
+        deadline: Duration::from_secs(60),
+        answer_timeout: Duration::from_secs(60),
+        ..ClientOptions::default()
+    };
+    let client = Client::connect_with([&cluster.node.url], options).expect("a URL");
+    let (mut rate, mut slots) = (Quota::new("rate"), Quota::new("slots"));
+    rate.rates = vec![QuotaRate::new(50, 366 * 86_400)];
+    slots.max = Some(20);
+    for (name, quota) in [("rate", rate), ("slots", slots)] {
+        client.put_quota(name, &quota).await.expect("a quota");
+    }
+
+    let takes: JoinSet<_> = (0..CALLS)
+        .map(|_| client.take_quota("rate").send())
+        .collect();
+    let takes = takes.join_all().await.into_iter();
+    let granted = takes.filter(|it| it.as_ref().expect("an outcome").is_granted());
+    assert_eq!(granted.count(), 50);
+
+    let cycle = |_| {
+        let request = client.submit_ad_hoc().quota("slots").permit().lease(HOUR);
+        async move {
+            let permit = request.timeout(options.deadline).acquire().await;
+            let permit = permit.expect("a permit");
+            assert!(permit.started_job().started_at.is_some());
+            permit.finish(0).send().await.expect("a completion")
+        }
+    };
+    let jobs = (0..CALLS).map(cycle).collect::<JoinSet<_>>();
+    assert!(jobs.join_all().await.iter().all(|job| job.has_succeeded()));
+
+    let metrics = scrape(&cluster.node);
+    for route in ["/v1/batch", "/v1/watches/{id}"] {
+        assert!(requests_to(&metrics, route) > 0, "{route}: {metrics}");
+    }
+    for route in ["/v1/jobs", "/v1/jobs/{id}", "/v1/quotas/{id}/take"] {
+        let count = requests_to(&metrics, route);
+        assert!(count < CALLS / 2, "{count} requests to {route}");
+    }
+}
