@@ -70,6 +70,33 @@ pub(crate) fn rates(model: &Model, pool: &Pool, calendar: Calendar<'_>) -> Check
     Ok(())
 }
 
+/// Whether the entry's first command is denied, if it is a new take without a timeout and the pool
+/// claims to know. A take that it lets through may be denied only if other work is due first.
+pub(crate) fn denial(pool: &Pool, entry: &Entry) -> Option<bool> {
+    let Some(Command::UseQuota(take)) = entry.commands.first() else {
+        return None;
+    };
+    let is_repeat = take.id.iter().any(|id| pool.holder_of_id(id).is_some());
+    if take.is_charge || take.timeout_s > 0 || is_repeat {
+        return None;
+    }
+    let at = entry.stamp.at.max(pool.stamp().at);
+    let is_denied = pool.denies_quota_use(take, at, &|_| entry.stamp.boundaries);
+    (is_denied || pool.next_deadline().is_none_or(|due| due > at)).then_some(is_denied)
+}
+
+pub(crate) fn matches_denial(predicted: Option<bool>, applied: &Applied) -> Check {
+    let outcome = applied.outcomes.as_ref().ok().and_then(|all| all.first());
+    match predicted.zip(outcome) {
+        Some((is_denied, outcome))
+            if is_denied != (*outcome == Outcome::Refused(Refusal::RateLimited)) =>
+        {
+            Err(format!("predicted denial: {is_denied}, got {outcome:?}"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// A copy of the pool in which only time passes.
 struct Simulation<'a> {
     pool: Pool,

@@ -36,6 +36,7 @@ impl Run {
     pub(crate) fn apply(&mut self, entry: Entry) -> Result<(), String> {
         let index = self.log.len() as u64 + 1;
         let dry_run = predictions::dry_run(&self.pool, &entry);
+        let denial = predictions::denial(&self.pool, &entry);
         let responses = self.model.apply(index, &entry);
         // The model takes the commands of format 2 where they exist. From format 3 on, the two pools
         // take turns at receiving those and their equivalents with attributes, and must agree.
@@ -57,6 +58,7 @@ impl Run {
             false => Err("the restored pool has a different digest".to_owned()),
         };
         predicted
+            .and_then(|()| predictions::matches_denial(denial, &applied))
             .and(same_digest)
             .and_then(|()| compare::responses(&responses, &applied.outcomes))
             .and_then(|()| compare::states(&self.model, &self.pool))
