@@ -109,13 +109,18 @@ async fn follower_responds_like_the_leader() {
             "{target}: only the leader handles it locally"
         );
     }
-    let rejected = [
+    let posts = [
         ("/v1/jobs", r#"{"evnt": 1}"#, 400),
         ("/v1/jobs", "{", 400),
+        (
+            "/v1/batch",
+            r#"{"requests": [{"path": "/v1/jobs/nobody/heartbeat"}]}"#,
+            200,
+        ),
         ("/v1/jobs/j/started", r#"{"attempt": 77}"#, 409),
         ("/v1/jobs/nobody/started", r#"{"attempt": 7}"#, 404),
     ];
-    for (target, body, expected) in rejected {
+    for (target, body, expected) in posts {
         let (status, problem, _) = agreed_response(&nodes, Method::POST, target, body).await;
         assert_eq!(status, expected, "{body}: {problem}");
     }

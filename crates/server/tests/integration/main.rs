@@ -9,6 +9,7 @@ mod audit;
 mod auth;
 mod bad_requests;
 mod bad_workers;
+mod batch;
 mod callers;
 mod dashboard;
 mod definitions;

@@ -49,6 +49,7 @@ async fn a_follower_names_an_old_leader() {
     for response in [
         new.post(UPGRADE, json!({})).await,
         new.get(VALUES).await,
+        new.post("/v1/batch", json!({"requests": []})).await,
         new.put("/v1/settings/memory", json!({"budget_bytes": 1 << 20}))
             .await,
     ] {

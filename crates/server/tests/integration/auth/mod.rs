@@ -1,5 +1,6 @@
 //! API keys, roles, ownership and browsers.
 
+mod batch;
 mod bindings;
 mod browsers;
 mod groups;

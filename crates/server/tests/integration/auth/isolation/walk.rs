@@ -269,6 +269,12 @@ pub(super) async fn check(sender: &Sender, (request, body): &Call) -> u16 {
     panic!("{request} {body} differs from a request for an absent name: {replies:#?}");
 }
 
+async fn check_item(sender: &Sender, path: &str, body: Value) {
+    let batch = json!({"requests": [crate::batch::item(path, body)]});
+    let call = ("POST /v1/batch".to_owned(), batch);
+    assert_eq!(check(sender, &call).await, 200, "{call:?}");
+}
+
 /// B's names in nested fields and in hints, which the document's examples do not reach.
 async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
     let (job, quota) = (format!("{B}-running"), format!("{B}-quota"));
@@ -281,12 +287,29 @@ async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
         json!({"event": "alpha-event"}),
         json!({"event": "alpha-plain"}),
     ] {
+        check_item(submitter, "jobs", launch.clone()).await;
         for query in ["", "?dry_run=true", "?wait=start&timeout_s=0"] {
             for body in [launch.clone(), json!({"jobs": [launch]})] {
                 let call = (format!("POST /v1/jobs{query}"), body);
                 assert_ne!(check(submitter, &call).await, 400, "{call:?}");
             }
         }
+    }
+    let rate = json!({"count": 1, "per_seconds": 1});
+    for (path, body) in [
+        (format!("jobs/{job}/heartbeat"), json!({})),
+        (
+            format!("jobs/{job}/completed"),
+            json!({"attempt": 1, "code": 0}),
+        ),
+        (format!("jobs/{job}/cancel"), json!({})),
+        (format!("quotas/{quota}/take"), json!({})),
+        (format!("quotas/{quota}/charge"), json!({})),
+        (format!("rates/{B}-rate/take"), rate),
+        ("quotas/shared/take".to_owned(), json!({})),
+    ] {
+        check_item(submitter, &path, body.clone()).await;
+        check_item(worker, &path, body).await;
     }
     for resource in ["pools", "usage"] {
         let call = (format!("GET /v1/{resource}/event:{B}-event"), Value::Null);

@@ -1,6 +1,7 @@
 //! Named quotas (S78-S88).
 
 mod definitions;
+mod denials;
 mod fairness;
 mod jobs;
 mod takes;
