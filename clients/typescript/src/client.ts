@@ -31,8 +31,7 @@ export class Fermata {
   /** Launches an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     const body = JSON.stringify(encodeLaunch(options.id ?? randomUUID(), event, options));
-    const view = await this.#session.request<JobView>({ method: "POST", path: "/v1/jobs", body });
-    return new Job(this.#session, view);
+    return new Job(this.#session, await this.#session.call("post", ["/v1/jobs", body]));
   }
 
   /** Reads a job. */

@@ -2,9 +2,7 @@ import { checkCost } from "./cost";
 import { ApiError } from "./errors";
 import { type Cost, jobPath, type JobResult, type JobState, type JobView } from "./protocol";
 import type { Session } from "./session";
-import { checkMs, now } from "./time";
-
-const POLL_MS = 30_000;
+import { checkMs } from "./time";
 
 export interface SubmitOptions {
   /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
@@ -63,23 +61,16 @@ export class Job {
 
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
   async wait({ signal }: { signal?: AbortSignal } = {}): Promise<Job> {
-    const path = `${jobPath(this.id)}?wait=end`;
-    for (;;) {
-      const request = { method: "GET", path, pollUntil: now() + POLL_MS } as const;
-      const job = new Job(this.#session, await this.#session.request(request, signal));
-      if (job.ended) return job;
-    }
+    return new Job(this.#session, await this.#session.call("wait", [this.id], signal));
   }
 
   /** Cancels the job unless it has ended. A running job ends once its worker has stopped it. */
   async cancel(): Promise<Job> {
     const path = jobPath(this.id);
-    const view = await this.#session
-      .request<JobView>({ method: "POST", path: `${path}/cancel` })
-      .catch((error) => {
-        if (!(error instanceof ApiError && error.code === "final")) throw error;
-        return this.#session.request<JobView>({ method: "GET", path });
-      });
+    const view = await this.#session.call("post", [`${path}/cancel`]).catch((error) => {
+      if (!(error instanceof ApiError && error.code === "final")) throw error;
+      return this.#session.request<JobView>({ method: "GET", path });
+    });
     return new Job(this.#session, view);
   }
 

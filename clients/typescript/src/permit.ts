@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
-import { follow } from "./abort";
+import { onAbort } from "./abort";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, shown } from "./errors";
-import type { Cost, FencingToken, Grant, PermitDemand, Report } from "./protocol";
+import type { Cost, FencingToken, Grant, PermitDemand, Report, SharedTime } from "./protocol";
 import type { Session } from "./session";
 import { holders, nextId } from "./thread";
 import { now } from "./time";
@@ -22,16 +22,17 @@ export class Permit {
   /** Absent if the client failed open. */
   readonly fencingToken: FencingToken | undefined;
   readonly #origin: Origin;
-  readonly #validUntil: BigInt64Array | undefined;
-  readonly #controller = new AbortController();
-  readonly #unfollow: () => void;
+  readonly #validUntil: SharedTime | undefined;
+  readonly #unfollow: (() => void) | undefined;
+  /** Created on demand, because it is costly and most work never asks for it. */
+  #controller: AbortController | undefined;
   readonly #report: Omit<Report, "outcome"> = {};
   #released: Promise<void> | undefined;
 
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, signal?: AbortSignal): Promise<Permit> {
     const lease = nextId();
-    const grant = session.call("acquire", { lease, demand }, signal);
+    const grant = session.call("acquire", [lease, demand], signal);
     return Permit.#granted({ session, lease, demand, signal }, grant);
   }
 
@@ -44,8 +45,11 @@ export class Permit {
       }),
     );
     // The caller gave up, or the permit was lost, while the grant was on its way.
-    if (permit.signal.aborted) await permit.end("unused");
-    permit.signal.throwIfAborted();
+    permit.#checkLease();
+    if (permit.#controller?.signal.aborted) {
+      await permit.end("unused");
+      permit.signal.throwIfAborted();
+    }
     return permit;
   }
 
@@ -54,7 +58,8 @@ export class Permit {
     this.fencingToken = grant.fencingToken;
     this.#origin = origin;
     this.#validUntil = grant.validUntil;
-    this.#unfollow = follow(origin.signal, this.#controller);
+    const { signal } = origin;
+    this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
       lose: (reason) => this.#lose(reason),
       report: () => ({ ...this.#report, outcome: "failed" }),
@@ -67,10 +72,8 @@ export class Permit {
    * Reading this property checks the lease, so it also works while the event loop is blocked.
    */
   get signal(): AbortSignal {
-    if (!this.#released && this.#validUntil && now() >= Atomics.load(this.#validUntil, 0)) {
-      this.#lose("it was cancelled or its lease ran out");
-    }
-    return this.#controller.signal;
+    this.#checkLease();
+    return (this.#controller ??= new AbortController()).signal;
   }
 
   /** Replaces the estimated cost with the actual one. The release sends it. */
@@ -102,7 +105,7 @@ export class Permit {
   end(outcome: Report["outcome"]): Promise<void> {
     const { session, lease } = this.#origin;
     return (this.#released ??= session
-      .call("release", { lease, report: this.#detach(outcome) })
+      .call("release", [lease, this.#detach(outcome)])
       .catch((error: Error) => error.message)
       .then((warning) => {
         if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
@@ -117,23 +120,29 @@ export class Permit {
     const { session, lease, demand, signal } = this.#origin;
     signal?.throwIfAborted();
     this.#released = Promise.resolve();
-    const grant = session.call(
-      "requeue",
-      { lease, demand, report: this.#detach("failed") },
-      signal,
-    );
+    const grant = session.call("acquire", [lease, demand, this.#detach("failed")], signal);
     return Permit.#granted(this.#origin, grant);
   }
 
   #detach(outcome: Report["outcome"]): Report {
     holders.delete(this.#origin.lease);
-    this.#unfollow();
+    this.#unfollow?.();
     return { ...this.#report, outcome };
   }
 
+  #checkLease(): void {
+    if (!this.#released && this.#validUntil && now() >= Atomics.load(...this.#validUntil)) {
+      this.#lose("it was cancelled or its lease ran out");
+    }
+  }
+
   #lose(reason: string): void {
-    if (this.#controller.signal.aborted) return;
-    this.#controller.abort(new LeaseLost(`permit ${this.id} was lost: ${reason}`));
+    if (this.#controller?.signal.aborted) return;
+    this.#abort(new LeaseLost(`permit ${this.id} was lost: ${reason}`));
+  }
+
+  #abort(reason: unknown): void {
+    (this.#controller ??= new AbortController()).abort(reason);
   }
 
   #checkHeld(): void {

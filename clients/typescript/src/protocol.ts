@@ -1,4 +1,7 @@
 // The messages between the application's thread and the worker thread.
+//
+// Those of one tick are posted together. They are tuples, which are far cheaper to clone than
+// objects, and hold only validated values, because one that cannot be cloned would fail them all.
 import {
   ApiError,
   FermataError,
@@ -60,10 +63,7 @@ export interface ApiRequest {
   /** JSON text. */
   body?: string;
   idempotencyKey?: string;
-  /** Makes it a long poll that ends at this time. */
-  pollUntil?: number;
-  /** Unlike other plain requests, a charge may fail open. */
-  isCharge?: boolean;
+  prefer?: string;
 }
 
 /** What a permit or a take asks for. */
@@ -83,11 +83,13 @@ export interface PermitDemand extends Demand {
   isEstimate: boolean;
 }
 
+/** A slot of shared memory with a time, which a blocked thread can read. */
+export type SharedTime = [page: BigInt64Array, slot: number];
+
 export interface Grant {
   id: string;
   fencingToken?: FencingToken;
-  /** Shared memory with the time until which the permit is valid. A blocked thread can read it. */
-  validUntil?: BigInt64Array;
+  validUntil?: SharedTime;
   /** Set if an estimate has none of the quota's units. */
   warning?: string;
 }
@@ -101,28 +103,35 @@ export interface Report {
 
 /** The arguments and the result of each operation. `lease` is the application's ID for a permit. */
 export interface Operations {
-  request: [ApiRequest, unknown];
-  take: [Demand, void];
-  acquire: [{ lease: number; demand: PermitDemand }, Grant];
-  /** Reports a throttle and waits for the next start. */
-  requeue: [{ lease: number; demand: PermitDemand; report: Report }, Grant];
+  /** Sends a request on its own route. */
+  request: [[ApiRequest], unknown];
+  /** Sends a request about a job in a batch. */
+  post: [[path: string, body?: string], JobView];
+  wait: [[job: string], JobView];
+  charge: [[path: string, body: string], void];
+  /** Returns the denial, if there is one. */
+  tryTake: [[path: string, body: string], ErrorData | undefined];
+  take: [[Demand], void];
+  /** With a report, it first reports a throttle of the held permit. */
+  acquire: [[lease: number, PermitDemand, Report?], Grant];
   /** Returns a warning if the cluster did not accept the whole report. */
-  release: [{ lease: number; report: Report }, string | undefined];
+  release: [[lease: number, Report], string | undefined];
 }
 
 export type Call = {
-  [K in keyof Operations]: { type: K; id: number; connection: Connection; args: Operations[K][0] };
+  [K in keyof Operations]: [type: K, id: number, client: number, ...Operations[K][0]];
 }[keyof Operations];
 
 export type ToWorker =
   | Call
-  | { type: "abort"; id: number }
-  | { type: "exit"; reports: Map<number, Report>; done: Int32Array };
+  | [type: "connect", client: number, Connection]
+  | [type: "abort", id: number]
+  | [type: "exit", reports: Map<number, Report>, done: Int32Array];
 
 export type FromWorker =
-  | { type: "result"; id: number; value: unknown }
-  | { type: "error"; id: number; error: ErrorData }
-  | { type: "lost"; lease: number; reason: string };
+  | [type: "result", id: number, value: unknown]
+  | [type: "error", id: number, ErrorData]
+  | [type: "lost", lease: number, reason: string];
 
 /** An error as plain data, because a structured clone drops its class and fields. */
 export type ErrorData = Pick<Error, "name" | "message"> & Partial<ApiError & QuotaTimeout>;

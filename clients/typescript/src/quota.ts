@@ -1,10 +1,9 @@
-import { randomUUID } from "node:crypto";
 import { checkCost } from "./cost";
-import { QuotaTimeout, shown } from "./errors";
+import { shown } from "./errors";
 import { type FetchOptions, limitedFetch } from "./fetch";
 import { Permit } from "./permit";
 import { findPreset, type Preset, type PresetName } from "./presets";
-import { type Cost, type Demand, quotaPath } from "./protocol";
+import { type Cost, decodeError, type Demand, quotaPath } from "./protocol";
 import type { Session } from "./session";
 import { checkMs, now } from "./time";
 
@@ -40,6 +39,7 @@ export interface TakeResult {
 export class Quota {
   readonly name: string;
   readonly #session: Session;
+  #takePath: string | undefined;
 
   /** @internal */
   constructor(session: Session, name: string) {
@@ -71,9 +71,13 @@ export class Quota {
 
   /** Waits until the rates have room, and charges them. It takes no slot. */
   async take(options: TakeOptions = {}): Promise<void> {
-    await this.#session
-      .call("take", this.#demand(options), options.signal)
-      .catch((error) => this.#session.failOpen(error, this.name));
+    const demand = this.#demand(options);
+    if (!demand.waits) {
+      const denial = await this.#takeNow(demand, options.signal);
+      if (denial) throw decodeError(denial);
+      return;
+    }
+    await this.#session.call("take", [demand], options.signal).catch(this.#failOpen);
   }
 
   /**
@@ -81,13 +85,8 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    try {
-      await this.take({ ...options, timeoutMs: 0 });
-      return { ok: true };
-    } catch (error) {
-      if (!(error instanceof QuotaTimeout)) throw error;
-      return { ok: false, retryAfterMs: error.retryAfterMs };
-    }
+    const denial = await this.#takeNow(this.#demand(options), options.signal);
+    return denial ? { ok: false, retryAfterMs: denial.retryAfterMs } : { ok: true };
   }
 
   /** Records usage that has already happened, even beyond the limit. */
@@ -95,9 +94,7 @@ export class Quota {
     const { cost, tenant } = this.#demand(options);
     const path = `${quotaPath(this.name)}/charge`;
     const body = JSON.stringify({ cost, tenant });
-    await this.#session
-      .request({ method: "POST", path, body, idempotencyKey: randomUUID(), isCharge: true })
-      .catch((error) => this.#session.failOpen(error, this.name));
+    await this.#session.call("charge", [path, body]).catch(this.#failOpen);
   }
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
@@ -108,6 +105,14 @@ export class Quota {
       this.#acquire({ tenant, priority, timeoutMs, leaseMs, cost, signal }, true),
     );
   }
+
+  #takeNow({ cost, tenant, priority }: Demand, signal: AbortSignal | undefined) {
+    const path = (this.#takePath ??= `${quotaPath(this.name)}/take`);
+    const body = JSON.stringify({ cost, tenant, priority });
+    return this.#session.call("tryTake", [path, body], signal).catch(this.#failOpen);
+  }
+
+  readonly #failOpen = (error: unknown) => this.#session.failOpen(error, this.name);
 
   #acquire(options: PermitOptions, isEstimate: boolean) {
     const base = this.#demand(options, ["leaseMs"]);
@@ -132,12 +137,15 @@ export class Quota {
 }
 
 /** A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1. */
-function checkOptions(options: ChargeOptions, further: string[]): void {
+function checkOptions(options: TakeOptions, further: string[]): void {
   if (typeof options !== "object") throw new TypeError("invalid options: expected an object");
   const known = ["tenant", "priority", "timeoutMs", ...further];
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown) throw new TypeError(`unknown option "${unknown}": expected ${known.join(", ")}`);
   if (typeof (options.tenant ?? "") !== "string") {
     throw new TypeError(`invalid tenant: got ${shown(options.tenant)}, expected a string`);
+  }
+  if (typeof (options.priority ?? 0) !== "number") {
+    throw new TypeError(`invalid priority: got ${shown(options.priority)}, expected an integer`);
   }
 }

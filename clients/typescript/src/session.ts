@@ -1,6 +1,6 @@
 import { type FermataOptions, readConnection } from "./config";
 import { Unavailable } from "./errors";
-import type { ApiRequest, Connection, Operations } from "./protocol";
+import type { ApiRequest, Operations } from "./protocol";
 import { call } from "./thread";
 import { now } from "./time";
 
@@ -10,21 +10,24 @@ const WARNING_KEYS_MAX = 1000;
 /** What a client shares with its quotas, permits and jobs. */
 export class Session {
   // Private, so that logging a client does not print its key.
-  readonly #connection: Connection;
+  readonly #settings: string;
+  readonly #failsOpen: boolean;
   readonly #options: FermataOptions;
   readonly #mutedUntil = new Map<string, number>();
 
   constructor(options: FermataOptions) {
-    this.#connection = readConnection(options);
+    const connection = readConnection(options);
+    this.#settings = JSON.stringify(connection);
+    this.#failsOpen = connection.failsOpen;
     this.#options = options;
   }
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
-    return call(this.#connection, type, args, signal);
+    return call(this.#settings, type, args, signal);
   }
 
-  request<T>(request: ApiRequest, signal?: AbortSignal): Promise<T> {
-    return this.call("request", request, signal) as Promise<T>;
+  request<T>(request: ApiRequest): Promise<T> {
+    return this.call("request", [request]) as Promise<T>;
   }
 
   warn(message: string): void {
@@ -41,7 +44,7 @@ export class Session {
 
   /** Rethrows `error`, unless the client fails open and the cluster is unavailable. */
   failOpen(error: unknown, quota: string): void {
-    if (!this.#connection.failsOpen || !(error instanceof Unavailable)) throw error;
+    if (!this.#failsOpen || !(error instanceof Unavailable)) throw error;
     const message = `failing open, so quota "${quota}" is not enforced: ${error.message}`;
     this.warnRarely(message, quota, FAIL_OPEN_WARNING_INTERVAL_MS);
   }

@@ -6,7 +6,7 @@ import { Worker } from "node:worker_threads";
 import { onAbort } from "./abort";
 import { messageOf } from "./errors";
 import { CLEANUP_MS, decodeError } from "./protocol";
-import type { Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
+import type { Call, Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
 import { SignalGuard } from "./signals";
 
 /** The bundled code of `worker/main.ts`, which the build inserts. */
@@ -21,64 +21,102 @@ export interface Holder {
   report(): Report;
 }
 
-type Reply = Exclude<FromWorker, { type: "lost" }>;
+type Reply = Exclude<FromWorker, ["lost", ...unknown[]]>;
+
+/** The operations that hold a permit or a place in a queue. */
+const GUARDED: ReadonlySet<keyof Operations> = new Set(["take", "acquire", "release"]);
 
 export const holders = new Map<number, Holder>();
 const pending = new Map<number, (reply: Reply) => void>();
+/** The numbers under which the worker knows the clients' settings, by their JSON. */
+const clients = new Map<string, number>();
+const outbox: ToWorker[] = [];
 let worker: Worker | undefined;
 let lastId = 0;
-/** Calls in progress that hold a permit or a place in a queue. */
 let guardedCalls = 0;
 const guard = new SignalGuard(releaseAll, () => guardedCalls + holders.size > 0);
 
 export const nextId = () => ++lastId;
 
-/** Runs one operation on the worker. After an abort, it still waits for the worker's cleanup. */
+/**
+ * Runs one operation on the worker. After an abort, it still waits for the worker's cleanup.
+ * `settings` is a `Connection` as JSON.
+ */
 export async function call<K extends keyof Operations>(
-  connection: Connection,
+  settings: string,
   type: K,
   args: Operations[K][0],
   signal?: AbortSignal,
 ): Promise<Operations[K][1]> {
   signal?.throwIfAborted();
+  worker ??= start();
   const id = nextId();
-  const thread = (worker ??= start());
-  thread.postMessage({ type, id, connection, args });
-  const isGuarded = type !== "request" && !("waits" in args && !args.waits);
+  const unsubscribe = signal && onAbort(signal, () => post(["abort", id]));
+  post([type, id, clients.get(settings) ?? connect(settings), ...args] as unknown as Call);
+  if (pending.size === 0) {
+    // Only a call in progress keeps the process alive.
+    worker.ref();
+    // The caller may not await a release, and go on to block the event loop.
+    if (type === "release") flush();
+  }
+  const isGuarded = GUARDED.has(type);
   if (isGuarded) {
     guardedCalls++;
     guard.arm();
   }
-  // Only a call in progress keeps the process alive.
-  thread.ref();
-  const unsubscribe = onAbort(signal, () => thread.postMessage({ type: "abort", id }));
   const reply = await new Promise<Reply>((resolve) => pending.set(id, resolve));
-  unsubscribe();
-  pending.delete(id);
-  if (pending.size === 0) thread.unref();
-  if (isGuarded) guardedCalls--;
-  // A grant stays guarded, since its holder is about to register.
-  const isGrant = reply.type === "result" && (type === "acquire" || type === "requeue");
-  if (isGuarded && !isGrant) await guard.relax();
-  if (reply.type === "result") return reply.value;
+  unsubscribe?.();
+  if (isGuarded) {
+    guardedCalls--;
+    // A grant stays guarded, since its holder is about to register.
+    if (reply[0] !== "result" || type !== "acquire") await guard.relax();
+  }
+  if (reply[0] === "result") return reply[2];
   signal?.throwIfAborted();
-  throw decodeError(reply.error);
+  throw decodeError(reply[2]);
+}
+
+function connect(settings: string): number {
+  const client = nextId();
+  clients.set(settings, client);
+  post(["connect", client, JSON.parse(settings) as Connection]);
+  return client;
+}
+
+function post(message: ToWorker): void {
+  // A promise, because an application's fake timers replace `queueMicrotask` and `nextTick`.
+  if (outbox.push(message) === 1) void Promise.resolve().then(flush);
+}
+
+function flush(): void {
+  if (outbox.length > 0) worker?.postMessage(outbox.splice(0));
 }
 
 function start(): Worker {
   // The application's loaders and preloaded modules have no business in this thread.
   const env = { ...process.env, NODE_OPTIONS: "" };
   const thread = new Worker(workerSource, { eval: true, execArgv: [], env, name: "fermata" });
-  thread.on("message", (message: FromWorker) => {
-    if (message.type === "lost") holders.get(message.lease)?.lose(message.reason);
-    else pending.get(message.id)?.(message);
+  thread.on("message", (messages: FromWorker[]) => {
+    for (const message of messages) {
+      const id = message[1];
+      if (message[0] === "lost") {
+        holders.get(id)?.lose(message[2]);
+      } else {
+        pending.get(id)?.(message);
+        pending.delete(id);
+      }
+    }
+    if (pending.size === 0) thread.unref();
   });
   thread.on("error", (cause) => {
     worker = undefined;
+    clients.clear();
+    outbox.length = 0;
     process.off("exit", releaseAll);
     const message = `fermata's worker thread failed: ${messageOf(cause)}`;
     const error = { name: "FermataError", message };
-    pending.forEach((resolve, id) => resolve({ type: "error", id, error }));
+    pending.forEach((resolve, id) => resolve(["error", id, error]));
+    pending.clear();
     holders.forEach((holder) => holder.lose(message));
   });
   process.on("exit", releaseAll);
@@ -87,8 +125,10 @@ function start(): Worker {
 
 /** Blocks until every permit is released and every queue left, or for `CLEANUP_MS`. */
 function releaseAll(): void {
+  if (!worker) return;
   const reports = new Map([...holders].map(([lease, holder]) => [lease, holder.report()]));
   const done = new Int32Array(new SharedArrayBuffer(4));
-  worker?.postMessage({ type: "exit", reports, done } satisfies ToWorker);
-  if (worker) Atomics.wait(done, 0, 0, CLEANUP_MS);
+  post(["exit", reports, done]);
+  flush();
+  Atomics.wait(done, 0, 0, CLEANUP_MS);
 }

@@ -3,10 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
-import { Fermata, LeaseLost, QueueFull, QuotaTimeout, Unavailable } from "fermata-client";
-import { eventually, HANG, node, problem, serve } from "./stand-in.mjs";
+import { Fermata, LeaseLost, QueueFull, Unavailable } from "fermata-client";
+import { eventually, HANG, node, problem, QUEUED } from "./stand-in.mjs";
 
 const isLaunch = ({ path }) => path === "/v1/jobs";
 
@@ -42,6 +41,7 @@ test("invalid input is named and never sent", async (t) => {
   await assert.rejects(quota.acquire({ lease: 5 }), /unknown option "lease".*leaseMs/);
   await assert.rejects(quota.take({ timeoutMs: "5" }), /got '5'/);
   await assert.rejects(quota.take({ tenant: 42 }), /invalid tenant: got 42/);
+  await assert.rejects(quota.take({ priority: () => 1 }), /invalid priority/);
   const define = (definition) => new Fermata(cluster.url).defineQuota("q", definition);
   await assert.rejects(define(), /invalid definition/);
   await assert.rejects(define({ perTenant: { max: "5" } }), /invalid perTenant.max: got '5'/);
@@ -156,10 +156,15 @@ test("cancelled waiter is an ApiError, and gives up a slot that it just got", as
 });
 
 test("permit's timeout has the quota and the cluster's cause and delay", async (t) => {
-  const denial = problem(429, "rate_limited", { retry_after_ms: 9000 });
-  const cluster = await serve(t, ({ path, body }) =>
-    path === "/v1/jobs" ? sleep(body.queue_timeout_s * 1000, denial) : [200, { leader: {} }],
-  );
+  const denial = problem(429, "rate_limited");
+  const cluster = await node(t, (request) => {
+    if (!isLaunch(request)) return undefined;
+    if (cluster.bodies("/v1/jobs").length > 1) return denial;
+    const { id, queue_timeout_s } = request.body;
+    const job = { id, state: "aborted", reason: "rate_limited", ended_at: "2027" };
+    setTimeout(cluster.report, queue_timeout_s * 1000, { ...job, retry_after_ms: 9000 });
+    return QUEUED;
+  });
   const fermata = new Fermata(cluster.url);
   // Starting the worker thread would use up a part of the timeout.
   await fermata.quota("q").charge();
@@ -248,20 +253,4 @@ test("settlement in an unknown unit still releases the permit", async (t) => {
   await quota.run((permit) => permit.settle({ tokens: 1.5, typo: 1 }));
   assert.deepEqual(cluster.bodies("/completed").at(-1).cost, { tokens: 2 });
   assert.equal(warn.mock.callCount(), 1);
-});
-
-test("backlog uses 64 connections and delays no other tenant", async (t) => {
-  const cluster = await node(t, ({ body }) => body?.tenant === "busy" && HANG);
-  const quota = new Fermata(cluster.url).quota("q");
-  const controller = new AbortController();
-  const options = { tenant: "busy", signal: controller.signal };
-  const backlog = Promise.allSettled(Array.from({ length: 100 }, () => quota.acquire(options)));
-  const launched = () => new Set(cluster.bodies("/v1/jobs").map(({ id }) => id)).size;
-  await eventually(() => launched() >= 64);
-  await quota.run(() => {}, { tenant: "other" });
-  await assert.rejects(quota.acquire({ tenant: "busy", timeoutMs: 10 }), QuotaTimeout);
-  assert.equal(launched(), 65);
-  controller.abort();
-  assert.ok((await backlog).every(({ reason }) => reason.name === "AbortError"));
-  assert.ok(cluster.bodies("/cancel").length >= launched() - 1);
 });

@@ -13,6 +13,9 @@ export async function eventually(check) {
   throw new Error(`timed out waiting for ${check}`);
 }
 
+const bodiesOf = (requests) => (suffix) =>
+  requests.filter((it) => it.path.endsWith(suffix)).map((it) => it.body);
+
 /**
  * Records requests. `respond` returns `[status, body, headers]`, or nothing if it responds itself
  * or not at all.
@@ -32,19 +35,29 @@ export async function serve(t, respond) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close().closeAllConnections());
-  const bodies = (suffix) => requests.filter((it) => it.path.endsWith(suffix)).map((it) => it.body);
-  return { url: `http://127.0.0.1:${server.address().port}`, requests, bodies };
+  const sockets = new Set();
+  server.on("connection", (socket) => sockets.add(socket));
+  const url = `http://127.0.0.1:${server.address().port}`;
+  return { url, requests, sockets, bodies: bodiesOf(requests) };
 }
 
 export const HANG = [];
 export const problem = (status, code, rest) => [status, { code, detail: code, ...rest }];
 
-/** A node that grants everything, unless `override` returns a response. */
-export function node(t, override = () => {}) {
+export const QUEUED = [201, { state: "queued", attempt: 0 }];
+
+/**
+ * A node that grants everything, unless `override` returns a response. The items of a batch count
+ * as `requests`, and `exchanges` has the HTTP requests. `report(job)` tells the watches of a job.
+ */
+export async function node(t, override = () => {}) {
+  const requests = [];
   const attempts = new Map();
-  return serve(t, (request, response) => {
+  const watches = new Watches();
+  const respond = (request) => {
     const { path, body } = request;
-    const overridden = override(request, response);
+    requests.push(request);
+    const overridden = override(request);
     if (overridden) return overridden;
     if (path === "/v1/jobs") {
       const attempt = (attempts.get(body.id) ?? 0) + 1;
@@ -52,9 +65,59 @@ export function node(t, override = () => {}) {
       const start_index = { index: attempt, ordinal: 0 };
       return [201, { id: body.id, state: "active", attempt, cost: body.cost, start_index }];
     }
+    if (path.startsWith("/v1/watches/")) return watches.poll(path, body);
     if (path === "/v1/cluster/leader") return [200, { leader: { term: 1 } }];
     if (body?.throttled) return [200, { state: "queued" }];
     if (/completed|cancel/.test(path)) return [200, { state: "complete", ended_at: "2027" }];
     return [200, {}];
-  });
+  };
+  const server = await serve(t, (request) =>
+    request.path === "/v1/batch" ? batch(request, respond) : respond(request),
+  );
+  const report = (job) => watches.report(job);
+  return { ...server, exchanges: server.requests, requests, bodies: bodiesOf(requests), report };
+}
+
+async function batch({ method, headers, body }, respond) {
+  const answer = ({ path: url, body, idempotency_key }) => {
+    const own = { ...headers, "idempotency-key": idempotency_key };
+    return respond({ method, url, path: url.split("?")[0], headers: own, body, isItem: true });
+  };
+  const answers = await Promise.all(body.requests.map(answer));
+  // An answer that an item cannot have is that of the whole batch.
+  const whole = answers.find(([status, , headers]) => !status || status === 401 || headers);
+  if (whole && whole[0] !== 200) return whole;
+  return [200, { responses: answers.map(([status, body]) => ({ status, body })) }, whole?.[2]];
+}
+
+class Watches {
+  #reached = new Map();
+  #watches = new Map();
+
+  poll(id, { new: isNew, start, end, remove, wait_ms }) {
+    if (isNew) this.#watches.set(id, { jobs: new Set() });
+    const watch = this.#watches.get(id);
+    watch.respond?.([200, { jobs: [] }]);
+    for (const job of remove) watch.jobs.delete(job);
+    for (const job of [...start, ...end]) watch.jobs.add(job);
+    return new Promise((resolve) => {
+      watch.respond = resolve;
+      this.#flush(watch, wait_ms === 0);
+    });
+  }
+
+  report(job) {
+    this.#reached.set(job.id, job);
+    this.#watches.forEach((watch) => this.#flush(watch));
+  }
+
+  #flush(watch, isDue) {
+    if (!watch.respond) return;
+    const ids = [...watch.jobs].filter((id) => this.#reached.has(id) && watch.jobs.delete(id));
+    if (!isDue && ids.length === 0) return;
+    const jobs = ids.map((id) => this.#reached.get(id));
+    const retry_after_ms = Object.fromEntries(jobs.map((it) => [it.id, it.retry_after_ms]));
+    watch.respond([200, { jobs, retry_after_ms }]);
+    watch.respond = undefined;
+  }
 }

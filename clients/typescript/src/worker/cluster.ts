@@ -1,16 +1,20 @@
 // Sends requests to the leader, and repeats them until one gets a final response.
 import { setTimeout as sleep } from "node:timers/promises";
-import { follow } from "../abort";
 import { readKey } from "../config";
-import { ApiError, FermataError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
+import { FermataError, messageOf, QuotaTimeout, Unavailable } from "../errors";
 import { pick } from "../json";
 import type { ApiRequest, Connection } from "../protocol";
 import { now } from "../time";
-import { HandshakeError, Http, type HttpResponse } from "./http";
+import { type Answer, isFinal, rejection } from "./answer";
+import { Batcher } from "./batcher";
+import { HandshakeError, Http } from "./http";
 import { Lanes } from "./lanes";
 import { Nodes } from "./nodes";
-import { TIMED_OUT, until } from "./tasks";
+import type { Schedule } from "./renewal";
+import { Signal } from "./signal";
+import { TIMED_OUT } from "./tasks";
 import { Definitions } from "./units";
+import { Watch } from "./watch";
 
 /** How long a node has to respond, after the end of a long poll. */
 export const RESPONSE_MS = 3000;
@@ -21,34 +25,74 @@ const PROBE_INTERVAL_MS = 1000;
 const PROBE_TIMEOUT_MS = 1500;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 250;
-/** Server errors that are the leader's decision. All others may pass. */
-const FINAL_CODES: unknown[] = ["no_server", "cluster_full"];
+/** The connections for requests that cannot be batched. */
+const LONE_REQUESTS_MAX = 64;
+/** The waiters of one quota, tenant and priority that may be in the cluster's shared queue. */
+const QUEUED_MAX = 256;
+/** The same once that many have not fitted. */
+const QUEUED_MAX_NARROW = 64;
 
-export interface SendOptions {
-  signal?: AbortSignal;
-  /** The lane that limits it, or null if the caller is already in one. */
-  lane?: string | null;
-  /** When the caller began to wait, if that was earlier. */
-  began?: number;
+/** The pause before the next attempt, after that many failures in a row. */
+export const pauseMs = (failures: number) =>
+  Math.min(PAUSE_MS_MIN * 2 ** (failures - 1), PAUSE_MS_MAX) * (0.5 + Math.random() / 2);
+
+interface AttemptOptions {
+  signal?: Signal;
   /** Replaces `RESPONSE_MS`. */
   responseMs?: number;
-  /** The shortest time to keep trying, even if the cluster counts as unavailable. */
-  persistMs?: number;
   /** Called whenever the request may have reached a node. */
   onSent?: () => void;
+}
+
+interface SendOptions extends AttemptOptions {
+  /** When the caller began to wait, if that was earlier. */
+  began?: number;
+  /** The shortest time to keep trying, even if the cluster counts as unavailable. */
+  persistMs?: number;
 }
 
 interface Attempt {
   url: string;
   sentAt: number;
-  controller: AbortController;
+  signal: Signal;
   /** When a probe last found its node working. */
   probedAt?: number;
 }
 
+/** An attempt after which a retry may help. */
+export class Failure {
+  /** The error of the calls that give up here. */
+  error: Unavailable | undefined;
+
+  constructor(
+    readonly url: string,
+    readonly message: string,
+    /** When the attempt began, or its node was last known to work. */
+    readonly workedAt: number,
+  ) {}
+}
+
+/** How long one call has been looking for a leader. */
+export interface Retry {
+  limitMs: number;
+  failedMs: number;
+  countedAt: number;
+  failures: number;
+}
+
 export class Cluster {
-  readonly lanes = new Lanes();
+  /** Launches, takes and charges. */
+  readonly calls: Batcher = new Batcher(this);
+  /** Completions and withdrawals, which a backlog of calls must not delay. */
+  readonly releases: Batcher = new Batcher(this);
+  /** The renewals in progress, by the length of their lease. */
+  readonly schedules = new Map<number, Schedule>();
+  /** The lines in front of the cluster's queues. */
+  readonly lines = new Lanes(QUEUED_MAX, QUEUED_MAX_NARROW);
   readonly definitions: Definitions = new Definitions(this);
+  readonly #renewals = new Map<number, Batcher>();
+  readonly #watches: Watch[] = [];
+  readonly #lone = new Lanes(LONE_REQUESTS_MAX);
   readonly #connection: Connection;
   readonly #nodes: Nodes;
   readonly #http: Http;
@@ -56,7 +100,7 @@ export class Cluster {
   /** The nodes whose TLS handshake failed before any node had responded. */
   readonly #untrusted = new Set<string>();
   #apiKey: string | undefined;
-  #isWatching = false;
+  #isProbing = false;
   #respondedAt = -Infinity;
   /** The failures since a node last responded. */
   #failure: { message: string; firstAt: number; lastAt: number } | undefined;
@@ -71,11 +115,33 @@ export class Cluster {
     this.#apiKey = connection.apiKey;
   }
 
-  /** Sends one operation. `sentAt` is the start of the attempt that succeeded. */
-  send<T>(request: ApiRequest, options: SendOptions = {}): Promise<{ body: T; sentAt: number }> {
-    const { lane = request.pollUntil === undefined ? "short" : "poll", began = now() } = options;
-    const retry = () => this.#retry<T>(request, options, began);
-    return lane === null ? retry() : this.lanes.run(lane, options.signal, retry);
+  /** Renewals share a batch only if they are equally urgent. */
+  renewals(responseMs: number): Batcher {
+    const batcher = this.#renewals.get(responseMs) ?? new Batcher(this, responseMs);
+    this.#renewals.set(responseMs, batcher);
+    return batcher;
+  }
+
+  /** Returns a watch with room for one more job. */
+  watch(): Watch {
+    let watch = this.#watches.find((it) => it.hasRoom);
+    if (!watch) this.#watches.push((watch = new Watch(this)));
+    return watch;
+  }
+
+  /** Repeats a request on its own route until it gets a final response. */
+  send(request: ApiRequest, options: SendOptions = {}): Promise<Answer> {
+    const { signal = new Signal(), persistMs, began = now() } = options;
+    return this.#lone.run("", signal, Infinity, async () => {
+      const retry = this.begin(began, persistMs, now());
+      for (;;) {
+        const outcome = await this.attempt(request, options);
+        if (!(outcome instanceof Failure)) return outcome;
+        const error = this.charge(retry, outcome);
+        if (error) throw error;
+        await sleep(pauseMs(retry.failures));
+      }
+    });
   }
 
   /** Runs a call that may fail open. After one has, the others fail at once until a node responds. */
@@ -103,87 +169,81 @@ export class Cluster {
     return new Unavailable(`the cluster is unavailable: ${cause}`);
   }
 
-  async #retry<T>(request: ApiRequest, options: SendOptions, began: number) {
-    const { signal, persistMs = 0 } = options;
+  /** Starts the count for a call. One that spent the outage in a line does not wait for it again. */
+  begin(began: number, persistMs = 0, countedAt: number): Retry {
     const limitMs = Math.max(persistMs, this.#connection.unavailableTimeoutMs);
-    // A request that spent the outage in a lane does not wait for it again.
     const outage = this.#failure;
-    let failedMs = outage ? Math.max(0, outage.lastAt - Math.max(began, outage.firstAt)) : 0;
+    const failedMs = outage ? Math.max(0, outage.lastAt - Math.max(began, outage.firstAt)) : 0;
     if (failedMs > limitMs) throw this.#unavailable();
-    let countedAt = now();
-    for (let pause = PAUSE_MS_MIN; ; pause = Math.min(2 * pause, PAUSE_MS_MAX)) {
-      const attempt: Attempt = {
-        url: this.#nodes.current,
-        sentAt: now(),
-        controller: new AbortController(),
-      };
-      try {
-        const body = (await this.#attempt(attempt, request, options)) as T;
-        return { body, sentAt: attempt.sentAt };
-      } catch (error) {
-        signal?.throwIfAborted();
-        if (error instanceof FermataError) throw error;
-        const message = this.#failed(attempt.url, error);
-        if (request.pollUntil !== undefined && attempt.probedAt) {
-          [failedMs, countedAt] = [0, attempt.probedAt];
-        }
-        // Capped, so that a pause of this process does not count as an outage,
-        // and so that one slow node leaves time for another.
-        const mayTryAnother = failedMs === 0 && this.#nodes.current !== attempt.url;
-        const shareMs = mayTryAnother ? limitMs / 2 : Infinity;
-        failedMs += Math.min(now() - countedAt, RESPONSE_MS + PAUSE_MS_MAX, shareMs);
-        countedAt = now();
-        if (failedMs >= limitMs) {
-          // The configured URLs may lead to a new cluster by now.
-          if (this.#respondedAt < now() - failedMs) this.#nodes.unbind();
-          throw this.#unavailable(message);
-        }
-      }
-      await sleep(pause * (0.5 + Math.random() / 2));
+    return { limitMs, failedMs, countedAt, failures: 0 };
+  }
+
+  /** Counts a failure against a call, and returns an error if the call must give up. */
+  charge(retry: Retry, failure: Failure): Unavailable | undefined {
+    // Capped, so that a pause of this process does not count as an outage,
+    // and so that one slow node leaves time for another.
+    const mayTryAnother = retry.failedMs === 0 && this.#nodes.current !== failure.url;
+    const shareMs = mayTryAnother ? retry.limitMs / 2 : Infinity;
+    const time = now();
+    retry.failedMs += Math.min(time - retry.countedAt, RESPONSE_MS + PAUSE_MS_MAX, shareMs);
+    retry.countedAt = time;
+    retry.failures++;
+    if (retry.failedMs < retry.limitMs) return undefined;
+    // The configured URLs may lead to a new cluster by now.
+    if (this.#respondedAt < time - retry.failedMs) this.#nodes.unbind();
+    return (failure.error ??= this.#unavailable(failure.message));
+  }
+
+  /** Sends a request once, to the presumed leader. */
+  async attempt(
+    request: ApiRequest,
+    { signal, responseMs = RESPONSE_MS, onSent }: AttemptOptions,
+  ): Promise<(Answer & { url: string }) | Failure> {
+    const attempt: Attempt = { url: this.#nodes.current, sentAt: now(), signal: new Signal() };
+    const { url, sentAt } = attempt;
+    const key = this.#apiKey;
+    signal?.onAbort((reason) => this.#attempts.has(attempt) && attempt.signal.abort(reason));
+    signal?.throwIfAborted();
+    this.#attempts.add(attempt);
+    void this.#probeSlowNodes();
+    try {
+      const response = await this.#exchange(url, request, responseMs, attempt.signal, onSent);
+      const { status, body } = response;
+      if (status !== 421) this.#nodes.learn(url, response.header);
+      if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
+      this.#responded();
+      if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
+      return { status, body, sentAt, url };
+    } catch (error) {
+      signal?.throwIfAborted();
+      return this.failed(url, error, attempt.probedAt ?? sentAt);
+    } finally {
+      this.#attempts.delete(attempt);
     }
   }
 
-  /** Throws a `FermataError` if the outcome is final, and another error if a retry may help. */
-  async #attempt(attempt: Attempt, request: ApiRequest, options: SendOptions): Promise<unknown> {
-    const { url, controller } = attempt;
-    const { pollUntil } = request;
-    const pollS = Math.max(0, Math.ceil(((pollUntil ?? 0) - now()) / 1000));
-    const separator = request.path.includes("?") ? "&" : "?";
-    const path = request.path + (pollUntil === undefined ? "" : `${separator}timeout_s=${pollS}`);
-    const timeoutMs = pollS * 1000 + (options.responseMs ?? RESPONSE_MS);
-    const key = this.#apiKey;
-    const unfollow = follow(options.signal, controller);
-    this.#attempts.add(attempt);
-    void this.#watch();
-    const response = await this.#exchange(url, { ...request, path }, timeoutMs, {
-      signal: controller.signal,
-      onSent: options.onSent,
-    }).finally(() => {
-      this.#attempts.delete(attempt);
-      unfollow();
-    });
-    const { status, body } = response;
-    const isFinal = status < 500 ? status !== 421 : FINAL_CODES.includes(pick(body, "code"));
-    if (status !== 421) this.#nodes.learn(url, response.header);
-    if (!isFinal) throw new Error(rejection(response).message);
-    this.#responded();
-    if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
-    if (status >= 300 || typeof body !== "object" || body === null) throw rejection(response);
-    return body;
-  }
-
-  #exchange(url: string, request: ApiRequest, timeoutMs: number, options: SendOptions = {}) {
+  async #exchange(
+    url: string,
+    { method, path, body, idempotencyKey, prefer }: ApiRequest,
+    timeoutMs: number,
+    signal = new Signal(),
+    onSent?: () => void,
+  ) {
     const headers = {
       authorization: this.#apiKey && `Bearer ${this.#apiKey}`,
-      "content-type": request.body && "application/json",
-      "idempotency-key": request.idempotencyKey,
+      "content-type": body && "application/json",
+      "idempotency-key": idempotencyKey,
+      prefer,
       "fermata-cluster": this.#nodes.clusterIdFor(url),
       // A little shorter, so that a follower of a frozen leader responds before we give up on it.
       "fermata-timeout-ms": String(Math.round(timeoutMs - 100)),
     };
-    return until(now() + timeoutMs, options.signal, (signal) =>
-      this.#http.exchange(url, { ...request, headers, signal, onSent: options.onSent }),
-    );
+    const timer = setTimeout(() => signal.abort(TIMED_OUT), timeoutMs);
+    try {
+      return await this.#http.exchange(url, { method, path, body, headers, signal, onSent });
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   #responded(): void {
@@ -192,7 +252,8 @@ export class Cluster {
     this.#outage = undefined;
   }
 
-  #failed(url: string, error: unknown): string {
+  /** Records a failure and moves on to another node. */
+  failed(url: string, error: unknown, workedAt: number): Failure {
     const message = `${url}: ${messageOf(error).trim()}`;
     this.#nodes.failed(url, error === TIMED_OUT);
     if (error instanceof HandshakeError && this.#respondedAt === -Infinity) {
@@ -203,7 +264,7 @@ export class Cluster {
       }
     }
     this.#failure = { message, firstAt: this.#failure?.firstAt ?? now(), lastAt: now() };
-    return message;
+    return new Failure(url, message, workedAt);
   }
 
   #rereadKey(): string | undefined {
@@ -216,15 +277,15 @@ export class Cluster {
     return this.#apiKey;
   }
 
-  async #watch(): Promise<void> {
-    if (this.#isWatching) return;
-    this.#isWatching = true;
+  async #probeSlowNodes(): Promise<void> {
+    if (this.#isProbing) return;
+    this.#isProbing = true;
     while (this.#attempts.size > 0) {
       await sleep(PROBE_INTERVAL_MS);
       const slow = [...this.#attempts].filter((it) => it.sentAt <= now() - PROBE_INTERVAL_MS + 10);
       await Promise.all([...new Set(slow.map((it) => it.url))].map((url) => this.#probe(url)));
     }
-    this.#isWatching = false;
+    this.#isProbing = false;
   }
 
   /** Probes even without calls, so that the first call after an outage is limited again. */
@@ -259,23 +320,8 @@ export class Cluster {
     for (const attempt of this.#attempts) {
       if (attempt.url !== url) continue;
       if (isWorking) attempt.probedAt = now();
-      else attempt.controller.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
+      else attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
     }
     return response?.status ?? 0;
   }
-}
-
-function rejection({ status, body }: HttpResponse): FermataError {
-  const text = (name: string) => {
-    const value = pick(body, name);
-    return typeof value === "string" ? value : undefined;
-  };
-  // A rejected key has the code `invalid_request`, and a `reason` that says more.
-  const reason = status === 401 || status === 403 ? text("reason") : undefined;
-  const code = reason ?? text("code") ?? "unexpected_response";
-  const detail = text("detail") ?? `unexpected response with status ${status}`;
-  if (status !== 429) return new ApiError(status, code, detail, text("field"));
-  // A delay of 0 says nothing.
-  const retryAfterMs = Number(pick(body, "retry_after_ms")) || undefined;
-  return new (code === "queue_full" ? QueueFull : QuotaTimeout)(detail, retryAfterMs);
 }

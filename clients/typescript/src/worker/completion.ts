@@ -1,6 +1,7 @@
 // Ends a permit's job.
 import { ApiError } from "../errors";
 import { type Cost, jobPath, type JobView, type Report } from "../protocol";
+import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
 import { isCostError, knownUnits } from "./units";
@@ -63,8 +64,7 @@ export class Completion {
   }
 
   async #post(path: string, body?: object): Promise<JobView> {
-    const request = { method: "POST", path, body: JSON.stringify(body) } as const;
-    const options = { lane: "release", persistMs: this.leaseS * 1000 };
-    return (await this.cluster.send<JobView>(request, options)).body;
+    const post = { path, body: JSON.stringify(body) };
+    return bodyOf(await this.cluster.releases.send(post, { persistMs: this.leaseS * 1000 }));
   }
 }

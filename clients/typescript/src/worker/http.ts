@@ -5,6 +5,7 @@ import https from "node:https";
 import type { Socket } from "node:net";
 import { createSecureContext, type TLSSocket } from "node:tls";
 import { parseJson } from "../json";
+import type { Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
 
 /** Nodes close a connection after 30 s without a request. */
@@ -18,7 +19,7 @@ export interface Exchange {
   path: string;
   headers: Record<string, string | undefined>;
   body?: string;
-  signal: AbortSignal;
+  signal: Signal;
   /** Called once the request may reach the node. */
   onSent?: () => void;
 }
@@ -42,50 +43,62 @@ export class Http {
     this.#tls = new https.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
   }
 
-  async exchange(base: string, exchange: Exchange): Promise<HttpResponse> {
-    const response = await this.#request(new URL(base), exchange);
-    const chunks: Buffer[] = [];
-    let size = 0;
-    for await (const chunk of response as AsyncIterable<Buffer>) {
-      size += chunk.length;
-      if (size > RESPONSE_BYTES_MAX) throw new Error("the response is too large");
-      chunks.push(chunk);
-    }
-    return {
-      status: response.statusCode ?? 0,
-      header: (name) => response.headers[name]?.toString(),
-      body: parseJson(Buffer.concat(chunks).toString()),
-    };
-  }
-
-  #request(url: URL, { method, path, headers, body, signal, onSent }: Exchange) {
-    signal.throwIfAborted();
-    const isTls = url.protocol === "https:";
-    const request = (isTls ? https : http).request(url, {
-      method,
-      // Not part of the URL, which would resolve a name such as "..".
-      path: url.pathname.replace(/\/$/, "") + path,
-      headers: Object.fromEntries(Object.entries(headers).filter(([, value]) => value)),
-      agent: isTls ? this.#tls : this.#plain,
-      signal,
-    });
-    return new Promise<http.IncomingMessage>((resolve, reject) => {
-      const timer = setTimeout(() => request.destroy(TIMED_OUT), CONNECT_MS);
-      const onConnected = () => {
+  exchange(base: string, exchange: Exchange): Promise<HttpResponse> {
+    const { method, path, headers, body, signal, onSent } = exchange;
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const url = new URL(base);
+      const isTls = url.protocol === "https:";
+      const request = (isTls ? https : http).request(url, {
+        method,
+        // Not part of the URL, which would resolve a name such as "..".
+        path: url.pathname.replace(/\/$/, "") + path,
+        headers: Object.fromEntries(Object.entries(headers).filter(([, value]) => value)),
+        agent: isTls ? this.#tls : this.#plain,
+      });
+      let timer: NodeJS.Timeout | undefined;
+      const fail = (error: Error) => {
         clearTimeout(timer);
-        onSent?.();
+        reject(error);
+        request.destroy();
       };
+      signal.onAbort(fail);
       request.on("socket", (socket: Socket) => {
         const isReady = isTls ? (socket as TLSSocket).authorized : !socket.connecting;
-        if (isReady || request.reusedSocket) onConnected();
-        else socket.once(isTls ? "secureConnect" : "connect", onConnected);
+        if (isReady || request.reusedSocket) return onSent?.();
+        timer = setTimeout(fail, CONNECT_MS, TIMED_OUT);
+        socket.once(isTls ? "secureConnect" : "connect", () => {
+          clearTimeout(timer);
+          onSent?.();
+        });
       });
-      request.on("response", resolve).on("error", (error: NodeJS.ErrnoException) => {
-        clearTimeout(timer);
+      request.on("response", (response) => read(response, resolve, fail));
+      request.on("error", (error: NodeJS.ErrnoException) => {
         const isRejected = (request.socket as TLSSocket | null)?.authorizationError;
-        reject(isRejected || error.code === "EPROTO" ? new HandshakeError(error.message) : error);
+        fail(isRejected || error.code === "EPROTO" ? new HandshakeError(error.message) : error);
       });
       request.end(body);
     });
   }
+}
+
+function read(
+  response: http.IncomingMessage,
+  resolve: (response: HttpResponse) => void,
+  fail: (error: Error) => void,
+): void {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  response.on("error", fail).on("data", (chunk: Buffer) => {
+    size += chunk.length;
+    if (size > RESPONSE_BYTES_MAX) fail(new Error("the response is too large"));
+    else chunks.push(chunk);
+  });
+  response.on("end", () =>
+    resolve({
+      status: response.statusCode ?? 0,
+      header: (name) => response.headers[name]?.toString(),
+      body: parseJson(Buffer.concat(chunks).toString()),
+    }),
+  );
 }

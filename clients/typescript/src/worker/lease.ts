@@ -5,30 +5,31 @@
 //               └─────────┘ throttled
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ApiError, messageOf, QuotaTimeout, Unavailable } from "../errors";
-import { type Grant, type JobView, type PermitDemand, type Report } from "../protocol";
+import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
+import { decodeError, type Grant, type JobView, type PermitDemand, type Report } from "../protocol";
 import { now } from "../time";
+import { bodyOf, rejection } from "./answer";
+import type { Delivery } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { Completion } from "./completion";
 import { laneOf } from "./lanes";
 import { Renewal } from "./renewal";
+import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 import { fit, isCostError, knownUnits, mismatch } from "./units";
 
-const POLL_MS = 30_000;
 /** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
 const ROUNDING_MS_MAX = 250;
 /** How long to wait for that explanation. */
 const EXPLANATION_MS = 1000;
+const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
 
 /** One job. Every repeat of its launch must have the same body. */
-interface Launch {
+interface Launch extends Delivery {
   id: string;
   body: string;
   renewal: Renewal;
   completion: Completion;
-  /** Whether the job may exist in the cluster. */
-  isSent: boolean;
   /** When to give up, if the cluster should report the timeout before that. */
   explainedBy?: number;
   warning?: string;
@@ -48,19 +49,17 @@ export class Lease {
     this.#onLost = onLost;
   }
 
-  acquire(signal: AbortSignal): Promise<Grant> {
+  acquire(signal: Signal): Promise<Grant> {
     const { deadline, waits } = this.#demand;
-    const lane = laneOf("permit", this.#demand);
     const began = now();
-    return this.#orWithdraw(signal, async () => {
-      const { lanes } = this.#cluster;
-      const leave = await until(waits ? deadline : Infinity, signal, (it) => lanes.enter(lane, it));
-      return this.#wait(signal, began).finally(leave);
-    });
+    const wait = () => this.#wait(signal, began);
+    const inLine = () =>
+      this.#cluster.lines.run(laneOf("permit", this.#demand), signal, deadline, wait);
+    return this.#orWithdraw(signal, waits ? inLine : wait);
   }
 
   /** Reports a throttle, which returns the job to its place in the queue, and waits again. */
-  async requeue(report: Report, signal: AbortSignal): Promise<Grant> {
+  async requeue(report: Report, signal: Signal): Promise<Grant> {
     const began = now();
     try {
       return await this.#orWithdraw(signal, async () => {
@@ -112,7 +111,7 @@ export class Lease {
   }
 
   /** Leaves the queue if `wait` fails. */
-  async #orWithdraw(signal: AbortSignal, wait: () => Promise<Grant>): Promise<Grant> {
+  async #orWithdraw(signal: Signal, wait: () => Promise<Grant>): Promise<Grant> {
     try {
       const grant = await wait();
       signal.throwIfAborted();
@@ -126,12 +125,12 @@ export class Lease {
         error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
       }
       let isAnswered = !launch;
-      if (launch?.isSent && !isRefused) {
+      if ((launch?.wasSent || launch?.batch) && !isRefused) {
         const withdrawn = launch.completion.withdraw().then(
           () => true,
           () => false,
         );
-        if (error instanceof Unavailable) void track(withdrawn);
+        if (error instanceof Unavailable) track(withdrawn);
         else isAnswered = await briefly(withdrawn, false);
       }
       throw error === TIMED_OUT
@@ -140,7 +139,7 @@ export class Lease {
     }
   }
 
-  async #wait(signal: AbortSignal, began: number): Promise<Grant> {
+  async #wait(signal: Signal, began: number): Promise<Grant> {
     const { quota, isEstimate } = this.#demand;
     for (let hasRefitted = false; ;) {
       const launch = (this.#launch ??= await this.#prepare());
@@ -148,6 +147,8 @@ export class Lease {
       try {
         job = await this.#poll(launch, signal, began);
       } catch (error) {
+        // The line may try again, which takes a new job.
+        if (error instanceof QueueFull) this.#forget();
         if (!isEstimate || hasRefitted || !isCostError(error)) throw error;
         hasRefitted = true;
         this.#forget();
@@ -166,35 +167,36 @@ export class Lease {
         await sleep(100);
       } else if (job.state === "active" && launch.renewal.isFresh) {
         launch.job = job;
-        launch.renewal.hold(job.attempt, this.#onLost);
-        const { warning, renewal } = launch;
-        return {
-          id: job.id,
-          fencingToken: job.start_index,
-          validUntil: renewal.validUntil,
-          warning,
-        };
+        const validUntil = launch.renewal.hold(job.attempt, this.#onLost);
+        return { id: job.id, fencingToken: job.start_index, validUntil, warning: launch.warning };
       }
     }
   }
 
-  /** Sends the launch, or repeats it to wait for the start. */
-  async #poll(launch: Launch, signal: AbortSignal, began: number): Promise<JobView> {
+  /** Sends the launch or repeats it, and waits until the job has started or ended. */
+  async #poll(launch: Launch, signal: Signal, began: number): Promise<JobView> {
     const { waits } = this.#demand;
-    const explainedBy = launch.job ? undefined : launch.explainedBy;
-    const deadline = explainedBy ?? this.#demand.deadline;
-    // A free quota grants a permit even if the timeout is too short to reach the leader.
-    const isHurried = !launch.isSent && deadline < now() + FAILOVER_MS;
-    const pollUntil = isHurried && !explainedBy ? 0 : Math.min(deadline, now() + POLL_MS);
-    if (waits && launch.isSent && now() >= deadline) throw TIMED_OUT;
-    const end = !waits ? Infinity : isHurried ? now() + FAILOVER_MS : deadline;
-    const request = { method: "POST", path: "/v1/jobs?wait=start", body: launch.body } as const;
-    const options = { began, lane: null, onSent: () => (launch.isSent = true) };
-    const { body, sentAt } = await until(end, signal, (signal) =>
-      this.#cluster.send<JobView>({ ...request, pollUntil }, { ...options, signal }),
-    );
-    launch.renewal.renewed(sentAt);
-    return body;
+    const deadline = (launch.job ? undefined : launch.explainedBy) ?? this.#demand.deadline;
+    for (let retryAfterMs: number | undefined; ;) {
+      if (waits && launch.wasSent && now() >= deadline) throw TIMED_OUT;
+      // A free quota grants a permit even if the timeout is too short to reach the leader.
+      const end = launch.wasSent ? deadline : Math.max(deadline, now() + FAILOVER_MS);
+      const post = { path: "/v1/jobs", body: launch.body };
+      const answer = await until(waits ? end : Infinity, signal, (signal) =>
+        this.#cluster.calls.send(post, { signal, began, delivery: launch }),
+      );
+      if (answer.status === 429 && retryAfterMs) {
+        throw decodeError({ ...rejection(answer.status, answer.body), retryAfterMs });
+      }
+      const launched = bodyOf<JobView>(answer);
+      launch.renewal.renewed(answer.sentAt);
+      if (launched.state !== "queued" && launched.state !== "delayed") return launched;
+      const watch = (signal: Signal) => this.#cluster.watch().wait(launch.id, "start", signal);
+      const job = await until(deadline, signal, watch);
+      // If a limit aborted the job, the repeat gets the error, but without the delay.
+      if (job && (!job.reason || UNEXPLAINED_REASONS.includes(job.reason))) return job;
+      retryAfterMs = job?.retryAfterMs;
+    }
   }
 
   async #prepare(): Promise<Launch> {
@@ -225,6 +227,15 @@ export class Lease {
     const completion = new Completion(this.#cluster, id, quota, leaseS);
     const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
     const warning = definition && mismatch(this.#demand, definition);
-    return { id, body, renewal, completion, explainedBy, warning, isSent: false };
+    return {
+      id,
+      body,
+      renewal,
+      completion,
+      explainedBy,
+      warning,
+      wasSent: false,
+      batch: undefined,
+    };
   }
 }

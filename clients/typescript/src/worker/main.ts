@@ -1,71 +1,107 @@
 // The worker thread: runs the application's calls, and cleans up when the process ends.
 import { parentPort } from "node:worker_threads";
 import { FermataError } from "../errors";
-import { type Call, encodeError, type FromWorker, type Report, type ToWorker } from "../protocol";
+import { encodeError, jobPath } from "../protocol";
+import type { Call, Connection, FromWorker, JobView, Report, ToWorker } from "../protocol";
+import { bodyOf } from "./answer";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
-import { take } from "./take";
-import { allFinished, track } from "./tasks";
+import { ABORTED, Signal } from "./signal";
+import { charge, take, tryTake } from "./take";
+import { allFinished, coalesced, track } from "./tasks";
 
 /** Clients with the same settings share connections and the known leader. */
-const clusters = new Map<string, Cluster>();
-const calls = new Map<number, AbortController>();
+const clients = new Map<number, { connection: Connection; cluster?: Cluster }>();
+const calls = new Map<number, Signal>();
 /** The leases that the application holds. */
 const leases = new Map<number, Lease>();
 
-const post = (message: FromWorker) => parentPort?.postMessage(message);
+const outbox: FromWorker[] = [];
+const flush = coalesced(() => parentPort?.postMessage(outbox.splice(0)));
 
-parentPort?.on("message", (message: ToWorker) => {
-  if (message.type === "abort") calls.get(message.id)?.abort();
-  else if (message.type === "exit") void exit(message.reports, message.done);
-  else void track(respond(message));
+function post(message: FromWorker): void {
+  outbox.push(message);
+  flush();
+}
+
+parentPort?.on("message", (messages: ToWorker[]) => {
+  for (const message of messages) {
+    if (message[0] === "connect") clients.set(message[1], { connection: message[2] });
+    else if (message[0] === "abort") calls.get(message[1])?.abort(ABORTED);
+    else if (message[0] === "exit") void exit(message[1], message[2]);
+    else track(respond(message));
+  }
 });
 
 async function respond(call: Call): Promise<void> {
-  const { id } = call;
-  const controller = new AbortController();
-  calls.set(id, controller);
+  const id = call[1];
+  const signal = new Signal();
+  calls.set(id, signal);
   try {
-    post({ type: "result", id, value: await run(call, controller.signal) });
+    post(["result", id, await run(call, signal)]);
   } catch (error) {
-    post({ type: "error", id, error: encodeError(error) });
-  } finally {
-    calls.delete(id);
+    post(["error", id, encodeError(error)]);
+  }
+  calls.delete(id);
+}
+
+/** A plain write ignores `signal`, so that it is finished even at exit. */
+function run(call: Call, signal: Signal): Promise<unknown> | undefined {
+  const client = clients.get(call[2])!;
+  // It reads the CA file, so an error belongs to a call.
+  const cluster = (client.cluster ??= new Cluster(client.connection));
+  switch (call[0]) {
+    case "request":
+      return cluster.send(call[3]).then(bodyOf);
+    case "post":
+      return cluster.calls.send({ path: call[3], body: call[4] }).then(bodyOf);
+    case "wait":
+      return waitForEnd(cluster, call[3], signal);
+    case "charge":
+      return cluster.unlessDown(() => charge(cluster, call[3], call[4]));
+    case "tryTake":
+      return cluster.unlessDown(() => tryTake(cluster, call[3], call[4], signal));
+    case "take":
+      return cluster.unlessDown(() => take(cluster, call[3], signal));
+    case "release":
+      return takeLease(call[3])?.release(call[4]);
+    case "acquire": {
+      const [, , , id, demand, report] = call;
+      const held = takeLease(id);
+      const start = async () => {
+        const lease = held ?? new Lease(cluster, demand, (reason) => post(["lost", id, reason]));
+        const grant = await (report ? lease.requeue(report, signal) : lease.acquire(signal));
+        leases.set(id, lease);
+        return grant;
+      };
+      // A held lease must be ended, even in an outage.
+      return held ? start() : cluster.unlessDown(start);
+    }
   }
 }
 
-async function run({ type, args, connection }: Call, signal: AbortSignal): Promise<unknown> {
-  const key = JSON.stringify(connection);
-  const cluster = clusters.get(key) ?? new Cluster(connection);
-  clusters.set(key, cluster);
-  if (type === "request") {
-    // A write is finished even at exit; a long poll is not.
-    const isPoll = args.pollUntil !== undefined;
-    const send = () => cluster.send(args, isPoll ? { signal } : {});
-    return (await (args.isCharge ? cluster.unlessDown(send) : send())).body;
+function takeLease(id: number): Lease | undefined {
+  const lease = leases.get(id);
+  leases.delete(id);
+  return lease;
+}
+
+async function waitForEnd(cluster: Cluster, id: string, signal: Signal): Promise<JobView> {
+  for (;;) {
+    const job =
+      (await cluster.watch().wait(id, "end", signal)) ??
+      // Gets the error for an unknown job.
+      bodyOf<JobView>(await cluster.send({ method: "GET", path: jobPath(id) }, { signal }));
+    if (job.ended_at) return job;
   }
-  if (type === "take") return cluster.unlessDown(() => take(cluster, args, signal));
-  const held = leases.get(args.lease);
-  leases.delete(args.lease);
-  if (type === "release") return held?.release(args.report);
-  const onLost = (reason: string) => post({ type: "lost", lease: args.lease, reason });
-  const start = async () => {
-    const lease = held ?? new Lease(cluster, args.demand, onLost);
-    const grant = await (type === "acquire"
-      ? lease.acquire(signal)
-      : lease.requeue(args.report, signal));
-    leases.set(args.lease, lease);
-    return grant;
-  };
-  // A held lease must be ended, even in an outage.
-  return held ? start() : cluster.unlessDown(start);
 }
 
 async function exit(reports: Map<number, Report>, done: Int32Array): Promise<void> {
-  calls.forEach((controller) => controller.abort(new FermataError("the process is exiting")));
+  const error = new FermataError("the process is exiting");
+  calls.forEach((signal) => signal.abort(error));
   for (const [id, lease] of leases) {
     // The process survives the signal if it is a container's first process.
-    lease.lose("the process is exiting");
+    lease.lose(error.message);
     // Without a report, the grant has not reached the application.
     void lease.release(reports.get(id) ?? { outcome: "unused" });
   }

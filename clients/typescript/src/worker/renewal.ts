@@ -1,36 +1,102 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError } from "../errors";
-import { jobPath } from "../protocol";
+import { jobPath, type SharedTime } from "../protocol";
 import { now } from "../time";
+import { bodyOf } from "./answer";
+import type { Batcher } from "./batcher";
 import { type Cluster, RESPONSE_MS } from "./cluster";
+import { ABORTED, Signal } from "./signal";
 
 const RENEWALS_PER_LEASE = 3;
 /** The share of the lease in which work may run. The rest is its time to stop. */
 const VALID_SHARE = 0.9;
 const RETRY_MS = 250;
 const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
+/** Shared memory is costly to allocate and to send, so permits use slots of a page in turn. */
+const PAGE_SLOTS = 256;
 
 export const hasEnded = (error: unknown) =>
   error instanceof ApiError && ENDED_CODES.includes(error.code);
 
+let lastSlot: SharedTime | undefined;
+
+function nextSlot(): SharedTime {
+  if (lastSlot && lastSlot[1] + 1 < PAGE_SLOTS) return (lastSlot = [lastSlot[0], lastSlot[1] + 1]);
+  return (lastSlot = [new BigInt64Array(new SharedArrayBuffer(8 * PAGE_SLOTS)), 0]);
+}
+
+/** The one timer of all leases of one length. They are renewed together, so a new one is early. */
+export class Schedule {
+  readonly batcher: Batcher;
+  readonly #renewals = new Set<Renewal>();
+  readonly #intervalMs: number;
+  #renewAt = Infinity;
+  #wakeAt = Infinity;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly leaseMs: number,
+  ) {
+    this.#intervalMs = leaseMs / RENEWALS_PER_LEASE;
+    // Leaves time to try other nodes if the leader is frozen.
+    const responseMs = Math.min(Math.max(this.#intervalMs / 2, RETRY_MS), RESPONSE_MS);
+    this.batcher = cluster.renewals(responseMs);
+  }
+
+  add(renewal: Renewal): void {
+    if (this.#renewals.size === 0) this.#renewAt = now() + this.#intervalMs;
+    this.#renewals.add(renewal);
+    this.wakeBy(this.#renewAt);
+  }
+
+  delete(renewal: Renewal): void {
+    if (!this.#renewals.delete(renewal) || this.#renewals.size > 0) return;
+    clearTimeout(this.#timer);
+    this.cluster.schedules.delete(this.leaseMs);
+  }
+
+  wakeBy(time: number): void {
+    if (time >= this.#wakeAt) return;
+    this.#wakeAt = time;
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.#wake(), Math.max(0, Math.ceil(time - now())));
+  }
+
+  #wake(): void {
+    const time = now();
+    const isDue = time >= this.#renewAt;
+    if (isDue) this.#renewAt = time + this.#intervalMs;
+    let next = this.#renewAt;
+    for (const renewal of this.#renewals) {
+      if (renewal.expiresAt <= time) renewal.lose("its lease could not be renewed");
+      if (isDue) void renewal.renew();
+      next = Math.min(next, renewal.expiresAt);
+    }
+    this.#wakeAt = Infinity;
+    this.wakeBy(next);
+  }
+}
+
 /** Sends the heartbeats of a job, first while it waits and then while its permit is held. */
 export class Renewal {
-  /** Shared with the application's thread. */
-  readonly validUntil = new BigInt64Array(new SharedArrayBuffer(8));
-  readonly #cluster: Cluster;
+  readonly #id: string;
   readonly #leaseMs: number;
-  readonly #stopped = new AbortController();
+  readonly #schedule: Schedule;
+  readonly #stopped = new Signal();
   /** When the last successful launch or heartbeat was sent. The lease counts from there. */
   #renewedAt = -Infinity;
+  #isRenewing = false;
   #attempt: number | undefined;
-  #onLost: ((reason: string) => void) | undefined;
-  #expiry: NodeJS.Timeout | undefined;
+  /** Set while the work may run. */
+  #holder: { validUntil: SharedTime; onLost: (reason: string) => void } | undefined;
 
   constructor(cluster: Cluster, id: string, leaseMs: number) {
-    this.#cluster = cluster;
+    this.#id = id;
     this.#leaseMs = leaseMs;
-    // It rejects only when it is stopped.
-    this.#run(`${jobPath(id)}/heartbeat`).catch(() => {});
+    this.#schedule = cluster.schedules.get(leaseMs) ?? new Schedule(cluster, leaseMs);
+    cluster.schedules.set(leaseMs, this.#schedule);
+    this.#schedule.add(this);
   }
 
   /** Whether enough of the lease is left to begin work. */
@@ -38,63 +104,66 @@ export class Renewal {
     return now() - this.#renewedAt < this.#leaseMs / 2;
   }
 
-  renewed(sentAt: number): void {
-    this.#renewedAt = Math.max(this.#renewedAt, sentAt);
-    if (!this.#onLost) return;
-    const validUntil = this.#renewedAt + this.#leaseMs * VALID_SHARE;
-    Atomics.store(this.validUntil, 0, BigInt(Math.floor(validUntil)));
-    clearTimeout(this.#expiry);
-    const expire = () => this.lose("its lease could not be renewed");
-    this.#expiry = setTimeout(expire, Math.max(0, validUntil - now()));
+  /** When the work must stop, if any runs. */
+  get expiresAt(): number {
+    return this.#holder ? this.#renewedAt + this.#leaseMs * VALID_SHARE : Infinity;
   }
 
-  /** From here on, `onLost` is called once if the work must stop. */
-  hold(attempt: number, onLost: (reason: string) => void): void {
+  renewed(sentAt: number): void {
+    this.#renewedAt = Math.max(this.#renewedAt, sentAt);
+    if (this.#holder) Atomics.store(...this.#holder.validUntil, BigInt(Math.floor(this.expiresAt)));
+  }
+
+  /** Returns the time until which the work may run. `onLost` is called once if it must stop. */
+  hold(attempt: number, onLost: (reason: string) => void): SharedTime {
     this.#attempt = attempt;
-    this.#onLost = onLost;
+    this.#holder = { validUntil: nextSlot(), onLost };
     this.renewed(this.#renewedAt);
+    this.#schedule.wakeBy(this.expiresAt);
+    return this.#holder.validUntil;
   }
 
   /** Heartbeats go on, so that the slot stays taken until the work has stopped. */
   lose(reason: string): void {
-    this.#onLost?.(reason);
-    this.#onLost = undefined;
-    Atomics.store(this.validUntil, 0, 0n);
+    if (!this.#holder) return;
+    Atomics.store(...this.#holder.validUntil, 0n);
+    this.#holder.onLost(reason);
+    this.#holder = undefined;
   }
 
   /** Goes back to renewing a job that waits. */
   requeue(): void {
     this.#attempt = undefined;
-    this.#onLost = undefined;
-    clearTimeout(this.#expiry);
+    this.#holder = undefined;
   }
 
   stop(): void {
     this.requeue();
-    this.#stopped.abort();
+    this.#stopped.abort(ABORTED);
+    this.#schedule.delete(this);
   }
 
-  async #run(path: string): Promise<void> {
-    const { signal } = this.#stopped;
-    const intervalMs = this.#leaseMs / RENEWALS_PER_LEASE;
-    // Leaves time to try other nodes if the leader is frozen.
-    const responseMs = Math.min(Math.max(intervalMs / 2, RETRY_MS), RESPONSE_MS);
-    const options = { signal, responseMs, lane: "renewal", persistMs: this.#leaseMs };
-    for (let pauseMs = intervalMs; ;) {
-      await sleep(pauseMs, undefined, { signal });
+  /** Sends a heartbeat until one succeeds. */
+  async renew(): Promise<void> {
+    if (this.#isRenewing) return;
+    this.#isRenewing = true;
+    const path = `${jobPath(this.#id)}/heartbeat`;
+    const options = { signal: this.#stopped, persistMs: this.#leaseMs };
+    while (!this.#stopped.reason) {
       const attempt = this.#attempt;
       try {
-        const request = { method: "POST", path, body: JSON.stringify({ attempt }) } as const;
-        const { body, sentAt } = await this.#cluster.send<{ cancel?: boolean }>(request, options);
-        if (body.cancel) this.lose("its job was cancelled");
-        this.renewed(sentAt);
-        pauseMs = Math.max(0, sentAt + intervalMs - now());
+        const body = JSON.stringify({ attempt });
+        const answer = await this.#schedule.batcher.send({ path, body }, options);
+        if (bodyOf<{ cancel?: boolean }>(answer).cancel) this.lose("its job was cancelled");
+        this.renewed(answer.sentAt);
+        break;
       } catch (error) {
-        // While the job waits, its long poll finds out what happened.
+        // While the job waits, the watch finds out what happened.
         const isHeld = attempt !== undefined && attempt === this.#attempt;
         if (isHeld && hasEnded(error)) return this.lose("its job has ended");
-        pauseMs = RETRY_MS;
+        if (error !== ABORTED) await sleep(RETRY_MS);
       }
     }
+    this.#isRenewing = false;
   }
 }

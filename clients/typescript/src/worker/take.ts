@@ -1,63 +1,100 @@
+// Takes and charges. Each has an idempotency key, so that a retry is not charged again.
 import { randomUUID } from "node:crypto";
-import { FermataError, QuotaTimeout, Unavailable } from "../errors";
-import { type Demand, quotaPath } from "../protocol";
+import { ApiError, FermataError, Unavailable } from "../errors";
+import { type Demand, type ErrorData, type JobView, quotaPath } from "../protocol";
 import { now } from "../time";
+import { type Answer, bodyOf, rejection } from "./answer";
+import type { Delivery, Post } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { laneOf } from "./lanes";
+import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 
 /** The longest wait that the cluster allows. */
-const POLL_MS_MAX = 3_600_000;
+const WAIT_S_MAX = 3600;
+/** How long a withdrawal waits for the response to the take, so as not to overtake it. */
+const ARRIVAL_MS = 1000;
 
-/** Takes from a quota. The idempotency key lets a retry rejoin the take in its queue. */
-export async function take(cluster: Cluster, demand: Demand, signal: AbortSignal): Promise<void> {
+const KEY_PREFIX = `${randomUUID()}-`;
+let keys = 0;
+
+const keyed = (path: string, body: string): Post => ({
+  path,
+  body,
+  idempotencyKey: KEY_PREFIX + (keys++).toString(36),
+});
+
+export async function charge(cluster: Cluster, path: string, body: string): Promise<void> {
+  bodyOf(await cluster.calls.send(keyed(path, body)));
+}
+
+/** Takes now or never. A denial is common, so it is returned and not thrown. */
+export async function tryTake(
+  cluster: Cluster,
+  path: string,
+  body: string,
+  signal: Signal,
+): Promise<ErrorData | undefined> {
+  const answer = await cluster.calls.send(keyed(path, body), { signal });
+  if (answer.status === 429) return rejection(answer.status, answer.body);
+  bodyOf(answer);
+  return undefined;
+}
+
+/** Waits for a take. Its key lets a retry rejoin it in its queue. */
+export async function take(cluster: Cluster, demand: Demand, signal: Signal): Promise<void> {
   const { quota, cost, tenant, priority, deadline } = demand;
-  const request = {
-    method: "POST",
-    path: `${quotaPath(quota)}/take`,
-    body: JSON.stringify({ cost, tenant, priority }),
-    idempotencyKey: randomUUID(),
-  } as const;
-  if (!demand.waits) return void (await cluster.send(request, { signal }));
-
+  const post = keyed(`${quotaPath(quota)}/take`, JSON.stringify({ cost, tenant, priority }));
   const began = now();
+  const delivery: Delivery = { wasSent: false };
   let hasEntered = false;
-  let mayWait = false;
-  const wait = async (signal: AbortSignal) => {
+
+  const wait = async (signal: Signal) => {
     hasEntered = true;
     for (;;) {
-      const pollUntil = Math.min(deadline, now() + POLL_MS_MAX);
-      try {
-        const onSent = () => (mayWait = true);
-        return await cluster.send({ ...request, pollUntil }, { signal, began, onSent, lane: null });
-      } catch (error) {
-        // Only the end of the cluster's longest wait is a reason to ask again.
-        const isCutShort = pollUntil < deadline && now() > pollUntil - 1000;
-        if (!(error instanceof QuotaTimeout && isCutShort)) throw error;
+      const timeoutS = Math.min(Math.ceil((deadline - now()) / 1000), WAIT_S_MAX);
+      if (timeoutS <= 0) throw TIMED_OUT;
+      const path = `${post.path}?timeout_s=${timeoutS}`;
+      const answer = await cluster.calls.send({ ...post, path }, { signal, began, delivery });
+      const { id } = bodyOf<JobView>(answer);
+      if (answer.status !== 202) return;
+      const job = await cluster.watch().wait(id, "end", signal);
+      if (job?.state === "complete") return;
+      if (job?.reason === "cancelled") {
+        throw new ApiError(409, "final", `take "${id}" was cancelled while it waited`);
       }
+      // The cluster's longest wait is over. The repeat waits again, or gets the error.
     }
   };
-  // A repeat without a timeout ends the wait. It returns no error if the take was granted.
-  const finish = (signal?: AbortSignal) =>
-    cluster.send(request, { signal }).then(
+  const failureOf = (answer: Promise<Answer>) =>
+    answer.then(bodyOf).then(
       () => undefined,
       (error: Error) => error,
     );
+  // A repeat without a timeout ends the wait. It succeeds if the take was granted.
+  const withdraw = async () => {
+    if (delivery.batch) await briefly(delivery.batch, undefined, ARRIVAL_MS);
+    return failureOf(cluster.releases.send(post));
+  };
 
   try {
     const lane = laneOf("take", demand);
-    await until(deadline, signal, (signal) => cluster.lanes.run(lane, signal, () => wait(signal)));
+    await until(deadline, signal, (signal) =>
+      cluster.lines.run(lane, signal, Infinity, () => wait(signal)),
+    );
   } catch (error) {
+    const mayWait = delivery.wasSent || delivery.batch !== undefined;
     if (error !== TIMED_OUT) {
-      if (mayWait && error instanceof Unavailable) void track(finish());
-      else if (mayWait && signal.aborted) await briefly(finish(), undefined);
+      if (mayWait && error instanceof Unavailable) track(withdraw());
+      else if (mayWait && signal.reason) await briefly(withdraw(), undefined);
       throw error;
     }
     if (!hasEntered) throw cluster.timeoutError(quota, true);
     // A take that was never sent gets one chance, but must not be charged after its caller left.
+    const tryOnce = (signal: Signal) => failureOf(cluster.calls.send(post, { signal }));
     const failure = await (mayWait
-      ? briefly(finish(), TIMED_OUT, FAILOVER_MS)
-      : until(now() + FAILOVER_MS, signal, finish));
+      ? briefly(withdraw(), TIMED_OUT, FAILOVER_MS)
+      : until(now() + FAILOVER_MS, signal, tryOnce));
     if (failure instanceof FermataError) throw failure;
     if (failure) throw cluster.timeoutError(quota, false);
   }

@@ -1,50 +1,59 @@
 // Deadlines, and work that the process waits for when it exits.
-import { follow } from "../abort";
 import { CLEANUP_MS } from "../protocol";
 import { now } from "../time";
+import { Signal } from "./signal";
 
 /** The abort reason of `until`. */
 export const TIMED_OUT = new Error("no response in time");
 
-const tasks = new Set<Promise<unknown>>();
+let running = 0;
+const idleListeners: (() => void)[] = [];
 
-export function track<T>(task: Promise<T>): Promise<T> {
-  const settled: Promise<unknown> = task.catch(() => {}).then(() => tasks.delete(settled));
-  tasks.add(settled);
-  return task;
+function onFinished(): void {
+  if (--running === 0) idleListeners.splice(0).forEach((listener) => listener());
+}
+
+export function track(task: Promise<unknown>): void {
+  running++;
+  task.then(onFinished, onFinished);
 }
 
 export async function allFinished(): Promise<void> {
-  while (tasks.size > 0) await Promise.all(tasks);
+  while (running > 0) await new Promise<void>((resolve) => idleListeners.push(resolve));
 }
 
 /** Runs `work` with a signal that follows `signal`, and is aborted at `deadline`. */
-export async function until<T>(
+export function until<T>(
   deadline: number,
-  signal: AbortSignal | undefined,
-  work: (signal: AbortSignal) => Promise<T>,
+  signal: Signal,
+  work: (signal: Signal) => Promise<T>,
 ): Promise<T> {
-  const controller = new AbortController();
-  const unfollow = follow(signal, controller);
-  const expire = () => controller.abort(TIMED_OUT);
-  const timer = deadline < Infinity ? setTimeout(expire, Math.max(0, deadline - now())) : undefined;
-  try {
-    return await work(controller.signal);
-  } catch (error) {
-    controller.signal.throwIfAborted();
-    throw error;
-  } finally {
-    clearTimeout(timer);
-    unfollow();
-  }
+  if (deadline === Infinity) return work(signal);
+  const inner = new Signal();
+  signal.onAbort((reason) => inner.abort(reason));
+  const timer = setTimeout(() => inner.abort(TIMED_OUT), Math.max(0, deadline - now()));
+  return work(inner).finally(() => clearTimeout(timer));
 }
 
 /** Waits for a cleanup, or returns `late` after `ms` and leaves it running. */
 export function briefly<T>(cleanup: Promise<T>, late: T, ms = CLEANUP_MS): Promise<T> {
+  track(cleanup);
   return new Promise((resolve, reject) => {
     const timer = setTimeout(resolve, ms, late);
-    void track(cleanup)
-      .then(resolve, reject)
-      .finally(() => clearTimeout(timer));
+    const clear = () => clearTimeout(timer);
+    cleanup.then(resolve, reject).then(clear, clear);
   });
+}
+
+/** Returns a function that runs `flush` once, after the events that are ready have been handled. */
+export function coalesced(flush: () => void): () => void {
+  let isScheduled = false;
+  const run = () => {
+    isScheduled = false;
+    flush();
+  };
+  return () => {
+    if (!isScheduled) setImmediate(run);
+    isScheduled = true;
+  };
 }

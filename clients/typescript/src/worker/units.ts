@@ -3,7 +3,9 @@ import { isDeepStrictEqual } from "node:util";
 import { ApiError } from "../errors";
 import { type Cost, type Demand, quotaPath } from "../protocol";
 import { now } from "../time";
+import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
+import type { Signal } from "./signal";
 import { briefly } from "./tasks";
 
 /** How long an edit that adds a unit or raises a limit can go unnoticed. */
@@ -59,16 +61,17 @@ export class Definitions {
     return briefly(entry.refresh, definition);
   }
 
-  async read(quota: string, signal?: AbortSignal): Promise<Definition> {
-    const get = <T>(path: string) => this.#cluster.send<T>({ method: "GET", path }, { signal });
-    const { body, sentAt } = await get<Definition>(quotaPath(quota));
+  async read(quota: string, signal?: Signal): Promise<Definition> {
+    const get = (path: string) => this.#cluster.send({ method: "GET", path }, { signal });
+    const answer = await get(quotaPath(quota));
+    const body = bodyOf<Definition>(answer);
     if (body.per_tenant?.rates?.length) {
-      const session = await get<{ tenants?: string[] }>("/v1/session");
-      body.hasDefaultTenant = Boolean(session.body.tenants?.length);
+      const session = bodyOf<{ tenants?: string[] }>(await get("/v1/session"));
+      body.hasDefaultTenant = Boolean(session.tenants?.length);
     }
     for (const [name, { readAt }] of this.#cache)
       if (readAt < now() - KEEP_MS) this.#cache.delete(name);
-    this.#cache.set(quota, { definition: body, readAt: sentAt });
+    this.#cache.set(quota, { definition: body, readAt: answer.sentAt });
     return body;
   }
 }

@@ -1,0 +1,39 @@
+// Interprets the response to a request, or to one item of a batch.
+import { pick } from "../json";
+import { decodeError, type ErrorData } from "../protocol";
+
+/** Server errors that are the leader's decision. All others may pass. */
+const FINAL_CODES: unknown[] = ["no_server", "cluster_full"];
+
+export interface Answer {
+  status: number;
+  /** Undefined unless it is JSON. */
+  body: unknown;
+  /** The start of the attempt that got it. */
+  sentAt: number;
+}
+
+/** Whether a retry cannot help. */
+export const isFinal = (status: number, body: unknown) =>
+  status < 500 ? status !== 421 : FINAL_CODES.includes(pick(body, "code"));
+
+/** Returns the body of a success, and throws anything else. */
+export function bodyOf<T>({ status, body }: Answer): T {
+  if (status < 300 && typeof body === "object" && body !== null) return body as T;
+  throw decodeError(rejection(status, body));
+}
+
+export function rejection(status: number, body: unknown): ErrorData {
+  const problem = (body ?? {}) as Record<string, unknown>;
+  const text = (value: unknown) => (typeof value === "string" ? value : undefined);
+  // A rejected key has the code `invalid_request`, and a `reason` that says more.
+  const reason = status === 401 || status === 403 ? text(problem.reason) : undefined;
+  const code = reason ?? text(problem.code) ?? "unexpected_response";
+  const message = text(problem.detail) ?? `unexpected response with status ${status}`;
+  if (status !== 429) {
+    return { name: "ApiError", message, status, code, detail: message, field: text(problem.field) };
+  }
+  // A delay of 0 says nothing.
+  const retryAfterMs = Number(problem.retry_after_ms) || undefined;
+  return { name: code === "queue_full" ? "QueueFull" : "QuotaTimeout", message, retryAfterMs };
+}

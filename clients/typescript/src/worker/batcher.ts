@@ -1,0 +1,211 @@
+// Combines concurrent requests into `POST /v1/batch`. Each keeps its own result, retries and signal.
+import { pick } from "../json";
+import { now } from "../time";
+import { type Answer, isFinal, rejection } from "./answer";
+import { type Cluster, Failure, pauseMs, RESPONSE_MS, type Retry } from "./cluster";
+import type { Signal } from "./signal";
+import { coalesced } from "./tasks";
+
+/** With several in flight, the client, the leader and the disks work at the same time. */
+const BATCHES_MAX = 2;
+const ITEMS_MAX = 1000;
+/** A smaller batch is not worth splitting. */
+const SPLIT_ITEMS_MIN = 64;
+/** A character has up to three bytes, so a batch stays under 1 MiB. */
+const BATCH_LENGTH_MAX = 256 * 1024;
+const ITEM_LENGTH_MAX = 64 * 1024;
+
+/** A POST that is safe to repeat. Its path and key need no escaping in JSON. */
+export interface Post {
+  path: string;
+  /** JSON text. */
+  body?: string;
+  idempotencyKey?: string;
+}
+
+/** Tells a caller that gives up whether it has something to withdraw. */
+export interface Delivery {
+  /** Whether the request may have reached a node. */
+  wasSent: boolean;
+  /** The batch that carries it at the moment, which goes on without the caller. */
+  batch?: Promise<void>;
+}
+
+export interface PostOptions {
+  signal?: Signal;
+  /** When the caller began to wait, if that was earlier. */
+  began?: number;
+  /** The shortest time to keep trying, even if the cluster counts as unavailable. */
+  persistMs?: number;
+  delivery?: Delivery;
+}
+
+interface Item {
+  post: Post;
+  options: PostOptions;
+  began: number;
+  resolve: (answer: Answer) => void;
+  reject: (error: unknown) => void;
+  retry: Retry | undefined;
+  /** Set once a whole batch with this item was rejected. */
+  isSuspect: boolean;
+}
+
+export class Batcher {
+  readonly #cluster: Cluster;
+  readonly #responseMs: number;
+  #waiting: Item[] = [];
+  #batchesInFlight = 0;
+  #itemsInFlight = 0;
+  /** Batches that failed in a row. */
+  #failures = 0;
+  #pause: NodeJS.Timeout | undefined;
+
+  constructor(cluster: Cluster, responseMs = RESPONSE_MS) {
+    this.#cluster = cluster;
+    this.#responseMs = responseMs;
+  }
+
+  /** Repeats a request until it gets a final response. */
+  send(post: Post, options: PostOptions = {}): Promise<Answer> {
+    const { path, body = "" } = post;
+    // `JSON.stringify` writes a lone surrogate as such an escape.
+    if (path.length + body.length > ITEM_LENGTH_MAX || body.includes("\\ud")) {
+      return this.#sendAlone(post, options);
+    }
+    return new Promise((resolve, reject) => {
+      const began = options.began ?? now();
+      const retry = undefined;
+      this.#waiting.push({ post, options, began, resolve, reject, retry, isSuspect: false });
+      options.signal?.onAbort(reject);
+      this.#flush();
+    });
+  }
+
+  #sendAlone(post: Post, { delivery, ...options }: PostOptions): Promise<Answer> {
+    const onSent = delivery && (() => (delivery.wasSent = true));
+    return this.#cluster.send({ ...post, method: "POST" }, { ...options, onSent });
+  }
+
+  readonly #flush = coalesced(() => {
+    while (this.#waiting.length > 0 && this.#batchesInFlight < BATCHES_MAX && !this.#pause) {
+      // Equal shares, or a large batch would alternate with a tiny one.
+      const share = Math.ceil((this.#waiting.length + this.#itemsInFlight) / BATCHES_MAX);
+      const items = this.#next(Math.min(Math.max(share, SPLIT_ITEMS_MIN), ITEMS_MAX));
+      if (items.length === 0) continue;
+      const batch = this.#run(items);
+      for (const { options } of items) if (options.delivery) options.delivery.batch = batch;
+    }
+  });
+
+  /** Takes the items of the next batch. */
+  #next(countMax: number): Item[] {
+    const items: Item[] = [];
+    const time = now();
+    let taken = 0;
+    let length = 0;
+    for (const item of this.#waiting) {
+      const { post, options, isSuspect } = item;
+      if (items.length === countMax || length > BATCH_LENGTH_MAX - ITEM_LENGTH_MAX) break;
+      if (items.length > 0 && (isSuspect || items[0]?.isSuspect)) break;
+      taken++;
+      if (options.signal?.reason) continue;
+      try {
+        item.retry ??= this.#cluster.begin(item.began, options.persistMs, time);
+        items.push(item);
+        length += post.path.length + (post.body?.length ?? 0);
+      } catch (error) {
+        item.reject(error);
+      }
+    }
+    this.#waiting.splice(0, taken);
+    return items;
+  }
+
+  async #run(items: Item[]): Promise<void> {
+    this.#batchesInFlight++;
+    this.#itemsInFlight += items.length;
+    const body = `{"requests":[${items.map(encode).join()}]}`;
+    const onSent = () => {
+      for (const { options } of items) if (options.delivery) options.delivery.wasSent = true;
+    };
+    try {
+      const outcome = await this.#cluster.attempt(
+        { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
+        // A full batch gets one more second.
+        { responseMs: this.#responseMs + items.length, onSent },
+      );
+      if (outcome instanceof Failure) this.#retryBatch(items, outcome);
+      else this.#distribute(items, outcome, outcome.url);
+    } catch (error) {
+      for (const item of items) item.reject(error);
+    }
+    for (const { options } of items) if (options.delivery) options.delivery.batch = undefined;
+    this.#batchesInFlight--;
+    this.#itemsInFlight -= items.length;
+    this.#flush();
+  }
+
+  #distribute(items: Item[], answer: Answer, url: string): void {
+    this.#failures = 0;
+    if (answer.status === 400 || answer.status === 413) return this.#isolate(items);
+    const { sentAt } = answer;
+    const responses = pick(answer.body, "responses") as (Answer | null)[];
+    if (!Array.isArray(responses) || responses.length !== items.length) {
+      // A success without the items' responses is none.
+      const whole = answer.status < 300 ? { ...answer, body: undefined } : answer;
+      return items.forEach((item) => item.resolve(whole));
+    }
+    const failed: Item[] = [];
+    let cause: string | undefined;
+    items.forEach((item, at) => {
+      const { status = 502, body } = responses[at] ?? {};
+      if (isFinal(status, body)) return item.resolve({ status, body, sentAt });
+      cause ??= rejection(status, body).message;
+      failed.push(item);
+    });
+    if (cause === undefined) return;
+    // Only these items pause, so that they delay no others.
+    const again = this.#charge(failed, this.#cluster.failed(url, new Error(cause), sentAt));
+    const failures = again[0]?.retry?.failures;
+    if (failures) setTimeout(() => this.#requeue(again), pauseMs(failures));
+  }
+
+  /** Finds the item for which a batch was rejected, and lets its own route explain why. */
+  #isolate(items: Item[]): void {
+    if (items.length > 1) {
+      for (const item of items) item.isSuspect = true;
+      return this.#requeue(items);
+    }
+    for (const { post, options, resolve, reject } of items) {
+      this.#sendAlone(post, options).then(resolve, reject);
+    }
+  }
+
+  #retryBatch(items: Item[], failure: Failure): void {
+    this.#pause ??= setTimeout(() => {
+      this.#pause = undefined;
+      this.#flush();
+    }, pauseMs(++this.#failures));
+    this.#requeue(this.#charge(items, failure));
+  }
+
+  /** Rejects the items that have run out of time, and returns the others. */
+  #charge(items: Item[], failure: Failure): Item[] {
+    return items.filter(({ retry, reject }) => {
+      const error = retry && this.#cluster.charge(retry, failure);
+      if (error) reject(error);
+      return !error;
+    });
+  }
+
+  #requeue(items: Item[]): void {
+    this.#waiting = items.concat(this.#waiting);
+    this.#flush();
+  }
+}
+
+function encode({ post: { path, body, idempotencyKey } }: Item): string {
+  const key = idempotencyKey ? `,"idempotency_key":"${idempotencyKey}"` : "";
+  return body ? `{"path":"${path}","body":${body}${key}}` : `{"path":"${path}"${key}}`;
+}

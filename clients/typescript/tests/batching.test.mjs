@@ -1,0 +1,234 @@
+// Concurrent calls share requests and connections, and each keeps its own outcome.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Fermata, QueueFull, QuotaTimeout, Unavailable } from "fermata-client";
+import { eventually, HANG, node, problem, QUEUED } from "./stand-in.mjs";
+
+const times = (length, call) => Array.from({ length }, (_, at) => call(at));
+const batches = (cluster) => cluster.exchanges.filter(({ path }) => path === "/v1/batch");
+const polls = (cluster) => cluster.requests.filter(({ path }) => path.startsWith("/v1/watches/"));
+const watched = (cluster) => new Set(polls(cluster).flatMap(({ body }) => body.start ?? []));
+const queues = ({ body }) => body?.confirm && QUEUED;
+const started = (id) => ({ id, state: "active", attempt: 1 });
+const ended = (id) => ({ id, state: "complete", code: 0, ended_at: "2027" });
+
+test("concurrent calls share a few requests and keep their own results", async (t) => {
+  const cluster = await node(t, ({ body }) => {
+    if (body?.event === "missing") return problem(404, "unknown_event");
+    return body?.tenant === "over" && problem(429, "rate_limited", { retry_after_ms: 7 });
+  });
+  const fermata = new Fermata(cluster.url);
+  const [jobs, missing, granted, denied] = await Promise.all([
+    Promise.all(times(2500, (at) => fermata.submit("sync", { id: `j${at}` }))),
+    fermata.submit("missing").catch((error) => error),
+    fermata.quota("q").tryTake(),
+    fermata.quota("q").tryTake({ tenant: "over" }),
+  ]);
+  assert.ok(jobs.every(({ id }, at) => id === `j${at}`));
+  assert.equal(missing.code, "unknown_event");
+  assert.deepEqual([granted, denied], [{ ok: true }, { ok: false, retryAfterMs: 7 }]);
+  assert.ok(batches(cluster).length <= 5);
+  assert.ok(batches(cluster).every(({ body }) => body.requests.length <= 1000));
+});
+
+test("item with a server error is retried alone", async (t) => {
+  const failures = [problem(503, "overloaded")];
+  const cluster = await node(t, ({ body }) => body?.id === "a" && failures.pop());
+  const fermata = new Fermata(cluster.url);
+  await Promise.all(["a", "b"].map((id) => fermata.submit("sync", { id })));
+  const ids = batches(cluster).map(({ body }) => body.requests.map((it) => it.body.id));
+  assert.deepEqual(ids, [["a", "b"], ["a"]]);
+});
+
+test("failed batch is repeated until each call's own time is up", async (t) => {
+  let isDown = false;
+  const cluster = await node(t, () => isDown && [...problem(503, "no_leader"), {}]);
+  const fermata = new Fermata({ url: cluster.url, unavailableTimeoutMs: 50 });
+  const permit = await fermata.quota("q").acquire();
+  isDown = true;
+  const released = permit.release();
+  await Promise.all(times(3, () => assert.rejects(fermata.submit("sync"), Unavailable)));
+  const failed = cluster.bodies("/completed").length;
+  isDown = false;
+  await released;
+  await eventually(() => cluster.bodies("/completed").length > failed);
+});
+
+test("bad input fails no other call", async (t) => {
+  const cluster = await node(t, ({ body, isItem }) => {
+    if (body?.event !== "bad") return undefined;
+    return isItem ? [...problem(400, "whole"), {}] : problem(400, "own");
+  });
+  const fermata = new Fermata(cluster.url);
+  const inputs = { good: {}, big: { text: "x".repeat(70_000) }, surrogate: { text: "\ud800" } };
+  await Promise.all([
+    ...Object.entries(inputs).map(([event, params]) => fermata.submit(event, { params })),
+    assert.rejects(fermata.submit("bigint", { params: { n: 1n } }), TypeError),
+    assert.rejects(fermata.submit("bad"), { code: "own" }),
+  ]);
+  const alone = cluster.exchanges.filter(({ path }) => path === "/v1/jobs");
+  assert.deepEqual(alone.map(({ body }) => body.event).sort(), ["bad", "big", "surrogate"]);
+});
+
+test("batch stays under 1 MiB", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  const params = { text: "€".repeat(60_000) };
+  await Promise.all(times(8, () => fermata.submit("sync", { params })));
+  assert.ok(batches(cluster).every(({ text }) => Buffer.byteLength(text) < 1024 * 1024));
+});
+
+test("aborted call is not sent, or leaves its batch to the others", async (t) => {
+  let respond;
+  const held = new Promise((resolve) => (respond = resolve));
+  const cluster = await node(t, ({ path }) => path.endsWith("/take") && held);
+  const quota = new Fermata(cluster.url).quota("q");
+  const [early, late] = times(2, () => new AbortController());
+  const first = quota.acquire({ signal: early.signal });
+  const second = quota.tryTake({ signal: late.signal });
+  const third = quota.tryTake();
+  early.abort();
+  await assert.rejects(first, { name: "AbortError" });
+  await eventually(() => cluster.bodies("/take").length === 2);
+  late.abort();
+  await assert.rejects(second, { name: "AbortError" });
+  respond([200, {}]);
+  assert.ok((await third).ok);
+  assert.equal(batches(cluster).length, 1);
+  assert.deepEqual(cluster.bodies("/v1/jobs"), []);
+});
+
+test("withdrawal of a take follows the response to it", async (t) => {
+  let respond;
+  const held = new Promise((resolve) => (respond = resolve));
+  const cluster = await node(t, ({ url }) => url.includes("/take?") && held);
+  const fermata = new Fermata(cluster.url);
+  const controller = new AbortController();
+  const take = fermata.quota("q").take({ signal: controller.signal });
+  await eventually(() => cluster.requests.length);
+  controller.abort();
+  await fermata.job("j");
+  assert.equal(cluster.bodies("/take").length, 1);
+  respond([202, { id: "t" }]);
+  await assert.rejects(take, { name: "AbortError" });
+  const [sent, withdrawal] = cluster.requests.filter(({ path }) => path.endsWith("/take"));
+  assert.equal(withdrawal.url, "/v1/quotas/q/take");
+  assert.equal(withdrawal.headers["idempotency-key"], sent.headers["idempotency-key"]);
+});
+
+test("waiting take ends as the watch reports", async (t) => {
+  const cluster = await node(t, ({ body }) => body?.tenant && [202, { id: body.tenant }]);
+  const quota = new Fermata(cluster.url).quota("q");
+  cluster.report(ended("a"));
+  cluster.report({ id: "b", state: "aborted", reason: "cancelled", ended_at: "2027" });
+  await quota.take({ tenant: "a" });
+  await assert.rejects(quota.take({ tenant: "b" }), { status: 409, code: "final" });
+  assert.equal(cluster.bodies("/take").length, 2);
+});
+
+test("waiters of many tenants share a few sockets and renew together", async (t) => {
+  const cluster = await node(t, queues);
+  const quota = new Fermata(cluster.url).quota("q");
+  const run = (at) => quota.run((permit) => permit.id, { tenant: `t${at}`, leaseMs: 3000 });
+  const all = Promise.all(times(500, run));
+  await eventually(() => watched(cluster).size === 500);
+  await eventually(() => cluster.bodies("/heartbeat").length >= 500);
+  assert.ok(batches(cluster).length <= 12);
+  for (const id of watched(cluster)) cluster.report(started(id));
+  assert.deepEqual(new Set(await all), watched(cluster));
+  assert.ok(cluster.sockets.size <= 9);
+});
+
+test("backlog of launches delays no renewal or release", async (t) => {
+  let respond;
+  const held = new Promise((resolve) => (respond = resolve));
+  const cluster = await node(t, ({ body }) => body?.event && held);
+  const fermata = new Fermata(cluster.url);
+  const permit = await fermata.quota("q").acquire({ leaseMs: 1000 });
+  const backlog = Promise.all(times(300, () => fermata.submit("sync")));
+  await eventually(() => cluster.bodies("/heartbeat").length);
+  await permit.release();
+  assert.equal(cluster.bodies("/v1/jobs").length, 301);
+  respond([201, {}]);
+  await backlog;
+});
+
+test("failed or expired watch is sent again under a new ID", async (t) => {
+  const faults = [problem(503, "no_leader"), [200, { expired: true }]];
+  const cluster = await node(t, ({ body }) => body?.wait_ms && faults.pop());
+  const job = await new Fermata(cluster.url).submit("sync");
+  const waits = Promise.all([job.wait(), job.wait()]);
+  const firsts = () => polls(cluster).filter(({ body }) => body.new);
+  await eventually(() => firsts().length === 3);
+  assert.equal(new Set(firsts().map(({ path }) => path)).size, 3);
+  assert.deepEqual(firsts().at(-1).body.end, [job.id]);
+  cluster.report(ended(job.id));
+  assert.ok((await waits).every(({ succeeded }) => succeeded));
+});
+
+test("wait fails for an unknown job and in an outage, and ends alone", async (t) => {
+  let fault;
+  const cluster = await node(t, ({ method, body }) =>
+    method === "GET" ? problem(404, "unknown_job") : body?.number && fault,
+  );
+  const fermata = new Fermata({ url: cluster.url, unavailableTimeoutMs: 50 });
+  const job = await fermata.submit("sync");
+  fault = [200, { unknown: [job.id] }];
+  await assert.rejects(job.wait(), { code: "unknown_job" });
+  fault = problem(503, "no_leader");
+  await assert.rejects(job.wait(), Unavailable);
+  fault = undefined;
+  const other = job.wait();
+  await assert.rejects(job.wait({ signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
+  cluster.report(ended(job.id));
+  assert.ok((await other).ended);
+});
+
+test("start is not handed over on a stale lease", async (t) => {
+  const cluster = await node(t, ({ path }) => {
+    if (path.endsWith("/heartbeat")) return HANG;
+    return path === "/v1/jobs" && cluster.bodies(path).length === 1 && QUEUED;
+  });
+  const done = new Fermata(cluster.url).quota("q").run(() => {}, { leaseMs: 1000 });
+  // The second heartbeat follows the first one's timeout, after more than half of the lease.
+  await eventually(() => cluster.bodies("/heartbeat").length === 2);
+  cluster.report(started(cluster.bodies("/v1/jobs")[0].id));
+  await done;
+  assert.equal(cluster.bodies("/v1/jobs").length, 2);
+});
+
+test("backlog puts 256 permits in the queue and delays no other tenant", async (t) => {
+  const cluster = await node(t, ({ body }) => body?.tenant === "busy" && QUEUED);
+  const quota = new Fermata(cluster.url).quota("q");
+  const controller = new AbortController();
+  const options = { tenant: "busy", signal: controller.signal };
+  const backlog = Promise.allSettled(times(300, () => quota.acquire(options)));
+  await eventually(() => watched(cluster).size >= 256);
+  await quota.run(() => {}, { tenant: "other" });
+  await assert.rejects(quota.acquire({ tenant: "busy", timeoutMs: 10 }), QuotaTimeout);
+  assert.equal(cluster.bodies("/v1/jobs").length, 257);
+  controller.abort();
+  assert.ok((await backlog).every(({ reason }) => reason.name === "AbortError"));
+  assert.equal(cluster.bodies("/cancel").length, 256);
+});
+
+test("backlog that overflows a short queue waits in the process", async (t) => {
+  const queue = new Set();
+  const cluster = await node(t, ({ path, body }) => {
+    if (path !== "/v1/jobs") return undefined;
+    if (queue.size === 100 || body.tenant) return problem(429, "queue_full");
+    queue.add(body.id);
+    return QUEUED;
+  });
+  const quota = new Fermata(cluster.url).quota("q");
+  let done = 0;
+  const backlog = Promise.all(times(300, () => quota.run(() => done++)));
+  await eventually(() => cluster.bodies("/v1/jobs").length === 256);
+  await eventually(() => {
+    for (const id of queue) cluster.report(started(id));
+    queue.clear();
+    return done === 300;
+  });
+  await backlog;
+  await Promise.all(times(100, () => assert.rejects(quota.acquire({ tenant: "t" }), QueueFull)));
+});
