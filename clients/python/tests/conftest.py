@@ -10,48 +10,112 @@ import httpx2
 import pytest
 
 from fermata_client import AsyncFermata, Fermata
+from fermata_client._connections import Connections, RawResponse
 
 
 class Node:
-    """Grants every permit, unless `intercept` responds first."""
+    """Grants every permit and take, unless it `is_full` or `intercept` responds first.
+
+    `requests` and `intercept` see the items of a batch as if they were sent alone.
+    """
 
     def __init__(self):
         self.requests = []
+        self.batches = []
+        self.watches = {}
         self.jobs = {}
+        self.is_full = False
         self.intercept = lambda request, body: None
+        self.intercept_batch = lambda request, items: None
 
     def bodies(self, action):
         return [body for request, body in self.requests if request.url.path.endswith(action)]
 
+    def count(self, state):
+        return sum(job["state"] == state for job in list(self.jobs.values()))
+
     def running(self):
-        return sum(job["state"] == "active" for job in list(self.jobs.values()))
+        return self.count("active")
+
+    def start(self, job):
+        start = {"index": len(self.requests), "ordinal": 0}
+        job.update(attempt=job["attempt"] + 1, start_index=start)
+        job["state"] = "complete" if job.get("take") else "active"
+
+    async def exchange(self, request):
+        method, node, path, headers, content = request
+        response = await self.handle(httpx2.Request(method, node + path, headers=headers, content=content))
+        return RawResponse(response.status_code, dict(response.headers), response.content)
 
     async def handle(self, request):
         body = json.loads(request.content or "{}")
+        if request.url.path == "/v1/batch":
+            self.batches.append(body["requests"])
+            response = await result(self.intercept_batch(request, body["requests"]))
+            return response or await self.batch(request, body["requests"])
         self.requests.append((request, body))
-        response = self.intercept(request, body)
-        if inspect.isawaitable(response):
-            response = await response
-        return response or self.respond(request.url.path.split("/")[2:], body)
+        if response := await result(self.intercept(request, body)):
+            return response
+        if request.url.path.startswith("/v1/watches/"):
+            return httpx2.Response(200, json=await self.watch(request.url.path, body))
+        return self.respond(request, body)
 
-    def respond(self, path, body):
-        match path:
+    async def batch(self, request, items):
+        responses = []
+        for item in items:
+            headers = {**request.headers, "idempotency-key": item.get("idempotency_key", "")}
+            url = request.url.join(item["path"])
+            response = await self.handle(httpx2.Request("POST", url, headers=headers, json=item["body"]))
+            responses.append({"status": response.status_code, "body": response.json()})
+        return httpx2.Response(200, json={"responses": responses})
+
+    async def watch(self, path, body):
+        if body["new"]:
+            self.watches[path] = {"ids": {}}
+        if (watch := self.watches.get(path)) is None:
+            return {"jobs": [], "unknown": [], "expired": True}
+        ids, watch["newest"] = watch["ids"], body
+        for id in body.get("remove", []):
+            ids.pop(id, None)
+        ids.update(dict.fromkeys(body.get("end", []), ("queued", "active")))
+        ids.update(dict.fromkeys(body.get("start", []), ("queued",)))
+        while True:
+            due = [id for id in ids if self.jobs.get(id, {}).get("state") not in ids[id]]
+            if due or not body["wait_ms"] or watch["newest"] is not body or path not in self.watches:
+                for id in due:
+                    del ids[id]
+                jobs = [self.jobs[id] for id in due if id in self.jobs]
+                return {"jobs": jobs, "unknown": [id for id in due if id not in self.jobs]}
+            await asyncio.sleep(0.005)
+
+    def respond(self, request, body):
+        match request.url.path.split("/")[2:]:
             case ["jobs"]:
-                start = {"index": len(self.requests), "ordinal": 0}
                 job = self.jobs.setdefault(body["id"], {"id": body["id"], "state": "queued", "attempt": 0})
-                if job["state"] == "queued":
-                    job.update(state="active", attempt=job["attempt"] + 1, start_index=start)
-            case ["jobs", id, _] if id not in self.jobs:
+                if job["state"] == "queued" and not self.is_full:
+                    self.start(job)
+            case ["jobs", id, *_] if id not in self.jobs:
                 return httpx2.Response(404, json={"code": "unknown_job"})
             case ["jobs", id, action]:
                 job = self.jobs[id]
                 if action == "completed":
                     job["state"] = "queued" if "throttled" in body else "complete"
                 elif action == "cancel" and job["state"] == "queued":
-                    job["state"] = "aborted"
+                    job.update(state="aborted", reason="cancelled")
+            case ["quotas", _, "take"] if self.is_full:
+                id = request.headers["idempotency-key"]
+                if "timeout_s" in request.url.params:
+                    job = self.jobs.setdefault(id, {"id": id, "state": "queued", "attempt": 0, "take": True})
+                    return httpx2.Response(202, json=job)
+                self.jobs.get(id, {})["state"] = "aborted"
+                return httpx2.Response(429, json={"code": "rate_limited", "retry_after_ms": 1500})
             case _:
                 job = {}
         return httpx2.Response(200, json=job)
+
+
+async def result(value):
+    return await value if inspect.isawaitable(value) else value
 
 
 @pytest.fixture(autouse=True)
@@ -59,7 +123,7 @@ def node(monkeypatch):
     for name in [name for name in os.environ if name.startswith("FERMATA_")]:
         monkeypatch.delenv(name)
     node = Node()
-    monkeypatch.setattr(httpx2, "AsyncHTTPTransport", lambda **_: httpx2.MockTransport(node.handle))
+    monkeypatch.setattr(Connections, "exchange", node.exchange)
     return node
 
 
@@ -81,3 +145,7 @@ def wait_for(condition):
     while not condition():
         assert time.monotonic() < deadline, "timed out"
         time.sleep(0.005)
+
+
+async def until(condition):
+    await asyncio.to_thread(wait_for, condition)

@@ -8,8 +8,9 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import ApiError, Fermata, QueueFull, QuotaTimeout, Unavailable, _http
+from fermata_client import ApiError, Fermata, QueueFull, QuotaTimeout, Unavailable, _sender
 from fermata_client._config import complete_url
+from fermata_client._connections import ConnectError
 from fermata_client._rates import parse_rates
 
 
@@ -121,7 +122,7 @@ def test_take_reports_the_problem_of_the_server(node, quota, status, problem, ki
 
 
 def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatch):
-    monkeypatch.setattr(_http, "PROBE_S", 0.01)
+    monkeypatch.setattr(_sender, "PROBE_S", 0.01)
     node.intercept = lambda *_: httpx2.Response(503, json={"code": "no_leader"})
     with Fermata(fail_open=True, unavailable_timeout=0.05) as fermata:
         quota = fermata.quota("q")
@@ -139,13 +140,13 @@ def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatc
 def test_hint_is_followed_with_tls_and_dropped_if_unreachable(node):
     def intercept(request, _):
         if request.url.host == "leader.invalid":
-            raise httpx2.ConnectError("refused")
+            raise ConnectError("refused")
         return httpx2.Response(200, json={}, headers={"fermata-leader": "http://leader.invalid"})
 
     node.intercept = intercept
     quota = Fermata("https://seed.invalid").quota("q")
     for _ in range(3):
-        quota.take()
+        quota.get()
     assert [request.url.host[0] for request, _ in node.requests] == ["s", "l", "s", "s"]
     assert {request.url.scheme for request, _ in node.requests} == {"https"}
 
@@ -155,7 +156,7 @@ def test_rotated_key_file_is_read_again(node, tmp_path):
     file.write_text("old\n")
     quota = Fermata(api_key_file=file).quota("q")
     rejection = httpx2.Response(401, json={"code": "invalid_request"})
-    node.intercept = lambda request, _: request.headers["authorization"] == "Bearer old" and rejection
+    node.intercept_batch = lambda request, _: request.headers["authorization"] == "Bearer old" and rejection
     with pytest.raises(ApiError):
         quota.take()
     file.write_text("new\n")
@@ -163,19 +164,18 @@ def test_rotated_key_file_is_read_again(node, tmp_path):
 
 
 def test_other_cluster_does_not_fail_open(node):
-    node.intercept = lambda *_: httpx2.Response(421, json={"code": "wrong_cluster"})
+    node.intercept_batch = lambda *_: httpx2.Response(421, json={"code": "wrong_cluster"})
     with pytest.raises(ApiError, match="another cluster"):
         Fermata(fail_open=True, unavailable_timeout=0.05).quota("q").take()
 
 
 def test_unknown_submission_keeps_and_reports_its_id(node):
-    node.intercept = lambda *_: httpx2.Response(502, text="Bad Gateway")
+    node.intercept_batch = lambda *_: httpx2.Response(502, text="Bad Gateway")
     with pytest.raises(Unavailable) as caught:
         Fermata(unavailable_timeout=0.2).submit("sync", delay=0.5)
-    assert len(node.requests) > 1
-    assert all(
-        body == {"id": caught.value.job_id, "event": "sync", "delay_s": 1} for _, body in node.requests
-    )
+    assert len(node.batches) > 1
+    body = {"id": caught.value.job_id, "event": "sync", "delay_s": 1}
+    assert all(batch == [{"path": "/v1/jobs", "body": body}] for batch in node.batches)
 
 
 @pytest.mark.parametrize("error", [QueueFull("full", 2.5), ApiError(400, {"code": "x", "field": "cost"})])

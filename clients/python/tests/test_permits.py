@@ -7,7 +7,7 @@ import gc
 
 import httpx2
 import pytest
-from conftest import wait_for
+from conftest import until, wait_for
 
 from fermata_client import (
     ApiError,
@@ -15,6 +15,7 @@ from fermata_client import (
     Fermata,
     FermataError,
     LeaseLost,
+    QueueFull,
     QuotaTimeout,
     _lease,
     _line,
@@ -136,22 +137,26 @@ def test_cancelled_waiter_is_no_timeout(node, quota):
         quota.acquire()
 
 
-@pytest.mark.parametrize(("timeout", "hold"), [(3, "4"), (10, "9"), (2.5, "2")])
-def test_timeout_has_the_cause_and_delay_of_the_server(node, quota, timeout, hold):
-    problem = {"code": "rate_limited", "detail": "no tokens", "retry_after_ms": 1500}
-    node.intercept = lambda *_: httpx2.Response(429, json=problem)
+def test_timeout_has_the_cause_and_delay_of_the_server(node, quota):
+    def intercept(request, body):
+        if body.get("id") in node.jobs:
+            return httpx2.Response(429, json={"code": "rate_limited", "detail": "no tokens"})
+        for id in body.get("start", []):
+            node.jobs[id].update(state="aborted", reason="rate_limited")
+            report = {"jobs": [node.jobs[id]], "unknown": [], "retry_after_ms": {id: 1500}}
+            return httpx2.Response(200, json=report)
+
+    node.is_full, node.intercept = True, intercept
     with pytest.raises(QuotaTimeout, match="quota 'q': no tokens") as caught:
-        quota.acquire(timeout=timeout)
-    assert caught.value.retry_after == 1.5
-    # The long poll does not end together with the job's own timeout.
-    assert node.requests[0][0].url.params["timeout_s"] == hold
+        quota.acquire(timeout=30)
+    assert (caught.value.retry_after, node.bodies("jobs")[0]["queue_timeout_s"]) == (1.5, 30)
 
 
 def test_cancellation_that_overtakes_its_launch_reserves_the_id(node, async_quota):
     async def main():
         node.intercept = lambda *_: len(node.requests) == 1 and asyncio.sleep(60)
         task = asyncio.create_task(async_quota.acquire(cost={"tokens": 9}))
-        await asyncio.to_thread(wait_for, lambda: node.requests)
+        await until(lambda: node.requests)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
@@ -163,23 +168,20 @@ def test_cancellation_that_overtakes_its_launch_reserves_the_id(node, async_quot
 
 
 def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
-    node.intercept = lambda request, body: "timeout_s" in request.url.params and asyncio.sleep(60)
+    monkeypatch.setattr(_line, "GROUP_WAITERS_MAX", 2)
+    node.is_full = True
 
     async def main():
         async with AsyncFermata() as fermata:
             quota = fermata.quota("q")
             tasks = [asyncio.create_task(quota.acquire(cost={"n": n})) for n in range(5)]
-            await asyncio.to_thread(wait_for, lambda: len(node.requests) >= 2)
+            await until(lambda: len(node.jobs) >= 2)
             tasks[0].cancel()
-            await asyncio.to_thread(wait_for, lambda: len(long_polls()) >= 3)
+            await until(lambda: len(node.jobs) >= 3)
         return await asyncio.gather(*tasks[1:], return_exceptions=True)
 
-    def long_polls():
-        return [body["cost"]["n"] for request, body in node.requests if "timeout_s" in request.url.params]
-
     assert {str(error) for error in asyncio.run(main())} == {"the client was closed"}
-    assert (long_polls(), node.running()) == ([0, 1, 2], 0)
+    assert ([body["cost"]["n"] for body in node.bodies("jobs")], node.count("aborted")) == ([0, 1, 2], 3)
 
 
 def test_closing_the_client_releases_its_permits(node):
@@ -190,25 +192,50 @@ def test_closing_the_client_releases_its_permits(node):
 
 
 def test_closing_the_client_stops_a_thread_pool(node):
-    node.intercept = lambda request, _: "timeout_s" in request.url.params and asyncio.sleep(60)
+    node.is_full = True
     with concurrent.futures.ThreadPoolExecutor(2) as pool, Fermata() as fermata:
         futures = [pool.submit(fermata.quota("q").acquire) for _ in range(5)]
-        wait_for(lambda: len(node.requests) >= 2)
+        wait_for(lambda: len(node.jobs) >= 2)
     fermata.close()
     assert {str(future.exception()) for future in futures} == {"the client was closed"}
-    assert (len(node.jobs), node.running()) == (2, 0)
+    assert (len(node.jobs), node.count("aborted")) == (2, 2)
 
 
 def test_backlog_of_one_tenant_does_not_keep_others_out_of_the_queue(monkeypatch):
-    monkeypatch.setattr(_line, "GROUPS_MAX", 2)
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
+    monkeypatch.setattr(_line, "WIDE", _line.Width(groups=2, further_waiters=1))
     line = _line.Line()
-    tickets = {name: concurrent.futures.Future() for name in ("a1", "a2", "a3", "b1", "b2", "c1")}
-    for name, ticket in tickets.items():
-        line.join(name[0], ticket)
+    tickets = {name: line.join(name[0]) for name in ("a1", "a2", "a3", "b1", "b2", "c1")}
     admitted = []
     for name in ("b1", "b2", "a1", "a2", "a3", "c1"):
-        admitted.append(" ".join(other for other, ticket in tickets.items() if ticket.done()))
-        line.leave(name[0], tickets.pop(name))
+        admitted.append(" ".join(other for other, ticket in tickets.items() if ticket.is_admitted))
+        line.leave(tickets.pop(name))
     assert admitted == ["a1 a2 b1", "a1 a2 c1", "a1 a2 c1", "a2 a3 c1", "a3 c1", "c1"]
-    assert not any(vars(line).values())
+    assert not (line._admitted or line._further or line._waiting or line._absent or line._present)
+
+
+def test_line_narrows_in_order_if_the_queue_is_too_short(node, async_quota, monkeypatch):
+    def intercept(request, body):
+        if request.url.path == "/v1/jobs" and node.count("queued") >= 3:
+            return httpx2.Response(429, json={"code": "queue_full"})
+
+    async def main():
+        tasks = [asyncio.create_task(async_quota.acquire(cost={"n": n})) for n in range(9)]
+        await until(lambda: node.watches)
+        node.is_full = False
+        for job in list(node.jobs.values()):
+            node.start(job)
+        return await asyncio.gather(*tasks)
+
+    monkeypatch.setattr(_line, "GROUP_WAITERS_MAX", 7)
+    monkeypatch.setattr(_line, "NARROW", _line.Width(groups=1, further_waiters=1))
+    node.is_full, node.intercept = True, intercept
+    tokens = [permit.fencing_token for permit in asyncio.run(main())]
+    assert tokens == sorted(tokens)
+
+
+def test_full_queue_is_reported_to_every_waiter(node, async_quota):
+    async def main():
+        return await asyncio.gather(*(async_quota.take() for _ in range(50)), return_exceptions=True)
+
+    node.intercept = lambda *_: httpx2.Response(429, json={"code": "queue_full"})
+    assert {type(error) for error in asyncio.run(main())} == {QueueFull}

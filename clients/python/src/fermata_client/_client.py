@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict
 
 from . import _job
+from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
-from ._http import Call, Json, path, present
 from ._job import AsyncJob, Job, SubmitOptions
 from ._options import integer
 from ._quota import AsyncQuota, Quota
@@ -63,10 +63,10 @@ class _Client:
         self._cluster = Cluster(Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout))
 
     async def _define(self, name: str, definition: Definition) -> None:
-        await self._cluster.http.send(Call("PUT", path("quotas", name), _limits(definition)))
+        await self._cluster.sender.send(Call("PUT", path("quotas", name), _limits(definition)))
 
     async def _read_job(self, id: str) -> Json:
-        return await self._cluster.http.send(Call("GET", path("jobs", id)))
+        return await self._cluster.sender.send(Call("GET", path("jobs", id)))
 
 
 class Fermata(_Client):

@@ -2,19 +2,18 @@
 
 import asyncio
 import atexit
-import concurrent.futures
-import contextlib
-import math
 import os
 import weakref
-from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
+from ._call import Json, path
 from ._config import Config
-from ._errors import FermataError, Unavailable
-from ._http import Http, Json, path
+from ._errors import FermataError, QueueFull, Unavailable
 from ._line import Line
-from ._runtime import log, loop, now, spawn
+from ._renewals import Renewals
+from ._runtime import Blocked, Caller, log, loop, spawn, wait_until
+from ._sender import Sender
 
 T = TypeVar("T")
 
@@ -31,12 +30,13 @@ class Cluster:
 
     def reset(self) -> None:
         """Starts with no connections, work or permits, as a forked child must."""
-        self.http = Http(self.config)
+        self.sender = Sender(self.config)
+        self.renewals = Renewals()
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
         self.refreshes: dict[str, asyncio.Task[None]] = {}
         self.mismatched: set[str] = set()
-        self._operations: set[asyncio.Task[Any]] = set()
+        self._operations: dict[Caller, asyncio.Task[None]] = {}
         self._cleanups: set[asyncio.Task[None]] = set()
         self._lines: dict[str, Line] = {}
         self._is_exiting = False
@@ -44,49 +44,57 @@ class Cluster:
 
     def run(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Blocks for an operation. An exception such as KeyboardInterrupt cancels it."""
-        future: concurrent.futures.Future[T] = concurrent.futures.Future()
+        caller = Blocked()
         try:
-            loop().call_soon_threadsafe(self._start, operation, future, is_close)
-            return future.result()
+            loop().post(self._start, operation, caller, is_close)
+            result: T = caller.result()
+            return result
         finally:
-            future.cancel()
+            if not caller.is_done:
+                loop().post(self._cancel, caller)
 
     async def arun(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Awaits an operation from another event loop. Cancelling the caller cancels it."""
-        future: concurrent.futures.Future[T] = concurrent.futures.Future()
-        loop().call_soon_threadsafe(self._start, operation, future, is_close)
-        return await asyncio.wrap_future(future)
+        source = asyncio.get_running_loop()
+        caller: asyncio.Future[T] = source.create_future()
+        loop().post_from(source, self._start, operation, caller, is_close)
+        try:
+            return await caller
+        except asyncio.CancelledError:
+            loop().post(self._cancel, caller)
+            raise
 
-    def _start(
-        self, operation: Coroutine[Any, Any, T], future: concurrent.futures.Future[T], is_close: bool
-    ) -> None:
-        def cancel(_: object) -> None:
-            if future.cancelled():
-                loop().call_soon_threadsafe(task.cancel)
-
-        def finish(_: object) -> None:
-            self._operations.discard(task)
-            if not future.set_running_or_notify_cancel():
-                return
-            if task.cancelled():
-                # At exit only daemon threads still wait, and an error would just print a traceback.
-                if not self._is_exiting:
-                    future.set_exception(FermataError("the client was closed"))
-            elif error := task.exception():
-                future.set_exception(error)
-            else:
-                future.set_result(task.result())
-
+    def _start(self, operation: Coroutine[Any, Any, T], caller: Caller, is_close: bool) -> None:
         if self._finalizer is None:
-            self._finalizer = weakref.finalize(self, _disconnect, self.http, os.getpid())
+            self._finalizer = weakref.finalize(self, _disconnect, self.sender, os.getpid())
             self._finalizer.atexit = False
-        task = spawn(operation)
-        if not is_close:
-            self._operations.add(task)
-            if self.is_closed:
-                task.cancel()
-        task.add_done_callback(finish)
-        future.add_done_callback(cancel)
+        if is_close:
+            spawn(self._serve(operation, caller))
+        elif self.is_closed:
+            operation.close()
+            self._reply_closed(caller)
+        else:
+            self._operations[caller] = loop().create_task(self._serve(operation, caller))
+
+    async def _serve(self, operation: Coroutine[Any, Any, T], caller: Caller) -> None:
+        try:
+            loop().reply(caller, await operation)
+        except asyncio.CancelledError:
+            self._reply_closed(caller)
+        except Exception as error:
+            loop().reply(caller, error=error)
+        finally:
+            self._operations.pop(caller, None)
+
+    def _reply_closed(self, caller: Caller) -> None:
+        # At exit only daemon threads still wait, and an error would just print a traceback.
+        if not self._is_exiting:
+            loop().reply(caller, error=FermataError("the client was closed"))
+
+    def _cancel(self, caller: Caller) -> None:
+        if task := self._operations.get(caller):
+            # A task that is cancelled before its first step would skip all of `_serve`.
+            loop().call_soon(task.cancel)
 
     def clean_up(self, what: str, cleanup: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
         """Runs a cleanup that outlives its caller, and that closing the client waits for."""
@@ -106,34 +114,43 @@ class Cluster:
         """Raises the error unless the client fails open."""
         if not self.config.fail_open:
             raise error
-        self.http.note_outage(error, path("quotas", quota))
+        self.sender.note_outage(error, path("quotas", quota))
         log.warning("failing open: continuing without quota %r: %s", quota, error)
 
-    @contextlib.asynccontextmanager
-    async def turn(self, quota: str, group: Hashable, deadline: float) -> AsyncIterator[None]:
+    async def in_turn(
+        self, quota: str, group: Hashable, deadline: float, wait: Callable[[], Awaitable[None]]
+    ) -> None:
         """Admits waiters in order. One whose deadline has passed goes ahead, to ask the cluster once."""
-        line, ticket = self._lines.setdefault(quota, Line()), loop().create_future()
-        line.join(group, ticket)
+        line = self._lines.get(quota) or self._lines.setdefault(quota, Line())
+        ticket = line.join(group)
         try:
-            if not ticket.done():
-                await asyncio.wait([ticket], timeout=deadline - now() if deadline < math.inf else None)
-            yield
+            while True:
+                if not ticket.is_admitted:
+                    ticket.admission = loop().create_future()
+                    await wait_until(ticket.admission, deadline)
+                try:
+                    return await wait()
+                except QueueFull:
+                    # The client's own waiters may be what fills the queue.
+                    if not ticket.is_extra:
+                        raise
+                    line.step_back(ticket)
         finally:
-            line.leave(group, ticket)
+            line.leave(ticket)
             if line.is_empty():
                 del self._lines[quota]
 
     async def close(self) -> None:
         """Ends all waits, releases all permits and closes the connections."""
-        operations = [*self._operations, *self.refreshes.values()]
+        operations = [*self._operations.values(), *self.refreshes.values()]
         for operation in operations:
-            operation.cancel()
+            loop().call_soon(operation.cancel)
         for release in list(self.releases):
             release()
         await asyncio.gather(*operations, return_exceptions=True)
         if self._cleanups:
             await asyncio.wait(self._cleanups, timeout=CLOSE_WAIT_S)
-        await self.http.close()
+        self.sender.close()
 
     def close_at_exit(self) -> None:
         if self._operations or self.releases or self._cleanups:
@@ -144,9 +161,9 @@ class Cluster:
 _clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()
 
 
-def _disconnect(http: Http, pid: int) -> None:
+def _disconnect(sender: Sender, pid: int) -> None:
     if pid == os.getpid():
-        loop().call_soon_threadsafe(lambda: spawn(http.close()))
+        loop().post(sender.close)
 
 
 @atexit.register
@@ -157,12 +174,12 @@ def _at_exit() -> None:
 
 def _after_fork() -> None:
     for cluster in list(_clusters):
-        # Closing the parent's connections here could disturb its requests.
-        _inherited.append(cluster.http)
+        # Collecting the parent's connections and tasks here could disturb its requests.
+        _inherited.append(vars(cluster).copy())
         cluster.reset()
 
 
-_inherited: list[Http] = []
+_inherited: list[object] = []
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)

@@ -6,9 +6,10 @@ import math
 import numbers
 from collections.abc import Callable, Mapping
 
+from ._call import Call, Json, path
 from ._cluster import Cluster
 from ._errors import ApiError, FermataError
-from ._http import FAILOVER_S, Call, Json, path
+from ._retries import FAILOVER_S
 from ._runtime import log, now, spawn
 
 COST_MAX = 10**12
@@ -20,16 +21,20 @@ Amounts = dict[str, int]
 
 def checked(cost: Mapping[str, float] | None) -> Amounts:
     """Rounds fractions up."""
-    if not isinstance(cost, Mapping | None):
+    if cost is None:
+        return {}
+    if not isinstance(cost, Mapping):
         raise TypeError(f'cost: expected a mapping such as {{"tokens": 1200}}, got {cost!r}')
-    for unit, amount in (cost or {}).items():
+    amounts = {}
+    for unit, amount in cost.items():
         if not (is_number(amount) and 0 <= amount <= COST_MAX):
             raise ValueError(f"cost of {unit}: expected a number from 0 to 10^12, got {amount!r}")
-    return {unit: math.ceil(amount) for unit, amount in (cost or {}).items()}
+        amounts[unit] = math.ceil(amount)
+    return amounts
 
 
 def is_number(value: object) -> bool:
-    return isinstance(value, numbers.Real) and not isinstance(value, bool)
+    return type(value) is int or (isinstance(value, numbers.Real) and not isinstance(value, bool))
 
 
 def is_rejection(error: ApiError) -> bool:
@@ -40,7 +45,7 @@ async def load_definition(cluster: Cluster, quota: str, patience: float | None =
     """Reads a quota after it rejected a cost. Costs that it accepts need no such request."""
 
     async def read(url: str) -> Json:
-        return await cluster.http.send(Call("GET", url, unavailable_timeout=patience, may_fail_open=True))
+        return await cluster.sender.send(Call("GET", url, unavailable_timeout=patience, may_fail_open=True))
 
     definition = await read(path("quotas", quota))
     if _tenant_rates(definition):

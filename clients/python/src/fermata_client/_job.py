@@ -2,17 +2,17 @@
 
 import asyncio
 import math
-import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
+from ._call import Call, Json, path, present
 from ._cluster import Cluster
-from ._errors import ApiError, QuotaTimeout, Unavailable
-from ._http import Call, Json, path, present
+from ._errors import ApiError, Unavailable
 from ._options import Options
-from ._runtime import now
+from ._runtime import loop, now, wait_until
 
-HOLD_S = 30
+# A shorter wait may end before the watch can report a job that has ended already.
+WATCH_MIN_S = 0.95
 
 
 class SubmitOptions(TypedDict, total=False):
@@ -35,14 +35,14 @@ class SubmitOptions(TypedDict, total=False):
 async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
     if unknown := options.keys() - SubmitOptions.__annotations__.keys():
         raise TypeError(f"submit() got an unexpected keyword argument {min(unknown)!r}")
-    body: Json = {"id": uuid.uuid4().hex} | present(event=event, **options)
+    body: Json = {"id": loop().new_id()} | present(event=event, **options)
     checked = Options("", options.get("cost"), options.get("tenant"), body.get("priority", 0))
     body |= {name: getattr(checked, name) for name in body.keys() & {"cost", "priority"}}
     for name in ("delay", "queue_timeout"):
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
-        return await cluster.http.send(Call("POST", "/v1/jobs", body))
+        return await cluster.sender.send(Call("POST", "/v1/jobs", body, is_batched=True))
     except Unavailable as error:
         error.job_id = body["id"]
         raise
@@ -52,7 +52,7 @@ class _Job:
     def __init__(self, cluster: Cluster, data: Json) -> None:
         self._cluster = cluster
         self.data = data
-        """All of the job's fields, as last read."""
+        """The job as last read: all fields after `job(id)` and `retry()`, and otherwise a summary."""
         # Later reads do not report it.
         self._deduplicated = bool(data.get("deduplicated"))
 
@@ -98,24 +98,24 @@ class _Job:
         return self.state in ("complete", "aborted") or self.data.get("ended_at") is not None
 
     async def _wait(self, timeout: float | None) -> None:
-        call = Call("GET", path("jobs", self.id), query={"wait": "end"})
-        deadline = math.inf if timeout is None else now() + timeout
-        call.hold, call.deadline = (0, math.inf) if timeout == 0 else (HOLD_S, deadline)
+        sender, deadline = self._cluster.sender, math.inf if timeout is None else now() + timeout
+        read = Call("GET", path("jobs", self.id), deadline=math.inf if timeout == 0 else deadline)
+        if not self.done and deadline - now() < WATCH_MIN_S:
+            self.data = await sender.send(read)
         while not self.done:
-            if call.is_interruptible and now() >= deadline:
+            if now() >= deadline:
                 raise TimeoutError(f"job {self.id} has not ended within {timeout} s")
-            if call.is_interruptible and not call.held and self._cluster.http.is_saturated():
-                await asyncio.sleep(min(1, deadline - now()))
-            try:
-                self.data = await self._cluster.http.send(call)
-            except QuotaTimeout:
-                if now() < deadline:
-                    raise
-            call.is_interruptible = True
+            if job := await wait_until(sender.watch.add(self.id, "end"), deadline):
+                self.data = job
+            elif now() < deadline or sender.watch.is_failing:
+                # The job is unknown or the cluster unreachable, and this raises the error.
+                self.data = await sender.send(read)
+                await asyncio.sleep(0 if self.done else min(1, deadline - now()))
 
     async def _cancel(self) -> None:
+        call = Call("POST", path("jobs", self.id, "cancel"), is_batched=True)
         try:
-            self.data = await self._cluster.http.send(Call("POST", path("jobs", self.id, "cancel")))
+            self.data = await self._cluster.sender.send(call)
         except ApiError as error:
             # The job has ended, perhaps through an attempt whose response was lost.
             if error.code != "final" or not error.problem.get("job"):
@@ -123,7 +123,7 @@ class _Job:
             self.data = error.problem["job"]
 
     async def _retry(self) -> Json:
-        return await self._cluster.http.send(Call("POST", path("jobs", self.id, "retry")))
+        return await self._cluster.sender.send(Call("POST", path("jobs", self.id, "retry")))
 
 
 class Job(_Job):

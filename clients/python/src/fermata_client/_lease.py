@@ -1,28 +1,28 @@
 """The life of one permit on the background loop: launch, wait, renew and complete."""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import functools
 import math
 import os
 import threading
-import uuid
 from dataclasses import dataclass
 
 from . import _costs
+from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
-from ._http import RESPONSE_TIMEOUT_S, Call, Json, path, present
 from ._options import Options
-from ._runtime import log, loop, now, spawn
+from ._runtime import Blocked, Caller, log, loop, now, resolve, spawn, wait_until
+from ._watch import Report
 
-HOLD_MAX_S = 10
 # The work sees a loss after this share of the lease, and has the rest to stop.
 USABLE_SHARE = 5 / 6
 # How long a caller waits for a release, or for leaving the queue. Both go on in the background.
 RELEASE_WAIT_S = 3
 WITHDRAW_WAIT_S = 0.5
+# The least time between the launches of a job that the watch cannot follow.
+RELAUNCH_PAUSE_S = 0.25
 
 _FINAL_STATES = ("complete", "aborted")
 _ENDED_CODES = ("final", "stale_attempt", "unknown_job")
@@ -46,7 +46,7 @@ class Lease:
         self.cluster = cluster
         self.options = options
         self.deadline = options.deadline()
-        self.id = uuid.uuid4().hex
+        self.id = ""
         self.fencing_token: FencingToken | None = None
         self.settled: dict[str, int] = {}
         self.retry_after: float | None = None
@@ -57,12 +57,15 @@ class Lease:
         self._code = 0
         self._loss: str | None = None
         self._usable_until = math.inf
+        self._renewed_at = -math.inf
         self._launch: Call | None = None
+        self._is_accepted = False
+        self._report: Report | None = None
         self._attempt: int | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._is_closing = False
-        self._closed: concurrent.futures.Future[None] = concurrent.futures.Future()
-        self._closed.set_running_or_notify_cancel()
+        self._throttled_attempt: int | None = None
+        self._acquiring: asyncio.Task[None] | None = None
+        self._renewing: asyncio.Task[None] | None = None
+        self._closing: asyncio.Task[None] | None = None
 
     def loss(self) -> str | None:
         """Why the work must stop, if it must. A loss is final, even if a later renewal succeeds."""
@@ -77,18 +80,25 @@ class Lease:
         if self._pid != os.getpid() or self.is_released:
             return False
         self._code = int(failed)
-        loop().call_soon_threadsafe(self._close)
+        loop().post(self._close)
         self.is_released = True
         # The garbage collector may close a generator that holds a permit on the loop's own thread.
         return threading.current_thread() is not loop().thread
 
     def release(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
         if self.start_release(failed):
-            concurrent.futures.wait([self._closed], wait)
+            caller = Blocked()
+            loop().post(self._reply_once_closed, caller)
+            caller.result(wait)
 
     async def arelease(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
         if self.start_release(failed):
-            await asyncio.wait([asyncio.wrap_future(self._closed)], timeout=wait)
+            caller = asyncio.get_running_loop().create_future()
+            loop().post(self._reply_once_closed, caller)
+            await wait_until(caller, now() + wait)
+
+    def _reply_once_closed(self, caller: Caller) -> None:
+        self._close().add_done_callback(lambda _: loop().reply(caller))
 
     def acquire(self) -> None:
         """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
@@ -110,24 +120,26 @@ class Lease:
     def _discard_start(self) -> None:
         """A start may have raced the interruption. Its work never ran, so its cost is returned."""
         if self._pid == os.getpid():
-            loop().call_soon_threadsafe(self._forget_attempt)
+            loop().post(self._forget_attempt)
 
     def _forget_attempt(self) -> None:
+        self._stop()
         # An unreported throttle belongs to an attempt that did run.
         if self.retry_after is None:
             self._attempt = None
 
     async def _acquire(self) -> None:
-        if self._is_closing:
+        if self._closing:
             raise LeaseLost(f"permit {self.id} is not held: {self.loss()}")
-        self._replace_task(asyncio.current_task())
+        self._stop()
+        self._acquiring = asyncio.current_task()
         self.cluster.releases.add(self._close)
         options = self.options
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            async with self.cluster.turn(options.quota, (options.tenant, options.priority), self.deadline):
-                await self._wait()
+            group = (options.tenant, options.priority)
+            await self.cluster.in_turn(options.quota, group, self.deadline, self._wait)
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
         except Unavailable as error:
@@ -136,33 +148,33 @@ class Lease:
                 self.cluster.clean_up(f"withdraw job {self.id}", self._withdraw(self._launch))
             self._launch = self._attempt = self.fencing_token = self.retry_after = self._loss = None
             self._usable_until = math.inf
-            self._task = None
-        else:
-            self._task = spawn(self._renew())
+        finally:
+            self._acquiring = None
 
     def limit_hold(self, seconds: float) -> None:
         """Releases the permit of a response that stays open."""
 
         def start() -> None:
-            if self._attempt and not self._is_closing:
+            if self._attempt and not self._closing:
                 self._hold_timer = loop().call_later(seconds, self._end_hold, seconds)
 
-        loop().call_soon_threadsafe(start)
+        loop().post(start)
 
     def _end_hold(self, seconds: float) -> None:
         self._loss = f"its response was left open for {seconds:g} s, which is max_hold"
         log.warning("releasing permit %s: %s", self.id, self._loss)
         self._close()
 
-    def _replace_task(self, task: asyncio.Task[None] | None) -> None:
-        if self._task:
-            self._task.cancel()
+    def _stop(self) -> None:
+        self._stop_renewing()
+        if self._acquiring:
+            self._acquiring.cancel()
         if self._hold_timer:
             self._hold_timer.cancel()
-        self._task = task
 
     async def _requeue(self, delay: float) -> None:
         job = await self._complete(self.cluster.config.unavailable_timeout) if self._attempt else None
+        self._throttled_attempt = self._attempt
         self._attempt, self.retry_after, self.settled = None, None, {}
         if job is None or job["state"] in _FINAL_STATES:
             # The cluster may not know of the refusal, so back off here.
@@ -179,7 +191,7 @@ class Lease:
             )
             cost = await _costs.adjusted(self.cluster, options.quota, cost, fit)
         left = self.deadline - now()
-        self.id = uuid.uuid4().hex
+        self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
         body = present(
             id=self.id,
             quota=options.quota,
@@ -193,89 +205,128 @@ class Lease:
             # No one would execute an inherited retry.
             limits=[{"type": "retry", "amount": 0, "duration": 0}],
         )
-        call = Call("POST", "/v1/jobs", body, {"wait": "start"}, may_fail_open=True)
+        call = Call("POST", "/v1/jobs", body, is_batched=True, may_fail_open=True)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, options.lease / 3))
         if options.timeout != 0:
             # The cluster counts whole seconds. If it ends the wait on time, await its cause and delay.
             call.deadline = self.deadline + (1 if left < math.inf and -left % 1 < 0.25 else 0)
         return call
 
-    def _next_hold(self) -> int:
-        hold = 0 if self.options.timeout == 0 else min(HOLD_MAX_S, round(self.options.lease / 3))
-        # A timeout that falls between two long polls is reported without its delay.
-        return hold - 1 if hold > 1 and abs(self.deadline - now() - hold) < 0.5 else hold
-
     async def _wait(self) -> None:
-        """Repeats the launch, which also renews its lease, until the job is active."""
-        lease, may_refit = self.options.lease, self._is_estimate
+        """Returns once the job is active. Whenever its state is in doubt, the launch is repeated."""
+        job: Json = {}
         while True:
-            call = self._launch = self._launch or await self._new_launch()
-            call.hold = self._next_hold()
-            try:
-                job = await self.cluster.http.send(call)
-            except ApiError as error:
-                if error.status in (400, 401, 403, 404) and not call.is_interruptible:
-                    self._launch = None
-                if self._launch or not (may_refit and _costs.is_rejection(error)):
-                    raise
-                may_refit = False
-                await _costs.load_definition(self.cluster, self.options.quota)
-                continue
-            except QuotaTimeout:
-                # Unless the long poll was interrupted, the cluster has ended the job.
-                if not call.is_interruptible:
-                    self._launch = None
-                raise
-            call.is_interruptible = True
+            call, job = await self._send_launch(retry_after(job))
             if job.get("cancel") or job["state"] in _FINAL_STATES:
                 if (reason := job.get("reason") or "cancelled") != "lease_expired":
                     detail = f"job {self.id} ended while it waited for quota {self.options.quota!r}: {reason}"
                     raise ApiError(409, {"code": "final", "detail": detail, "job": job})
                 log.warning("the lease of job %s expired while it waited; queueing again", self.id)
                 self._launch = None
-            elif job["state"] == "active":
-                # After a late response, renew first, so that the work gets most of a lease.
-                if now() < call.sent_at + lease / 2 + 0.25:
-                    start = job["start_index"]
-                    self.fencing_token = FencingToken(start["index"], start["ordinal"])
-                    self._attempt, self._loss = job["attempt"], None
-                    self._usable_until = call.sent_at + lease * USABLE_SHARE
-                    return
-            elif now() >= self.deadline:
-                raise QuotaTimeout("not granted within the timeout")
-            elif not call.held and (call.hold == 0 or self.cluster.http.is_saturated()):
-                await asyncio.sleep(min(1, lease / 3, self.deadline - now()))
+                continue
+            if job["state"] != "active":
+                job = await self._await_start(call)
+            # After a late response, renew first, so that the work gets most of a lease.
+            is_fresh = now() < self._renewed_at + self.options.lease / 2 + 0.25
+            if is_fresh and job.get("state") == "active" and not job.get("cancel"):
+                start = job["start_index"]
+                self.fencing_token = FencingToken(start["index"], start["ordinal"])
+                self._attempt, self._loss = job["attempt"], None
+                self._note_renewal(self._renewed_at)
+                return
+            if job.get("state") not in _FINAL_STATES:
+                await asyncio.sleep(call.sent_at + RELAUNCH_PAUSE_S - now())
+
+    async def _send_launch(self, reported_delay: float | None) -> tuple[Call, Json]:
+        """Launches the job, or renews its lease by repeating that."""
+        may_refit = self._is_estimate
+        while True:
+            call = self._launch = self._launch or await self._new_launch()
+            try:
+                job = await self.cluster.sender.send(call)
+            except ApiError as error:
+                if error.status in (400, 401, 403, 404) and not self._is_accepted:
+                    self._launch = None
+                if self._launch or not (may_refit and _costs.is_rejection(error)):
+                    raise
+                may_refit = False
+                await _costs.load_definition(self.cluster, self.options.quota)
+            except QuotaTimeout as error:
+                # The cluster has ended the job, or made none. A repeat gets the cause, but no delay.
+                self._launch, error.retry_after = None, error.retry_after or reported_delay
+                raise
+            else:
+                self._is_accepted, self._renewed_at = True, call.sent_at
+                return call, job
+
+    async def _await_start(self, launch: Call) -> Json:
+        """Returns the watch's report, or nothing if the cluster has to be asked."""
+        watch = self.cluster.sender.watch
+        if now() < self.deadline:
+            self._report = watch.add(self.id, "start")
+            self._note_renewal(self._renewed_at)
+            try:
+                job = await wait_until(self._report, launch.deadline)
+            finally:
+                self._report = None
+                self._stop_renewing()
+            if job:
+                # A delayed report can be about the attempt that was given back.
+                return {} if job["state"] == "active" and job["attempt"] == self._throttled_attempt else job
+            if now() < self.deadline or watch.is_failing:
+                return {}
+        raise QuotaTimeout("not granted within the timeout")
+
+    def _note_renewal(self, sent_at: float) -> None:
+        self._renewed_at = sent_at
+        if self._attempt:
+            self._usable_until = sent_at + self.options.lease * USABLE_SHARE
+        self.cluster.renewals.schedule(self._start_renewing, sent_at, self.options.lease)
+
+    def _start_renewing(self) -> None:
+        self._renewing = spawn(self._renew())
+
+    def _stop_renewing(self) -> None:
+        self.cluster.renewals.cancel(self._start_renewing)
+        if self._renewing:
+            self._renewing.cancel()
+            self._renewing = None
 
     async def _renew(self) -> None:
-        """Goes on after a local loss or a cancellation, because the work still needs its slot."""
-        lease = self.options.lease
-        call = Call("POST", path("jobs", self.id, "heartbeat"), {"attempt": self._attempt}, is_renewal=True)
+        """Renews once. This goes on after a local loss or a cancellation: the work still needs its slot."""
+        lease, body = self.options.lease, present(attempt=self._attempt)
+        call = Call("POST", path("jobs", self.id, "heartbeat"), body, is_batched=True, is_renewal=True)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(0.5, lease / 6))
         call.unavailable_timeout = lease / 3
         while True:
-            await asyncio.sleep(self._usable_until - lease * USABLE_SHARE + lease / 3 - now())
             try:
-                answer = await self.cluster.http.send(call)
+                answer = await self.cluster.sender.send(call)
+                break
             except FermataError as error:
-                if isinstance(error, ApiError) and error.code in _ENDED_CODES:
+                if self._report:
+                    # The watch reports an outage. After another error, the waiter repeats its launch.
+                    if not isinstance(error, Unavailable):
+                        return resolve(self._report)
+                elif isinstance(error, ApiError) and error.code in _ENDED_CODES:
                     self._loss = self._loss or error.detail
                     log.warning("permit %s was lost: %s", self.id, error.detail)
                     return
-                log.warning("cannot renew permit %s: %s", self.id, error)
-                await asyncio.sleep(min(1, lease / 10))
-                continue
-            if not self.loss() and answer.get("cancel"):
-                self._loss = "its job was cancelled"
-            self._usable_until = call.sent_at + lease * USABLE_SHARE
+                else:
+                    log.warning("cannot renew permit %s: %s", self.id, error)
+            await asyncio.sleep(min(1, lease / 10))
+        if self._attempt and not self.loss() and answer.get("cancel"):
+            self._loss = "its job was cancelled"
+        self._renewing = None
+        self._note_renewal(call.sent_at)
 
-    def _close(self) -> None:
-        if self._is_closing:
-            return
-        self._is_closing = self.is_released = True
-        self.cluster.releases.discard(self._close)
-        self._replace_task(None)
-        task = self.cluster.clean_up(f"release permit {self.id} before its lease ends", self._finish())
-        task.add_done_callback(lambda _: self._closed.set_result(None))
+    def _close(self) -> asyncio.Task[None]:
+        if not self._closing:
+            self.is_released = True
+            self.cluster.releases.discard(self._close)
+            self._stop()
+            what = f"release permit {self.id} before its lease ends"
+            self._closing = self.cluster.clean_up(what, self._finish())
+        return self._closing
 
     async def _finish(self) -> None:
         if self._attempt:
@@ -308,14 +359,14 @@ class Lease:
 
     async def _withdraw(self, launch: Call) -> None:
         """Ends a job whose current attempt no one executes, and returns its cost."""
-        if not (launch.may_be_applied and launch.body):
+        if not (launch.may_be_applied and isinstance(launch.body, dict)):
             return
         body, patience = launch.body, self.options.lease
         job = await self._post(body["id"], "cancel", None, patience)
         if job is None:
             # The launch may still be on its way. Repeating it leaves a job to cancel.
             with contextlib.suppress(QuotaTimeout, ApiError):
-                await self.cluster.http.send(Call("POST", "/v1/jobs", body))
+                await self.cluster.sender.send(Call("POST", "/v1/jobs", body, is_batched=True))
             job = await self._post(body["id"], "cancel", None, patience)
         if job and job["state"] == "active":
             cost = dict.fromkeys(["requests", *body.get("cost", {})], 0)
@@ -324,10 +375,10 @@ class Lease:
 
     async def _post(self, job_id: str, action: str, body: Json | None, patience: float) -> Json | None:
         """Returns the job, also if its attempt had already ended, or None if the job is unknown."""
-        call = Call("POST", path("jobs", job_id, action), body, unavailable_timeout=patience)
+        call = Call("POST", path("jobs", job_id, action), body, is_batched=True, unavailable_timeout=patience)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, self.options.lease / 3))
         try:
-            return await self.cluster.http.send(call)
+            return await self.cluster.sender.send(call)
         except ApiError as error:
             if error.code not in _ENDED_CODES:
                 raise

@@ -48,7 +48,7 @@ class HttpOptions(PermitOptions, total=False):
     """Seconds from its headers after which a response that is left open loses its permit."""
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Options:
     """Checked options with their defaults."""
 
@@ -60,15 +60,15 @@ class Options:
     lease: int = 30
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "cost", _costs.checked(self.cost))
-        object.__setattr__(self, "priority", integer("priority", self.priority))
-        if not isinstance(self.tenant, str | None):
+        self.cost = _costs.checked(self.cost)
+        self.priority = integer("priority", self.priority)
+        if not (self.tenant is None or isinstance(self.tenant, str)):
             raise TypeError(f"tenant: expected a string, got {self.tenant!r}")
         if self.timeout is not None and not seconds("timeout", self.timeout) >= 0:
             raise ValueError(f"timeout: expected None or at least 0 seconds, got {self.timeout!r}")
         if not 1 <= seconds("lease", self.lease) <= DURATION_MAX_S:
             raise ValueError(f"lease: expected 1 second to 366 days, got {self.lease!r}")
-        object.__setattr__(self, "lease", math.ceil(self.lease))
+        self.lease = math.ceil(self.lease)
 
     def deadline(self) -> float:
         return math.inf if self.timeout is None or self.timeout > DURATION_MAX_S else now() + self.timeout

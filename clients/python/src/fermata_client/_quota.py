@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 import httpx2
 
 from . import _takes
+from ._call import Call, path
 from ._cluster import Cluster
 from ._exchange import Limiter
-from ._http import Call, path
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
 from ._takes import TakeResult
@@ -61,7 +61,7 @@ class Quota(_Quota):
 
     def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return self._cluster.run(self._cluster.http.send(Call("GET", self._path)))
+        return self._cluster.run(self._cluster.sender.send(Call("GET", self._path)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -102,7 +102,7 @@ class AsyncQuota(_Quota):
 
     async def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return await self._cluster.arun(self._cluster.http.send(Call("GET", self._path)))
+        return await self._cluster.arun(self._cluster.sender.send(Call("GET", self._path)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]

@@ -5,29 +5,32 @@ blocked, and an interrupted caller cannot interrupt the cleanup.
 """
 
 import asyncio
+import contextlib
+import contextvars
+import functools
 import logging
+import math
 import os
 import selectors
 import socket
 import sys
 import threading
 import time
-from collections.abc import Coroutine
+from collections import deque
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 
 # The most that a busy loop adds to a timeout.
 BUSY_MAX_S = 20
+IDS_PER_READ = 64
 
 log = logging.getLogger("fermata_client")
 
-
-def now() -> float:
-    """Monotonic seconds. On Linux they include a suspension of the machine, as a lease does."""
-    clock = getattr(time, "CLOCK_BOOTTIME", None)
-    return time.monotonic() if clock is None else time.clock_gettime(clock)
-
+# Monotonic seconds. On Linux they include a suspension of the machine, as a lease does.
+_CLOCK = getattr(time, "CLOCK_BOOTTIME", None)
+now: Callable[[], float] = time.monotonic if _CLOCK is None else functools.partial(time.clock_gettime, _CLOCK)
 
 # A forked child would share an epoll instance with its parent.
 if sys.platform == "win32":
@@ -47,13 +50,108 @@ class _Selector(_BaseSelector):
         return events
 
 
+class Blocked:
+    """A future for one thread to block on, at a tenth of the cost of `concurrent.futures.Future`."""
+
+    def __init__(self) -> None:
+        self.is_done = False
+        self._result: Any = None
+        self._error: BaseException | None = None
+        self._pending = threading.Lock()
+        self._pending.acquire()
+
+    def complete(self, result: object, error: BaseException | None) -> None:
+        self._result, self._error, self.is_done = result, error, True
+        self._pending.release()
+
+    def result(self, timeout: float = -1) -> Any:
+        """Returns None after the timeout."""
+        self._pending.acquire(timeout=timeout)
+        if self._error:
+            raise self._error
+        return self._result
+
+
+Caller = Blocked | asyncio.Future[Any]
+_Reply = tuple[asyncio.Future[Any], object, BaseException | None]
+
+
 class Loop(asyncio.SelectorEventLoop):
+    """Waking a thread costs more than a call, so work arrives and results leave in groups."""
+
     def __init__(self) -> None:
         self._timed_selector = _Selector()
         super().__init__(self._timed_selector)
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._inbox: deque[tuple[contextvars.Context, Callable[..., object], tuple[object, ...]]] = deque()
+        self._drains = 0
+        self._woken_after = -1
+        self._waker: asyncio.AbstractEventLoop | None = None
+        self._replies: dict[asyncio.AbstractEventLoop, list[_Reply]] = {}
+        self._ids: list[str] = []
         self.thread = threading.Thread(target=self.run_forever, name="fermata", daemon=True)
         self.thread.start()
+
+    def post(self, callback: Callable[..., object], *args: object) -> None:
+        """Runs a callback on this loop, in the order of posting. It takes no lock, as finalizers need."""
+        self._inbox.append((contextvars.copy_context(), callback, args))
+        self._wake()
+
+    def post_from(
+        self, source: asyncio.AbstractEventLoop, callback: Callable[..., object], *args: object
+    ) -> None:
+        """Like `post`, but first lets the source's other ready tasks add theirs."""
+        self._inbox.append((contextvars.copy_context(), callback, args))
+        if self._waker is not source:
+            source.call_soon(self._wake_for_source)
+            self._waker = source
+
+    def _wake_for_source(self) -> None:
+        self._waker = None
+        self._wake()
+
+    def _wake(self) -> None:
+        drains = self._drains
+        if self._woken_after != drains:
+            self.call_soon_threadsafe(self._drain)
+            # Set last, so that an interrupt cannot leave it set without a wakeup.
+            self._woken_after = drains
+
+    def _drain(self) -> None:
+        self._drains += 1
+        self._ids.clear()
+        for _ in range(len(self._inbox)):
+            context, callback, args = self._inbox.popleft()
+            try:
+                context.run(callback, *args)
+            except Exception:
+                log.exception("internal error")
+
+    def reply(self, caller: Caller, result: object = None, error: BaseException | None = None) -> None:
+        """Completes a caller's future. Must be called on this loop."""
+        if isinstance(caller, Blocked):
+            caller.complete(result, error)
+            return
+        if not self._replies:
+            self.call_soon(self._send_replies)
+        self._replies.setdefault(caller.get_loop(), []).append((caller, result, error))
+
+    def _send_replies(self) -> None:
+        replies, self._replies = self._replies, {}
+        for target, group in replies.items():
+            # The caller's loop may have been closed.
+            with contextlib.suppress(RuntimeError):
+                target.call_soon_threadsafe(_complete, group)
+
+    def new_id(self) -> str:
+        """A random ID. Must be called on this loop.
+
+        Reading the system's randomness gives up the GIL, so a group of calls shares one read. The rest
+        is not kept for later calls, which copies of a machine's snapshot would then have in common.
+        """
+        if not self._ids:
+            self._ids = os.urandom(16 * IDS_PER_READ).hex(" ", 16).split()
+        return self._ids.pop()
 
     def idle_s(self) -> float:
         """How long the loop has had nothing to do."""
@@ -62,8 +160,12 @@ class Loop(asyncio.SelectorEventLoop):
     def keep(self, task: asyncio.Task[Any]) -> None:
         """Keeps a task alive until it ends. Its result may be ignored."""
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        task.add_done_callback(self._forget)
+
+    def _forget(self, task: asyncio.Task[Any]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()
 
     async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
         try:
@@ -71,6 +173,31 @@ class Loop(asyncio.SelectorEventLoop):
         except RuntimeError:
             # Executors stop when the main thread ends, but other threads and atexit still need names.
             return socket.getaddrinfo(*args, **kwargs)
+
+
+def _complete(replies: list[_Reply]) -> None:
+    for future, result, error in replies:
+        if error is None:
+            resolve(future, result)
+        elif not future.done():
+            future.set_exception(error)
+
+
+def resolve(future: asyncio.Future[Any], result: object = None) -> None:
+    """Completes a future, unless it was cancelled or has a result."""
+    if not future.done():
+        future.set_result(result)
+
+
+async def wait_until(future: asyncio.Future[T], deadline: float) -> T | None:
+    """Awaits a future of the running loop, and completes it with None at the deadline."""
+    if deadline == math.inf:
+        return await future
+    timer = future.get_loop().call_later(deadline - now(), resolve, future)
+    try:
+        return await future
+    finally:
+        timer.cancel()
 
 
 _loop: Loop | None = None

@@ -1,20 +1,19 @@
 """Takes and charges. An idempotency key makes each safe to repeat."""
 
 import asyncio
-import contextlib
+import functools
 import math
-import uuid
 from dataclasses import dataclass
 
+from ._call import Call, Json, error_of, path, retry_after
 from ._cluster import Cluster
-from ._errors import QueueFull, QuotaTimeout, Unavailable
-from ._http import Call, path, present
+from ._errors import ApiError, Unavailable
 from ._options import Options
-from ._runtime import now
+from ._runtime import loop, now, wait_until
 
-# A take loses its place when its long poll ends, so it gets the longest one.
-HOLD_MAX_S = 3600
-# A withdrawal must not overtake the take that it withdraws.
+# The longest that a take can keep its place.
+TIMEOUT_MAX_S = 3600
+# A withdrawal must not overtake a take whose request has failed, but may still arrive.
 WITHDRAW_AFTER_S = 0.1
 
 
@@ -30,61 +29,89 @@ class TakeResult:
         return self.ok
 
 
+_GRANTED = TakeResult(True)
+_path = functools.lru_cache(maxsize=256)(path)
+
+
 def _call(action: str, options: Options) -> Call:
-    body = present(cost=options.cost or None, tenant=options.tenant, priority=options.priority or None)
-    url = path("quotas", options.quota, action)
-    return Call("POST", url, body, idempotency_key=uuid.uuid4().hex, may_fail_open=True)
+    body: Json = {}
+    if options.cost:
+        body["cost"] = options.cost
+    if options.tenant is not None:
+        body["tenant"] = options.tenant
+    if options.priority:
+        body["priority"] = options.priority
+    url = _path("quotas", options.quota, action)
+    return Call("POST", url, body, loop().new_id(), is_batched=True, may_fail_open=True)
 
 
 async def charge(cluster: Cluster, options: Options) -> None:
     try:
-        await cluster.http.send(_call("charge", options))
+        await cluster.sender.send(_call("charge", options))
     except Unavailable as error:
         cluster.fail_open(options.quota, error)
 
 
 async def try_take(cluster: Cluster, options: Options) -> TakeResult:
     try:
-        await cluster.http.send(_call("take", options))
-    except QuotaTimeout as error:
-        return TakeResult(False, error.retry_after)
+        status, body = await cluster.sender.request(_call("take", options))
     except Unavailable as error:
         cluster.fail_open(options.quota, error)
-    return TakeResult(True)
+        return _GRANTED
+    if status == 429:
+        return TakeResult(False, retry_after(body))
+    if status >= 300:
+        raise error_of(status, body)
+    return _GRANTED
 
 
 async def take(cluster: Cluster, options: Options) -> None:
-    call, deadline = _call("take", options), options.deadline()
-    if options.timeout != 0:
-        call.hold, call.deadline, call.is_interruptible = HOLD_MAX_S, deadline, True
+    group, deadline = ("take", options.tenant, options.priority), options.deadline()
     try:
-        async with cluster.turn(options.quota, ("take", options.tenant, options.priority), deadline):
-            await _wait(cluster, call, deadline)
-    except (asyncio.CancelledError, Unavailable) as error:
-        if call.hold and call.may_be_applied:
-            cluster.clean_up(f"withdraw a take from quota {options.quota!r}", _withdraw(cluster, call))
-        if not isinstance(error, Unavailable):
-            raise
+        await cluster.in_turn(options.quota, group, deadline, lambda: _wait(cluster, options, deadline))
+    except Unavailable as error:
         cluster.fail_open(options.quota, error)
 
 
-async def _wait(cluster: Cluster, call: Call, deadline: float) -> None:
-    while True:
-        ends = min(deadline, now() + HOLD_MAX_S)
-        try:
-            await cluster.http.send(call)
-            return
-        except QuotaTimeout as error:
-            is_final = now() < ends - 0.5 if call.held else now() >= deadline
-            if is_final or isinstance(error, QueueFull):
-                raise
-        # After the deadline, the repeat has no timeout. It withdraws the take, or finds it granted.
-        pause = max(0, call.sent_at + WITHDRAW_AFTER_S - now()) if call.held else min(1, deadline - now())
-        await asyncio.sleep(pause)
+async def _wait(cluster: Cluster, options: Options, deadline: float) -> None:
+    call = _call("take", options)
+    url, call.deadline = call.path, math.inf if options.timeout == 0 else deadline
+    may_wait = False
+    try:
+        while (left := min(deadline - now(), TIMEOUT_MAX_S)) > 0:
+            call.path, ends, may_wait = f"{url}?timeout_s={math.ceil(left)}", now() + left, True
+            status, body = await cluster.sender.request(call)
+            if status >= 300:
+                raise error_of(status, body)
+            if status != 202:
+                return
+            job = await wait_until(cluster.sender.watch.add(body["id"], "end"), deadline) or {}
+            if job.get("state") == "complete":
+                return
+            if job.get("reason") == "cancelled":
+                # A repeat would queue the take again.
+                detail = f'take "{body["id"]}" was cancelled while it waited'
+                raise ApiError(409, {"code": "final", "detail": detail})
+            may_wait = not job
+            if now() < ends - 0.5:
+                break
+        # Without a timeout the take is granted, or denied with its cause. Either way it stops waiting.
+        call.path = url
+        await cluster.sender.send(call)
+    except (asyncio.CancelledError, Unavailable):
+        if may_wait and call.may_be_applied:
+            cluster.clean_up(f"withdraw a take from quota {options.quota!r}", _withdraw(cluster, call, url))
+        raise
 
 
-async def _withdraw(cluster: Cluster, call: Call) -> None:
-    await asyncio.sleep(call.sent_at + WITHDRAW_AFTER_S - now())
-    call.hold, call.deadline, call.may_fail_open = 0, math.inf, False
-    with contextlib.suppress(QuotaTimeout):
-        await cluster.http.send(call)
+async def _withdraw(cluster: Cluster, call: Call, url: str) -> None:
+    if call.batch and not call.batch.done():
+        await asyncio.wait([call.batch])
+    if call.status == 200 or not call.may_be_applied:
+        return
+    if call.status != 202:
+        await asyncio.sleep(call.sent_at + WITHDRAW_AFTER_S - now())
+    repeat = Call("POST", url, call.body, call.idempotency_key, is_batched=True)
+    status, body = await cluster.sender.request(repeat)
+    if status >= 300 and status != 429:
+        raise error_of(status, body)

@@ -1,0 +1,92 @@
+"""One operation on the cluster, and the ways in which it can fail. All operations are idempotent."""
+
+import asyncio
+import json
+import math
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+from ._errors import ApiError, FermataError, QueueFull, QuotaTimeout
+
+Json = dict[str, Any]
+# A final status and its body.
+Response = tuple[int, Json]
+
+RESPONSE_TIMEOUT_S = 3.0
+
+_encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+
+
+def path(collection: str, name: str, action: str = "") -> str:
+    if not isinstance(name, str) or not name:
+        raise ValueError(f"expected a name or ID, got {name!r}")
+    if not (name.isascii() and name.isalnum()):
+        # An unescaped "." or ".." would be resolved as a path segment.
+        name = quote(name, safe="").replace(".", "%2E")
+    return f"/v1/{collection}/{name}/{action}" if action else f"/v1/{collection}/{name}"
+
+
+def present(**fields: Any) -> Json:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+@dataclass(slots=True)
+class Call:
+    method: str
+    path: str
+    body: Json | bytes | None = None
+    idempotency_key: str | None = None
+    is_batched: bool = False
+    """Whether it goes in a batch, whose responses have only a summary of each job."""
+    is_renewal: bool = False
+    may_fail_open: bool = False
+    """Whether it raises `Unavailable` at once during a known outage."""
+    deadline: float = math.inf
+    """When the caller stops waiting, which shortens the search for a leader."""
+    hold: float = 0
+    """How long the node may delay its response on purpose."""
+    response_timeout: float = RESPONSE_TIMEOUT_S
+    unavailable_timeout: float | None = None
+    prefer: str | None = None
+
+    # The last attempt's start, and the task of its batch, which goes on if the call is cancelled.
+    sent_at: float = -math.inf
+    batch: asyncio.Task[None] | None = None
+    may_be_applied: bool = False
+    status: int | None = None
+    """Set by a batch, even after a cancellation."""
+
+    def content(self) -> bytes:
+        if isinstance(self.body, dict):
+            return _encode(self.body).encode() if self.body else b"{}"
+        return self.body or b""
+
+
+class Failure(Exception):
+    """An attempt that may succeed later, or on another node."""
+
+    def __init__(
+        self, url: str, cause: str, *, is_silent: bool = False, error: FermataError | None = None
+    ) -> None:
+        super().__init__(cause)
+        self.url = url
+        self.is_silent = is_silent
+        # Set for a misconfiguration, which must not pass for an outage and fail open.
+        self.error = error
+
+
+def is_transient(status: int, body: Json) -> bool:
+    return status >= 500 and body.get("code") not in ("no_server", "cluster_full")
+
+
+def retry_after(body: Json) -> float | None:
+    delay_ms = body.get("retry_after_ms")
+    return delay_ms / 1000 if delay_ms else None
+
+
+def error_of(status: int, problem: Json) -> FermataError:
+    if status != 429:
+        return ApiError(status, problem)
+    kind = QueueFull if problem.get("code") == "queue_full" else QuotaTimeout
+    return kind(problem.get("detail", ""), retry_after(problem))

@@ -1,0 +1,40 @@
+"""Decides for how long a failed call looks for a leader."""
+
+import asyncio
+import copy
+import random
+
+from ._call import Call, Failure
+from ._errors import FermataError, Unavailable
+from ._http import Http
+from ._runtime import log, now
+
+# A failure just before the caller's deadline gets this long, so that an election is no outage.
+FAILOVER_S = 2.0
+
+
+class Retries:
+    def __init__(self, http: Http) -> None:
+        self._http = http
+        self._gives_up_at: float | None = None
+        self._misconfigured: dict[str, FermataError] = {}
+        self._pause = 0.01
+
+    async def pause(self, call: Call, failure: Failure) -> None:
+        """Waits until the next attempt, or raises the call's error."""
+        http, url = self._http, failure.url
+        log.debug("%s %s%s failed: %s", call.method, url, call.path, failure)
+        if failure.error and url in http.nodes.seeds:
+            self._misconfigured[url] = failure.error
+        # An outage counts from the last sign of life, such as a long poll that went well for a while.
+        was_alive = http.healthy_at > call.sent_at and (failure.is_silent or now() > call.sent_at + 1)
+        if self._gives_up_at is None or (was_alive and now() < call.deadline):
+            patience = call.unavailable_timeout or http.config.unavailable_timeout
+            self._gives_up_at = min(now() + patience, max(now() + FAILOVER_S, call.deadline))
+        is_futile = not http.has_responded and self._misconfigured.keys() == http.nodes.seeds
+        if is_futile or now() + self._pause >= self._gives_up_at:
+            outage = Unavailable(f"cannot reach the cluster; {url}: {failure}")
+            # The calls of a batch share their failure, but each caller needs its own traceback.
+            raise copy.copy(next(iter(self._misconfigured.values()), outage))
+        await asyncio.sleep(self._pause * random.uniform(0.5, 1))
+        self._pause = min(self._pause * 2, 0.25)

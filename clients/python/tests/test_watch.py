@@ -1,0 +1,135 @@
+"""All waits share one watch."""
+
+import asyncio
+
+import httpx2
+import pytest
+from conftest import until
+
+from fermata_client import ApiError, AsyncFermata, Fermata, QuotaTimeout, Unavailable, _lease, _watch
+
+
+@pytest.fixture(autouse=True)
+def full(node, monkeypatch):
+    node.is_full = True
+    monkeypatch.setattr(_watch, "POLL_MIN_S", 0)
+    monkeypatch.setattr(_lease, "RELAUNCH_PAUSE_S", 0)
+
+
+def is_poll(request):
+    return request.url.path.startswith("/v1/watches/")
+
+
+def watched(node):
+    return {id for watch in list(node.watches.values()) for id in list(watch["ids"])}
+
+
+def test_permits_takes_and_jobs_share_a_watch_that_recovers(node):
+    async def main():
+        async with AsyncFermata() as fermata:
+            quota, job = fermata.quota("q"), await fermata.submit("e")
+            waits = asyncio.gather(job.wait(), job.wait(), quota.take(), *(quota.acquire() for _ in range(9)))
+            await until(lambda: len(watched(node)) == 11)
+            (first,) = node.watches
+            node.watches.clear()
+            await until(lambda: len(watched(node)) == 11)
+            assert first not in node.watches and len(node.watches) == 1
+            for each in node.jobs.values():
+                node.start(each)
+            node.jobs[job.id].update(state="complete", code=7)
+            await waits
+            assert (job.code, node.running()) == (7, 9)
+
+    asyncio.run(main())
+    assert (len(node.bodies("jobs")), len(node.bodies("take"))) == (10, 1)
+
+
+def test_waiter_renews_its_lease(node, async_quota):
+    async def main():
+        task = asyncio.create_task(async_quota.acquire(lease=1))
+        await until(lambda: len(node.bodies("heartbeat")) >= 2)
+        node.start(*node.jobs.values())
+        return await task
+
+    assert asyncio.run(main()).fencing_token and node.bodies("heartbeat")[0] == {}
+
+
+def test_late_start_is_renewed_before_it_is_handed_over(node, quota, monkeypatch):
+    def intercept(request, body):
+        if is_poll(request) and body["new"]:
+            node.start(*node.jobs.values())
+            times = [_lease.now() + 400]
+            monkeypatch.setattr(_lease, "now", lambda now=_lease.now: times.pop() if times else now())
+
+    node.intercept = intercept
+    with quota.permit(lease=600):
+        assert len(node.bodies("jobs")) == 2
+
+
+def test_report_of_a_throttled_attempt_is_no_permit(node, quota):
+    def vendor(_):
+        node.is_full = True
+        attempts.append(next(iter(node.jobs.values()))["attempt"])
+        return httpx2.Response(429 if len(attempts) == 1 else 200)
+
+    def intercept(request, body):
+        if is_poll(request) and node.is_full:
+            node.is_full = False
+            stale = {**next(iter(node.jobs.values())), "state": "active"}
+            return httpx2.Response(200, json={"jobs": [stale], "unknown": []})
+
+    attempts, node.is_full, node.intercept = [], False, intercept
+    with httpx2.Client(transport=quota.transport(inner=httpx2.MockTransport(vendor))) as client:
+        client.get("http://vendor.invalid")
+    assert attempts == [1, 2]
+
+
+def test_take_that_times_out_is_withdrawn(node, quota):
+    with pytest.raises(QuotaTimeout) as caught:
+        quota.take(timeout=0.05)
+    assert (caught.value.retry_after, node.count("queued")) == (1.5, 0)
+
+
+def test_take_that_an_operator_cancels_is_not_queued_again(node, quota):
+    def intercept(request, body):
+        for id in body.get("end", []):
+            node.jobs[id].update(state="aborted", reason="cancelled")
+
+    node.intercept = intercept
+    with pytest.raises(ApiError, match=r"cancelled while it waited \(409 final\)"):
+        quota.take()
+    assert len(node.bodies("take")) == 1
+
+
+def test_outage_of_the_watch_reaches_its_waiters(node):
+    node.intercept = lambda request, _: is_poll(request) and httpx2.Response(503, json={"code": "no_leader"})
+    with Fermata(unavailable_timeout=0.1) as fermata:
+        for wait in (fermata.quota("q").take, fermata.quota("q").acquire, fermata.submit("e").wait):
+            with pytest.raises(Unavailable, match="no_leader"):
+                wait()
+    assert node.count("queued") == 1
+    paths = [request.url.path for request, _ in node.requests if is_poll(request)]
+    assert len(paths) == len(set(paths))
+
+
+def test_job_that_is_gone_is_an_error(node):
+    with Fermata() as fermata:
+        job = fermata.submit("e")
+        node.jobs.clear()
+        with pytest.raises(ApiError, match="unknown_job"):
+            job.wait()
+
+
+def test_abandoned_job_makes_room_in_the_watch(node, monkeypatch):
+    async def main():
+        async with AsyncFermata() as fermata:
+            jobs = [await fermata.submit("e", id=id) for id in "abc"]
+            tasks = [asyncio.create_task(job.wait()) for job in jobs]
+            await until(lambda: watched(node) == {"a", "b"})
+            tasks[0].cancel()
+            await until(lambda: watched(node) == {"b", "c"})
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    monkeypatch.setattr(_watch, "JOBS_MAX", 2)
+    monkeypatch.setattr(_watch, "CHANGES_MAX", 1)
+    asyncio.run(main())
