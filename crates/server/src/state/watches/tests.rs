@@ -45,7 +45,7 @@ impl Leader {
         self.index += 1;
         let entry = Entry {
             claim: CLAIM,
-            stamp: Stamp::utc(self.pool.now().plus_s(1)),
+            stamp: Stamp::utc(self.pool.stamp().at.plus_s(1)),
             commands,
         };
         self.pool.apply(self.index, &entry)
