@@ -75,6 +75,10 @@ pub(crate) fn parse_item<'de, T: Deserialize<'de>>(
     json: &'de str,
     place: impl Display,
 ) -> Result<T, ProblemDetails> {
+    // Unlike bytes, text needs no second check for UTF-8.
+    if let Ok(Object(value)) = serde_json::from_str(json) {
+        return Ok(value);
+    }
     parse(json.as_bytes()).map_err(|mut problem| {
         if let Some(at) = problem.detail.rfind(" at line ") {
             problem.detail.truncate(at);

@@ -21,6 +21,11 @@ pub fn excerpt(input: &str) -> String {
 /// Quotes and backslashes are kept, so applying this twice changes nothing.
 #[must_use]
 pub fn sanitize(text: &str, bytes_max: usize) -> String {
+    // A fold has no early exit, so the compiler vectorizes it.
+    let is_printable = |all, byte| all & matches!(byte, b' '..=b'~');
+    if text.len() <= bytes_max && text.bytes().fold(true, is_printable) {
+        return text.to_owned();
+    }
     let mut output = String::with_capacity(text.len().min(bytes_max));
     let mut cut = 0;
     for character in text.chars() {

@@ -38,6 +38,12 @@ impl Params {
     pub fn as_json(&self) -> &str {
         self.0.get()
     }
+
+    /// Like [`Self::as_json`], without a copy for a caller that keeps the text.
+    #[must_use]
+    pub fn into_json(self) -> Box<str> {
+        self.0.into()
+    }
 }
 
 impl fmt::Debug for Params {
@@ -69,6 +75,9 @@ impl<'de> Deserialize<'de> for Params {
 
 /// Counts brackets outside of strings. The text is known to be one JSON value.
 fn is_too_deep(json: &str) -> bool {
+    if json.len() <= 2 * PARAMS_DEPTH_MAX || !json.starts_with(['[', '{']) {
+        return false;
+    }
     // Most values have too few brackets to need the slow scan. This sum is vectorized.
     let brackets = |chunk: &[u8]| -> u8 {
         chunk

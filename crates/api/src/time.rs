@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use chrono::{DateTime, SecondsFormat};
+use chrono::{DateTime, Datelike, Timelike};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -59,19 +59,40 @@ impl Timestamp {
             .contains(&unix_ms)
             .then_some(Self { unix_ms })
     }
+
+    /// Formats on the stack, because every job in a response has several timestamps.
+    fn with_text<T>(self, then: impl FnOnce(&str) -> T) -> T {
+        // The constructors keep the value within chrono's range.
+        let at = DateTime::from_timestamp_millis(self.unix_ms).unwrap_or_default();
+        let (at, millis) = (at.naive_utc(), at.timestamp_subsec_millis());
+        let mut text = *b"0000-00-00T00:00:00.000Z";
+        for (digits, mut value) in [
+            (0..4, at.year().unsigned_abs()),
+            (5..7, at.month()),
+            (8..10, at.day()),
+            (11..13, at.hour()),
+            (14..16, at.minute()),
+            (17..19, at.second()),
+            (20..23, millis),
+        ] {
+            for digit in text[digits].iter_mut().rev() {
+                *digit = b'0' + (value % 10) as u8;
+                value /= 10;
+            }
+        }
+        then(str::from_utf8(&text).unwrap_or_default())
+    }
 }
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The constructors keep the value within chrono's range.
-        let instant = DateTime::from_timestamp_millis(self.unix_ms).unwrap_or_default();
-        formatter.write_str(&instant.to_rfc3339_opts(SecondsFormat::Millis, true))
+        self.with_text(|text| formatter.write_str(text))
     }
 }
 
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        self.with_text(|text| serializer.serialize_str(text))
     }
 }
 
@@ -94,5 +115,24 @@ impl<'de> Deserialize<'de> for Timestamp {
         }
 
         deserializer.deserialize_str(Rfc3339)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::SecondsFormat;
+
+    use super::*;
+
+    #[test]
+    fn text_matches_chrono() {
+        let spread = (0..UNIX_MS_MAX).step_by(253_402_300_799);
+        for unix_ms in spread.chain([UNIX_MS_MAX]) {
+            let expected = DateTime::from_timestamp_millis(unix_ms).unwrap();
+            assert_eq!(
+                Timestamp::from_unix_ms(unix_ms).to_string(),
+                expected.to_rfc3339_opts(SecondsFormat::Millis, true)
+            );
+        }
     }
 }

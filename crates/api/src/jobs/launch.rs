@@ -167,6 +167,10 @@ impl<'a> LaunchBody<'a> {
     /// See [`parse`]. A batch fails as a whole if it is not valid JSON, or if `jobs` is not a list
     /// or is too long.
     pub fn decode(body: &'a [u8]) -> Result<Self, ProblemDetails> {
+        // A launch has no field `jobs`, so a valid one needs no search for it.
+        if let Ok(object::Object(launch)) = serde_json::from_slice(body) {
+            return Ok(Self::One(launch));
+        }
         match decode_batch(body, |json, request| ParsedLaunch { json, request })? {
             Some(items) => Ok(Self::Batch(items)),
             None => parse(body).map(|launch| Self::One(Box::new(launch))),
