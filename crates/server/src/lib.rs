@@ -3,7 +3,7 @@
 //! The server makes no decisions about jobs. It converts requests to commands for the replica, and
 //! outcomes to responses. Each module imports only from those listed after it:
 //!
-//! - `listener`, `tls`, `routes`: connections, handshakes and routing.
+//! - `listener`, `repoll`, `tls`, `routes`: connections, handshakes and routing.
 //! - `middleware`: load shedding, long polls, format checks and leader forwarding.
 //! - `handlers`, `stream`, `dashboard`, `telemetry`: the endpoints.
 //! - `start_actions`: HTTP requests that the leader sends before it offers an attempt.
@@ -31,6 +31,7 @@ mod listener;
 mod middleware;
 mod openapi;
 mod protocol;
+mod repoll;
 mod routes;
 mod start_actions;
 mod state;
@@ -175,7 +176,7 @@ async fn run(
 }
 
 /// Handles a request forwarded by another node.
-async fn answer_forwarded(router: axum::Router, call: Vec<u8>) -> Vec<u8> {
+async fn answer_forwarded(router: routes::Router, call: Vec<u8>) -> Vec<u8> {
     let response = match wire::ForwardedRequest::decode(&call) {
         Ok(mut call) => {
             let mut request = Request::new(Body::from(call.body));
@@ -188,7 +189,7 @@ async fn answer_forwarded(router: axum::Router, call: Vec<u8>) -> Vec<u8> {
             request
                 .extensions_mut()
                 .insert(leader_forwarding::Forwarded);
-            routes::handle(router, request).await
+            router.handle(request).await
         }
         Err(error) => {
             tracing::error!(%error, "malformed forwarded request");

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::SERVER_IDLE_MS_MAX;
@@ -25,7 +24,8 @@ use tokio::time::{sleep, timeout};
 use crate::config::{Options, OverTls};
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
-use crate::routes;
+use crate::repoll::repolled;
+use crate::routes::Router;
 use crate::tls::clients::{ClientAcceptor, Protocol};
 
 /// A fatal error of the HTTP server.
@@ -152,17 +152,22 @@ async fn connection(
         if protocol == Protocol::Https {
             request.extensions_mut().insert(OverTls);
         }
-        let router = router.clone();
+        let responding = (protocol != Protocol::RejectedHttp).then(|| router.handle(request));
         async move {
-            Ok::<_, Infallible>(match protocol {
-                Protocol::Http | Protocol::Https => routes::handle(router, request).await,
-                Protocol::RejectedHttp => tls_required(),
+            Ok::<_, Infallible>(match responding {
+                Some(responding) => responding.await,
+                None => tls_required(),
             })
         }
     });
     let mut served = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
+    static PLAIN: std::sync::LazyLock<bool> =
+        std::sync::LazyLock::new(|| std::env::var_os("FERMATA_NO_REPOLL").is_some());
     let result = tokio::select! {
-        result = served.as_mut() => result,
+        result = match *PLAIN {
+            true => futures_util::future::Either::Left(served.as_mut()),
+            false => futures_util::future::Either::Right(repolled(served.as_mut())),
+        } => result,
         () = closed => {
             served.as_mut().graceful_shutdown();
             served.await

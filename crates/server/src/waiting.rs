@@ -1,16 +1,17 @@
 //! Serves HTTP while a node waits for its cluster to form.
 
-use axum::Router;
 use axum::routing::get;
 use fermata_api::routes::LIVEZ;
 use futures_util::future::BoxFuture;
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tower::ServiceExt;
 
 use crate::config::Options;
 use crate::listener::{ServeError, listen};
 use crate::protocol::response::ApiError;
+use crate::routes::Router;
 
 const CONNECTIONS_MAX: usize = 256;
 
@@ -41,13 +42,17 @@ fn serve_unavailable(
     listener: TcpListener,
     options: &Options,
 ) -> BoxFuture<'_, Result<(), ServeError>> {
-    let router = Router::new()
+    let routes = axum::Router::new()
         .route(LIVEZ, get(|| async { "alive\n" }))
         .fallback(|| async {
             ApiError::no_leader(
                 "this node is starting or waiting for its cluster; if that lasts, its log says what to do",
             )
         });
+    let router = Router::new(move |request| {
+        let responding = routes.clone().oneshot(request.into_request());
+        Box::pin(async move { responding.await.unwrap_or_else(|never| match never {}) })
+    });
     let (close, _) = watch::channel(false);
     let never = Box::pin(std::future::pending());
     Box::pin(listen(

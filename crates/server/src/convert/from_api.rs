@@ -72,7 +72,7 @@ pub(crate) fn launch(
         id: id.into(),
         event: request.event.map(Into::into),
         priority: request.priority.map(jobs::Priority::get),
-        params: request.params.map(|json| params(&json)),
+        params: request.params.map(|json| json.into_json().into()),
         request_hash: Some(request_hash),
         limits: limits_with_quota(request.limits, request.quota),
         targets: Some(names(request.targets)).filter(|targets| !targets.is_empty()),

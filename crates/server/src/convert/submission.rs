@@ -18,6 +18,8 @@ use super::quotas::costs;
 pub(crate) struct NewJob {
     pub(crate) launch: Box<Launch>,
     attributes: Vec<Attribute>,
+    /// Whether a node generated the id, so that no other launch has it.
+    pub(crate) has_new_id: bool,
 }
 
 impl NewJob {
@@ -29,6 +31,7 @@ impl NewJob {
         let job = Self {
             attributes: take_attributes(&mut request),
             launch: Box::new(from_api::launch(request, id, hash)?),
+            has_new_id: false,
         };
         job.submission().check_attributes().map_err(invalid)?;
         Ok(job)
@@ -38,7 +41,11 @@ impl NewJob {
     pub(crate) fn rerun(pool: &Pool, original: JobNumber, id: &str) -> Result<Self, Refusal> {
         let (launch, attributes) = pool.rerun_of(original, id)?;
         let launch = Box::new(launch);
-        Ok(Self { launch, attributes })
+        Ok(Self {
+            launch,
+            attributes,
+            has_new_id: false,
+        })
     }
 
     /// Whether the launch or its event has a queue timeout (S88).
@@ -47,6 +54,14 @@ impl NewJob {
         let inherited = event.map_or(&[][..], |event| pool.event_attributes(event));
         let mut attributes = self.attributes.iter().chain(inherited);
         attributes.any(|it| matches!(it, Attribute::QueueTimeout(_)))
+    }
+
+    /// Like [`Pool::params_len`], but avoids looking up a new id, which always misses the cache.
+    pub(crate) fn params_len(&self, pool: &Pool) -> usize {
+        match &self.launch.params {
+            Some(params) if self.has_new_id => params.len(),
+            _ => pool.params_len(&self.launch),
+        }
     }
 
     /// The id of a launch that may join another job (S101).

@@ -8,6 +8,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::fmt::Write;
 
 use fermata_api::routes::encode;
 use fermata_pool::Pool;
@@ -227,16 +228,18 @@ impl Rate {
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         let name = encode(&self.name);
         let (quota, window_s) = self.pace();
-        let policy = format!("\"{name}\";q={quota};w={window_s}");
-        let resets = self.resets_in_s.map(|seconds| format!(";t={seconds}"));
-        let limit = format!(
-            "\"{name}\";r={}{}",
-            self.remaining,
-            resets.unwrap_or_default()
-        );
+        let mut text = String::with_capacity(name.len() + 64);
+        // Writing to a string cannot fail.
+        let _ = write!(text, "\"{name}\";q={quota};w={window_s}");
+        let policy_bytes = text.len();
+        let _ = write!(text, "\"{name}\";r={}", self.remaining);
+        if let Some(seconds) = self.resets_in_s {
+            let _ = write!(text, ";t={seconds}");
+        }
+        let (policy, limit) = text.split_at(policy_bytes);
         for (header, text) in [(POLICY, policy), (LIMIT, limit)] {
             // Percent-encoded names and numbers are always valid header values.
-            if let Ok(value) = HeaderValue::from_str(&text) {
+            if let Ok(value) = HeaderValue::from_str(text) {
                 headers.insert(header, value);
             }
         }

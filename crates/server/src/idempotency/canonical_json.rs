@@ -44,7 +44,11 @@ impl<'json> Writer<'json, '_> {
             b'[' | b'{' if depth == DEPTH_MAX => return None,
             b'[' => self.array(depth + 1)?,
             b'{' => self.object(depth + 1)?,
-            b'"' => write_string("s", &self.string()?, self.out),
+            b'"' => match self.string()? {
+                // It had no escapes, so it needs none.
+                Cow::Borrowed(text) => self.out.extend(["\"s", text, "\""]),
+                Cow::Owned(text) => write_string("s", &text, self.out),
+            },
             b'-' | b'0'..=b'9' => write_string("", self.word()?, self.out),
             _ => {
                 let literal = self.word()?;

@@ -5,7 +5,7 @@
 //! and so that it does not reveal the key.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use uuid::Uuid;
 
 /// 128 bits rule out accidental collisions.
@@ -32,7 +32,8 @@ impl IdSeed {
     }
 
     pub(crate) fn write(self, headers: &mut HeaderMap) {
-        if let Ok(value) = HeaderValue::try_from(self.0.to_string()) {
+        let mut buffer = Uuid::encode_buffer();
+        if let Ok(value) = HeaderValue::from_str(self.0.hyphenated().encode_lower(&mut buffer)) {
             headers.insert(ID_SEED, value);
         }
     }
@@ -43,7 +44,9 @@ impl IdSeed {
         const POSITIONS: u128 = 1 << 10;
         const _: () = assert!(fermata_api::bounds::BATCH_JOBS_MAX as u128 <= POSITIONS);
         let id = Uuid::from_u128((self.0.as_u128() & !(POSITIONS - 1)) | position as u128);
-        id.into()
+        id.hyphenated()
+            .encode_lower(&mut Uuid::encode_buffer())
+            .to_owned()
     }
 }
 
@@ -69,22 +72,23 @@ pub(crate) fn choose(own: Option<String>, key: Option<&str>, ordinal: usize) -> 
     match (own, key) {
         (Some(own), _) => own,
         (None, Some(key)) => from_key(key, ordinal),
-        (None, None) => Uuid::now_v7().to_string(),
+        (None, None) => Uuid::now_v7().into(),
     }
 }
 
 fn from_key(key: &str, ordinal: usize) -> String {
-    let mut hash = Sha256::new();
+    let mut hash = Context::new(&SHA256);
     // Keys cannot contain control characters, so the separator is unambiguous.
     hash.update(key.as_bytes());
     if ordinal > 0 {
         hash.update(format!("\n{ordinal}").as_bytes());
     }
-    let digits: String = hash.finalize()[..HASH_BYTES]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    format!("key-{digits}")
+    let mut first = [0; HASH_BYTES];
+    first.copy_from_slice(&hash.finish().as_ref()[..HASH_BYTES]);
+    // A UUID's simple form is its bytes in hexadecimal.
+    let mut buffer = Uuid::encode_buffer();
+    let digits = Uuid::from_bytes(first).simple().encode_lower(&mut buffer);
+    ["key-", digits].concat()
 }
 
 #[cfg(test)]

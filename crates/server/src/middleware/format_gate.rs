@@ -1,11 +1,11 @@
 //! Rejects requests that need a newer format than the cluster has, and names the nodes responsible.
 
-use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_replica::FormatBlocker;
 use http::Uri;
 
 use crate::middleware::Continuation;
+use crate::protocol::request::BoxedRequest;
 use crate::state::AppState;
 
 /// The format that a request to some route needs.
@@ -20,12 +20,12 @@ pub(crate) enum FormatNeeded {
 pub(crate) async fn reject_if_unsupported(
     app: &AppState,
     needed: FormatNeeded,
-    request: Request,
+    request: BoxedRequest,
     next: impl Continuation,
 ) -> Response {
     let format = match needed {
         FormatNeeded::Fixed(format) => format,
-        FormatNeeded::ByUri(format) => format(request.uri()),
+        FormatNeeded::ByUri(format) => format(&request.parts.uri),
     };
     let blockers = app
         .replica

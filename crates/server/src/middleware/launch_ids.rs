@@ -3,9 +3,7 @@
 //! The leader may die without responding, so the node with the client's connection picks the ids.
 
 use axum::body::Body;
-use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::LaunchBody;
 use fermata_pool::Pool;
 use http::StatusCode;
@@ -16,26 +14,27 @@ use serde_json::{Value, json};
 use crate::idempotency::job_id::IdSeed;
 use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
+use crate::protocol::header_names::IDEMPOTENCY_KEY;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
-pub(crate) async fn assign(app: &AppState, request: Request, next: impl Continuation) -> Response {
-    let is_forwarded = request.extensions().get::<Forwarded>().is_some();
-    if is_forwarded || request.headers().contains_key(IDEMPOTENCY_KEY) {
+pub(crate) async fn assign(
+    app: &AppState,
+    mut request: BoxedRequest,
+    next: impl Continuation,
+) -> Response {
+    let parts = &mut *request.parts;
+    let is_forwarded = parts.extensions.get::<Forwarded>().is_some();
+    if is_forwarded || parts.headers.contains_key(IDEMPOTENCY_KEY) {
         return next.run(request).await;
     }
-    let (mut parts, body) = request.into_parts();
-    // Both bodies are already in memory.
-    let Ok(launches) = body.collect().await.map(Collected::to_bytes) else {
-        return ApiError::unknown().into_response();
-    };
     let seed = IdSeed::generate();
     seed.write(&mut parts.headers);
     // A leader from the first release ignores the seed.
     let seed = (!app.replica.read(Pool::features).may_include_first_release()).then_some(seed);
-    let response = next
-        .run(Request::from_parts(parts, launches.clone().into()))
-        .await;
+    let launches = request.body.clone();
+    let response = next.run(request).await;
     if response.status() != StatusCode::SERVICE_UNAVAILABLE {
         return response;
     }

@@ -3,13 +3,14 @@
 //! A flood of requests must not cost the leader its leadership. Waiting is cheap, so a long poll
 //! trades its request slot for one of the more numerous long-poll slots.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use futures_util::future::poll_immediate;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http_body_util::BodyExt;
@@ -19,6 +20,7 @@ use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 use crate::state::capacity::too_large;
@@ -30,12 +32,19 @@ const DRAINED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 const DRAINED_MS_MAX: u64 = 2_000;
 
 /// Assigns a slot and a deadline to the request and buffers its body, or rejects it.
-pub(crate) async fn admit(app: &AppState, request: Request, next: impl Continuation) -> Response {
-    let (mut parts, mut body) = request.into_parts();
+pub(crate) async fn admit(
+    app: &AppState,
+    request: BoxedRequest<Body>,
+    next: impl Continuation,
+) -> Response {
+    let BoxedRequest {
+        mut parts,
+        mut body,
+    } = request;
     let mut response = match admitted(app, &mut parts, &mut body).await {
-        Ok(body) => next.run(Request::from_parts(parts, body.into())).await,
+        Ok(body) => next.run(BoxedRequest { parts, body }).await,
         Err(error) => {
-            drain(&mut body).await;
+            Box::pin(drain(&mut body)).await;
             error.into_response()
         }
     };
@@ -54,16 +63,23 @@ async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<
     if announced.is_some_and(|bytes| bytes > BODY_BYTES_MAX as u64) {
         return Err(too_large().into());
     }
-    let read = app.capacity.read(body, &slot);
-    let body = timeout(Duration::from_millis(BODY_TIMEOUT_MS), read)
-        .await
-        .map_err(|_| {
-            let detail = format!("the request body did not arrive within {BODY_TIMEOUT_MS} ms");
-            ProblemDetails::new(ErrorCode::InvalidRequest, detail)
-        })??;
+    let body = in_time(app.capacity.read(body, &slot)).await??;
     parts.extensions.insert(deadline);
     parts.extensions.insert(slot);
     Ok(body)
+}
+
+async fn in_time<T>(read: impl Future<Output = T>) -> Result<T, ProblemDetails> {
+    let mut read = pin!(read);
+    // Most bodies arrive with their headers, and need no timer.
+    if let Some(body) = poll_immediate(read.as_mut()).await {
+        return Ok(body);
+    }
+    let body = timeout(Duration::from_millis(BODY_TIMEOUT_MS), read).await;
+    body.map_err(|_| {
+        let detail = format!("the request body did not arrive within {BODY_TIMEOUT_MS} ms");
+        ProblemDetails::new(ErrorCode::InvalidRequest, detail)
+    })
 }
 
 /// Discards a rejected body. A client that is still sending when its connection closes would never

@@ -14,12 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::headers::APPLIED_INDEX;
 use fermata_api::jobs::{BatchResponse, Job, JobQuery, LaunchQuery, Wait};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::query::JobView;
+use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
@@ -32,6 +31,8 @@ use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
+use crate::protocol::header_names::APPLIED_INDEX;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{self, ApiError};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
@@ -58,26 +59,40 @@ pub(super) enum WaitOutcome {
 /// Delays the response to a launch or job read until the job reaches the requested state.
 pub(crate) async fn long_poll(
     app: &AppState,
-    mut request: Request,
+    mut request: BoxedRequest,
     next: impl Continuation,
 ) -> Response {
+    let parts = &mut *request.parts;
     // The forwarding node does the waiting. A `HEAD` response has no body to wait for.
-    let is_forwarded = request.extensions().get::<Forwarded>().is_some();
-    let may_wait = !is_forwarded && request.method() != Method::HEAD;
-    let has_query = request.uri().query().is_some();
-    let hold = match (may_wait && has_query).then(|| requested_wait(&mut request)) {
+    let may_wait = parts.uri.query().is_some()
+        && parts.extensions.get::<Forwarded>().is_none()
+        && parts.method != Method::HEAD;
+    let hold = match may_wait.then(|| requested_wait(parts)) {
         Some(Ok(hold)) => hold,
         Some(Err(problem)) => return ApiError::from(problem).into_response(),
         None => None,
     };
-    let slot = hold.and_then(|_| request.extensions().get::<Arc<RequestSlot>>().cloned());
-    let visibility = hold.and_then(|_| Visibility::of_request(request.extensions()).ok());
-    let is_get = request.method() == Method::GET;
-    // Boxed, so that its memory is freed before the wait.
+    let slot = hold.and_then(|_| parts.extensions.get::<Arc<RequestSlot>>().cloned());
+    let visibility = hold.and_then(|_| Visibility::of_request(&parts.extensions).ok());
+    let is_get = parts.method == Method::GET;
+    // Both steps are boxed, so that a request has only the memory of its current one.
     let answered = Box::pin(next.run(request)).await;
-    let Some((mut hold, visibility)) = hold.zip(visibility) else {
-        return answered;
-    };
+    match hold.zip(visibility) {
+        Some((hold, visibility)) => {
+            Box::pin(wait(app, hold, visibility, slot, is_get, answered)).await
+        }
+        None => answered,
+    }
+}
+
+async fn wait(
+    app: &AppState,
+    mut hold: JobWait,
+    visibility: Visibility,
+    slot: Option<Arc<RequestSlot>>,
+    is_get: bool,
+    answered: Response,
+) -> Response {
     // The slot is kept until the response, which limits the number of long polls.
     if let Some(slot) = &slot
         && let Err(error) = slot.hold()
@@ -120,12 +135,12 @@ pub(super) fn keep_cluster_headers(leaders: &HeaderMap, response: &mut Response)
 }
 
 /// Parses the requested wait and limits the request's deadline to it.
-fn requested_wait(request: &mut Request) -> Result<Option<JobWait>, ProblemDetails> {
-    let (wait, timeout_s) = if request.method() == Method::GET {
-        let query: JobQuery = extract::query(request.uri())?;
+fn requested_wait(request: &mut Parts) -> Result<Option<JobWait>, ProblemDetails> {
+    let (wait, timeout_s) = if request.method == Method::GET {
+        let query: JobQuery = extract::query(&request.uri)?;
         (query.wait, query.timeout_s)
     } else {
-        let query: LaunchQuery = extract::query(request.uri())?;
+        let query: LaunchQuery = extract::query(&request.uri)?;
         (query.wait, query.timeout_s)
     };
     let Some(wait) = wait else {
@@ -134,7 +149,7 @@ fn requested_wait(request: &mut Request) -> Result<Option<JobWait>, ProblemDetai
     let timeout_s = timeout_s.unwrap_or(WAIT_S_DEFAULT);
     let now = Instant::now();
     let mut until = now + Duration::from_secs(timeout_s);
-    if let Some(deadline) = request.extensions_mut().get_mut::<Deadline>() {
+    if let Some(deadline) = request.extensions.get_mut::<Deadline>() {
         if deadline.is_given {
             until = until.min(deadline.at);
         }

@@ -1,7 +1,7 @@
 //! Steps that run around the handlers. `routes` sets their order.
 //!
-//! axum clones all inner services at each layer, on every request. The steps are therefore plain
-//! functions, which take the remaining steps as a [`Continuation`].
+//! The steps are plain functions, which take the remaining steps as a [`Continuation`]. Tower layers
+//! would be cloned and boxed for every request.
 
 pub(crate) mod auth;
 pub(crate) mod format_gate;
@@ -12,20 +12,22 @@ pub(crate) mod long_poll;
 pub(crate) mod observe;
 pub(crate) mod take_wait;
 
-use axum::extract::Request;
+use axum::body::Bytes;
 use axum::response::Response;
 
+use crate::protocol::request::BoxedRequest;
+
 /// The remaining steps and the handler.
-pub(crate) trait Continuation: Send {
-    fn run(self, request: Request) -> impl Future<Output = Response> + Send;
+pub(crate) trait Continuation<B = Bytes>: Send {
+    fn run(self, request: BoxedRequest<B>) -> impl Future<Output = Response> + Send;
 }
 
-impl<C, F> Continuation for C
+impl<B, C, F> Continuation<B> for C
 where
-    C: FnOnce(Request) -> F + Send,
+    C: FnOnce(BoxedRequest<B>) -> F + Send,
     F: Future<Output = Response> + Send,
 {
-    fn run(self, request: Request) -> impl Future<Output = Response> + Send {
+    fn run(self, request: BoxedRequest<B>) -> impl Future<Output = Response> + Send {
         self(request)
     }
 }

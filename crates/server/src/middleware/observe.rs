@@ -5,10 +5,10 @@
 
 use std::time::Instant;
 
-use axum::extract::Request;
+use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use fermata_api::trace::TRACEPARENT;
 use fermata_pool::trace::TraceContext;
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
@@ -17,9 +17,11 @@ use tracing::field::Empty;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::middleware::Continuation;
-use crate::middleware::auth::policy::Policy;
+use crate::middleware::auth::policy::Rule;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deferred::Deferred;
+use crate::protocol::header_names::TRACEPARENT;
+use crate::protocol::request::BoxedRequest;
 use crate::state::AppState;
 use crate::telemetry::trace_context;
 
@@ -29,25 +31,28 @@ pub const REQUEST_SPANS_TARGET: &str = "fermata::request";
 const API_PREFIX: &str = "/v1/";
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "DELETE", "HEAD"];
 
+/// `rule` is `None` for an unknown path.
 pub(crate) async fn observe(
     app: &AppState,
-    policy: &Policy,
-    mut request: Request,
-    next: impl Continuation,
+    rule: Option<&Rule>,
+    mut request: BoxedRequest<Body>,
+    next: impl Continuation<Body>,
 ) -> Response {
-    if !request.uri().path().starts_with(API_PREFIX) {
-        return next.run(request).await;
-    }
-    let observation = Observation::start(app.clone(), policy, &mut request);
+    let is_api = request.parts.uri.path().starts_with(API_PREFIX);
+    let observation = is_api.then(|| Observation::start(rule, &mut request.parts));
     let response = next.run(request).await;
+    let Some(observation) = observation else {
+        return response;
+    };
     if response.extensions().get::<Deferred>().is_none() {
-        return observation.finish(response);
+        return observation.finish(app, response);
     }
-    Deferred::new(async move { observation.finish(Deferred::of(response).await) }).into_response()
+    let app = app.clone();
+    let rest = async move { observation.finish(&app, Deferred::of(response).await) };
+    Deferred::new(rest).into_response()
 }
 
 struct Observation {
-    app: AppState,
     method: &'static str,
     route: &'static str,
     is_forwarded: bool,
@@ -57,13 +62,12 @@ struct Observation {
 }
 
 impl Observation {
-    fn start(app: AppState, policy: &Policy, request: &mut Request) -> Self {
-        let method = method_label(request.method());
-        let rule = policy.rule_for_path(request.uri().path());
+    fn start(rule: Option<&Rule>, request: &mut Parts) -> Self {
+        let method = method_label(&request.method);
         let route = rule.map_or("unmatched", |rule| rule.path);
-        let is_forwarded = request.extensions().get::<Forwarded>().is_some();
+        let is_forwarded = request.extensions.get::<Forwarded>().is_some();
         let is_background = rule.is_some_and(|rule| rule.is_background);
-        let query = request.uri().query().unwrap_or_default();
+        let query = request.uri.query().unwrap_or_default();
         let waits = form_urlencoded::parse(query.as_bytes())
             .any(|(name, _)| matches!(&*name, "wait" | "timeout_s"));
         let span = if is_background {
@@ -81,9 +85,8 @@ impl Observation {
                 fermata.forwarded = is_forwarded,
             )
         };
-        propagate(&span, request.headers_mut());
+        propagate(&span, &mut request.headers);
         Self {
-            app,
             method,
             route,
             is_forwarded,
@@ -92,7 +95,7 @@ impl Observation {
         }
     }
 
-    fn finish(self, response: Response) -> Response {
+    fn finish(self, app: &AppState, response: Response) -> Response {
         let (status, span) = (response.status(), &self.span);
         span.record("http.response.status_code", i64::from(status.as_u16()));
         if status.is_server_error() {
@@ -100,7 +103,7 @@ impl Observation {
         }
         // The node that the client reached counts the request.
         if !self.is_forwarded {
-            let metrics = &self.app.metrics;
+            let metrics = &app.metrics;
             let labels = [self.method, self.route, status.as_str()];
             metrics.requests.with_label_values(&labels).inc();
             if let Some(started) = self.started {

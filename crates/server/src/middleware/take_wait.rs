@@ -11,10 +11,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::{Job, Wait};
 use fermata_api::named_quotas::TakeQuery;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
@@ -33,7 +32,9 @@ use crate::middleware::leader_forwarding::{
 use crate::middleware::long_poll::{JobWait, WaitOutcome, keep_cluster_headers, parse_response};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
+use crate::protocol::header_names::IDEMPOTENCY_KEY;
 use crate::protocol::principal::Principal;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{ApiError, no_content};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
@@ -46,49 +47,59 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays the response to a take until it is charged or denied.
 pub(crate) async fn wait_for_take(
     app: &AppState,
-    request: Request,
+    request: BoxedRequest,
     next: impl Continuation,
 ) -> Response {
-    if request.extensions().get::<Forwarded>().is_some() {
+    let parts = &request.parts;
+    if parts.uri.query().is_none() || parts.extensions.get::<Forwarded>().is_some() {
         return next.run(request).await;
     }
-    wait(app, request, next).await.into_response()
+    match extract::query(&parts.uri) {
+        Ok(TakeQuery {
+            timeout_s: Some(timeout_s @ 1..),
+            ..
+        }) => {
+            let timeout = Duration::from_secs(timeout_s);
+            Box::pin(wait(app, request, timeout, next))
+                .await
+                .into_response()
+        }
+        // The leader never leaves a take without a timeout waiting.
+        Ok(_) => next.run(request).await,
+        Err(problem) => ApiError::from(problem).into_response(),
+    }
 }
 
 async fn wait(
     app: &AppState,
-    mut request: Request,
+    mut request: BoxedRequest,
+    timeout: Duration,
     next: impl Continuation,
 ) -> Result<Response, ApiError> {
-    let query: TakeQuery = extract::query(request.uri())?;
-    let timeout = Duration::from_secs(query.timeout_s.unwrap_or(0));
-    let (begun, deadline) = (Instant::now(), Deadline::of_request(request.extensions())?);
+    let parts = &mut *request.parts;
+    let (begun, deadline) = (Instant::now(), Deadline::of_request(&parts.extensions)?);
     let mut waiter = Waiter {
         app: app.clone(),
-        principal: Principal::of_request(request.extensions())?,
-        slot: request.extensions().get().cloned(),
+        principal: Principal::of_request(&parts.extensions)?,
+        slot: parts.extensions.get().cloned(),
         deadline,
         abandoned: None,
     };
-    if !timeout.is_zero() {
-        let at = deadline.at.min(begun + timeout.max(COMMIT_TIMEOUT));
-        request.extensions_mut().insert(Deadline { at, ..deadline });
-        if !request.headers().contains_key(IDEMPOTENCY_KEY) {
-            // The client may disconnect before the leader responds, so this node picks the id.
-            let seed = IdSeed::generate();
-            seed.write(request.headers_mut());
-            waiter.abandoned = Some(seed.id(0));
-        }
+    let at = deadline.at.min(begun + timeout.max(COMMIT_TIMEOUT));
+    parts.extensions.insert(Deadline { at, ..deadline });
+    if !parts.headers.contains_key(IDEMPOTENCY_KEY) {
+        // The client may disconnect before the leader responds, so this node picks the id.
+        let seed = IdSeed::generate();
+        seed.write(&mut parts.headers);
+        waiter.abandoned = Some(seed.id(0));
     }
-    // Boxed, so that its memory is freed before the wait.
-    let mut response = Box::pin(next.run(request)).await;
+    let mut response = next.run(request).await;
     if response.status() == StatusCode::ACCEPTED {
         let (parts, body) = response.into_parts();
         let body = body.collect().await.map_err(|_| ApiError::unknown())?;
         let take = parse_response(&body.to_bytes())?;
-        let grace = if timeout.is_zero() { timeout } else { GRACE };
         let ended = waiter
-            .until_ended(&parts.headers, take, begun + timeout + grace)
+            .until_ended(&parts.headers, take, begun + timeout + GRACE)
             .await?;
         let visibility = waiter.principal.visibility();
         response = app.ended_take_response(ended, begun.elapsed() < timeout, &visibility);
@@ -184,18 +195,18 @@ async fn withdraw(app: &AppState, principal: Principal, id: &str, at: Instant) {
     let request = Request::post(routes::path(routes::JOB_CANCEL, id))
         .extension(principal)
         .extension(deadline)
-        .body(Body::empty());
+        .body(Bytes::new());
     let Ok(request) = request else {
         return;
     };
-    let cancel = move |_: Request| async move {
+    let cancel = move || async move {
         let cancelled = app
             .propose(deadline, Command::Cancel { job: id.into() })
             .await;
         cancelled.map(|_| no_content()).into_response()
     };
     let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
-    let status = route_to_leader(app, mode, conditions, request, cancel)
+    let status = route_to_leader(app, mode, conditions, request.into(), cancel)
         .await
         .status();
     tracing::debug!(id, status = status.as_u16(), "withdrew a take");

@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use fermata_pool::access::ANONYMOUS;
@@ -18,7 +19,7 @@ use crate::protocol::principal::Principal;
 const HEADER: HeaderName = HeaderName::from_static("fermata-actor");
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Actor(Box<str>);
+pub(crate) struct Actor(Arc<str>);
 
 impl Actor {
     pub(crate) fn at(address: IpAddr) -> Self {
@@ -34,13 +35,13 @@ impl Actor {
     pub(crate) fn with_key(&self, principal: &Principal) -> Self {
         match (&principal.key, self.0.split_once('@')) {
             (Some(key), Some((_, address))) => Self(format!("{}@{address}", key.id).into()),
-            (Some(key), None) => Self(Box::from(&*key.id)),
+            (Some(key), None) => Self(Arc::clone(&key.id)),
             (None, _) => self.clone(),
         }
     }
 
     pub(crate) fn into_name(self) -> Box<str> {
-        self.0
+        Box::from(&*self.0)
     }
 
     /// Adds the actor to a request that is being forwarded.

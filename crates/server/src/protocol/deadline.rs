@@ -9,6 +9,7 @@ use http::{Extensions, HeaderMap};
 use tokio::time::Instant;
 
 use crate::protocol::extract::header_text;
+use crate::protocol::header_names;
 
 /// Applies when the request has no timeout header.
 const DEADLINE_MS_DEFAULT: u64 = 5_000;
@@ -27,7 +28,7 @@ pub(crate) struct Deadline {
 
 impl Deadline {
     pub(crate) fn of(headers: &HeaderMap, now: Instant) -> Result<Self, ProblemDetails> {
-        let Some(given) = headers.get(TIMEOUT_MS) else {
+        let Some(given) = headers.get(header_names::TIMEOUT_MS) else {
             return Ok(Self {
                 at: now + Duration::from_millis(DEADLINE_MS_DEFAULT),
                 is_given: false,

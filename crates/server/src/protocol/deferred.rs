@@ -1,8 +1,8 @@
 //! Deferred responses, which finish outside the middleware stack.
 //!
-//! axum boxes each layer's future, so a request inside the stack takes about 8 KiB. A waiting poll
-//! needs none of that. Its handler returns a placeholder response that carries the remaining work,
-//! and [`Deferred::of`] runs it once the layers are freed.
+//! The futures of a request inside the stack take several KiB, and a waiting poll needs none of them.
+//! Its handler returns a placeholder response that carries the remaining work, and [`Deferred::of`]
+//! runs it once they are freed.
 //!
 //! # Caveats
 //!

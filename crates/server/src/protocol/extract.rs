@@ -1,9 +1,10 @@
 //! Extractors for the path, query, headers and body. Errors name the offending field.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use axum::body::Bytes;
-use axum::extract::{FromRequest, FromRequestParts, Path, Request};
+use axum::extract::{FromRequest, FromRequestParts, Request};
 use fermata_api::decode::{field_error, parse};
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers;
@@ -11,13 +12,18 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
-use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use crate::convert::from_api;
 use crate::idempotency::job_id;
+use crate::protocol::header_names;
+use crate::protocol::request::buffered;
 use crate::protocol::response::ApiError;
+
+/// A request extension with the position of the route's `{id}` in the path.
+#[derive(Clone)]
+pub(crate) struct PathId(pub(crate) Range<usize>);
 
 /// The id in the path, percent-decoded and checked (S11).
 pub(crate) struct Id(pub(crate) Box<str>);
@@ -39,8 +45,8 @@ pub(crate) struct OptionalJson<T>(pub(crate) T);
 impl<S: Send + Sync> FromRequestParts<S> for Id {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let segment = segment(parts, state).await?;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts)?;
         Ok(Self(from_api::id("id", &segment)?))
     }
 }
@@ -48,8 +54,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Id {
 impl<S: Send + Sync> FromRequestParts<S> for Scope {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let segment = segment(parts, state).await?;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts)?;
         Ok(Self(from_api::scope("id", &segment)?))
     }
 }
@@ -57,20 +63,24 @@ impl<S: Send + Sync> FromRequestParts<S> for Scope {
 impl<S: Send + Sync> FromRequestParts<S> for Key {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let segment = segment(parts, state).await?;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts)?;
         Ok(Self(from_api::key("id", &segment)?.into()))
     }
 }
 
-async fn segment<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<String, ApiError> {
-    let Path(segment) = Path::<String>::from_request_parts(parts, state)
-        .await
-        .map_err(|rejection| {
-            let detail = format!("invalid id in the path: {}", rejection.body_text());
-            ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id")
-        })?;
-    Ok(segment)
+fn segment(parts: &Parts) -> Result<Cow<'_, str>, ProblemDetails> {
+    let id = parts.extensions.get::<PathId>();
+    let encoded = id.and_then(|PathId(range)| parts.uri.path().get(range.clone()));
+    decode_id(encoded.unwrap_or_default())
+}
+
+/// Percent-decodes the id of a path.
+pub(crate) fn decode_id(encoded: &str) -> Result<Cow<'_, str>, ProblemDetails> {
+    percent_decode_str(encoded).decode_utf8().map_err(|_| {
+        let detail = "invalid id in the path: Invalid URL: Invalid UTF-8 in `id`";
+        ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id")
+    })
 }
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
@@ -95,7 +105,7 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJ
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         let said = is_json(request.headers());
-        let bytes = bytes(request).await?;
+        let bytes = buffered(request.into_body()).await;
         if bytes.is_empty() {
             return Ok(Self(T::default()));
         }
@@ -107,15 +117,7 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalJ
 /// Reads the body after checking that its content type is JSON.
 pub(crate) async fn body(request: Request) -> Result<Bytes, ApiError> {
     is_json(request.headers())?;
-    bytes(request).await
-}
-
-/// Load shedding has already buffered the body and limited its size.
-async fn bytes(request: Request) -> Result<Bytes, ApiError> {
-    let body = request.into_body().collect().await;
-    let body =
-        body.map_err(|error| ProblemDetails::new(ErrorCode::InvalidRequest, error.to_string()))?;
-    Ok(body.to_bytes())
+    Ok(buffered(request.into_body()).await)
 }
 
 /// Decodes a header value. An error message should quote only an [`excerpt`] of it.
@@ -123,8 +125,11 @@ pub(crate) fn header_text(value: &HeaderValue) -> Cow<'_, str> {
     String::from_utf8_lossy(value.as_bytes())
 }
 
-fn is_json(given: &HeaderMap) -> Result<(), ProblemDetails> {
+pub(crate) fn is_json(given: &HeaderMap) -> Result<(), ProblemDetails> {
     let given = given.get(CONTENT_TYPE);
+    if given.is_some_and(|given| given == headers::JSON) {
+        return Ok(());
+    }
     let given = given.map_or(Cow::Borrowed("none"), header_text);
     // Ignore parameters such as the charset: JSON is always UTF-8.
     let essence = given.split(';').next().unwrap_or("").trim();
@@ -258,7 +263,7 @@ pub(crate) fn expected(
 
 /// The idempotency key of a launch, take or charge, if it has one.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, ProblemDetails> {
-    let Some(given) = headers.get(headers::IDEMPOTENCY_KEY) else {
+    let Some(given) = headers.get(header_names::IDEMPOTENCY_KEY) else {
         return Ok(None);
     };
     let text = std::str::from_utf8(given.as_bytes()).map_err(|_| {
@@ -294,7 +299,7 @@ pub(crate) fn prefers_ephemeral(headers: &HeaderMap) -> bool {
 
 /// The items of `Prefer`, without their parameters.
 fn preferences(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    let lines = headers.get_all(headers::PREFER).into_iter();
+    let lines = headers.get_all(header_names::PREFER).into_iter();
     let items = lines.flat_map(|line| line.to_str().unwrap_or_default().split(','));
     items.filter_map(|item| item.split(';').next())
 }
@@ -305,8 +310,8 @@ pub(crate) struct PathNode(pub(crate) u64);
 impl<S: Send + Sync> FromRequestParts<S> for PathNode {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let segment = segment(parts, state).await?;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts)?;
         let node = segment.parse().map_err(|_| {
             let given = excerpt(&segment);
             let detail = format!("invalid id: got \"{given}\", expected a numeric node id");

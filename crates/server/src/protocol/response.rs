@@ -16,6 +16,9 @@ use crate::convert::rejections;
 /// Suggested retry delay after a transient error, such as an election or a full queue.
 pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
 
+/// Fits a job with small parameters, so that the buffer rarely grows.
+const BODY_BYTES_TYPICAL: usize = 1_024;
+
 /// A failed request.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError {
@@ -183,8 +186,23 @@ pub(crate) fn no_content() -> Response {
 }
 
 fn serialize<T: Serialize>(status: StatusCode, media_type: &'static str, body: &T) -> Response {
-    let (status, body) = match serde_json::to_vec(body) {
-        Ok(body) => (status, Body::from(body)),
+    serialize_sized(status, media_type, body, BODY_BYTES_TYPICAL)
+}
+
+/// Like [`json`], for a body of about this size.
+pub(crate) fn large_json<T: Serialize>(status: StatusCode, body: &T, bytes: usize) -> Response {
+    serialize_sized(status, headers::JSON, body, bytes)
+}
+
+fn serialize_sized<T: Serialize>(
+    status: StatusCode,
+    media_type: &'static str,
+    body: &T,
+    bytes: usize,
+) -> Response {
+    let mut json = Vec::with_capacity(bytes);
+    let (status, body) = match serde_json::to_writer(&mut json, body) {
+        Ok(()) => (status, Body::from(json)),
         Err(error) => {
             tracing::error!(%error, "cannot serialize the response");
             (StatusCode::INTERNAL_SERVER_ERROR, Body::empty())

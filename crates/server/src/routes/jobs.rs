@@ -1,6 +1,6 @@
 //! Routes of jobs and their attempts.
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, RetryRequest};
 use fermata_api::jobs::{
@@ -10,15 +10,17 @@ use fermata_api::jobs::{
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
 use fermata_pool::format::FAILED_JOBS;
-use futures_util::FutureExt;
 
 use super::route::{Route, get, post};
 use crate::handlers::{attempts, bulk_cancel, jobs, launch, retry, why};
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
 use crate::middleware::launch_ids;
-use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
+use crate::middleware::leader_forwarding::{
+    LeaderHandler, Preconditions, ResponseMode, route_to_leader,
+};
 use crate::middleware::long_poll::long_poll;
 use crate::openapi::schemas::{inline, of, page};
+use crate::protocol::request::BoxedRequest;
 use crate::state::AppState;
 
 const TIMED_OUT: &str = "`timeout_s` passed first. The body has the current state.";
@@ -146,13 +148,21 @@ pub(super) fn incident_routes() -> Vec<Route> {
 }
 
 /// The busiest route does its own waiting and forwarding, composed statically.
-async fn launch_on_leader(State(app): State<AppState>, request: Request) -> Response {
+async fn launch_on_leader(State(app): State<AppState>, request: BoxedRequest) -> Response {
     let app = &app;
     let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
-    let handler = |request| launch::launch(app, request).map(IntoResponse::into_response);
-    let routed = |request| route_to_leader(app, mode, conditions, request, handler);
+    let routed = |request| route_to_leader(app, mode, conditions, request, Launcher);
     long_poll(app, request, |request| {
         launch_ids::assign(app, request, routed)
     })
     .await
+}
+
+/// Borrows the request, which saves the copy that other handlers get.
+struct Launcher;
+
+impl LeaderHandler for Launcher {
+    async fn run(&self, app: &AppState, request: &BoxedRequest) -> Response {
+        launch::launch(app, request).await.into_response()
+    }
 }

@@ -21,24 +21,20 @@ mod servers;
 mod usage;
 mod watches;
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
-use axum::Router;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
 use axum::response::Response;
-use axum::routing::on;
-use http::StatusCode;
+use http::header::CONTENT_LENGTH;
+use http::{HeaderValue, Method};
 use tokio::time::Instant;
-use tower::Service;
 
-use self::route::Route;
-use crate::middleware::auth::guard;
+use self::route::{ResponseFuture, Route};
 use crate::middleware::auth::policy::Policy;
-use crate::middleware::load_shedding::admit;
-use crate::middleware::observe::observe;
 use crate::openapi;
 use crate::protocol::deferred::Deferred;
+use crate::protocol::request::BoxedRequest;
 use crate::state::AppState;
 
 /// The policy is searched in this order, so the busiest resources come first.
@@ -69,59 +65,66 @@ static OPENAPI: LazyLock<String> = LazyLock::new(|| {
     format!("{document:#}\n")
 });
 
+/// The policy's lookup also finds the endpoint, so no handler can run without its access rule.
 pub(crate) fn router(app: &AppState) -> Router {
-    let (mut sheddable, mut others) = (Router::new(), Router::new());
-    for Route { endpoint, .. } in ROUTES.iter() {
-        let mut handler = on(endpoint.filter, endpoint);
-        if let Some(setup) = endpoint.setup {
-            handler = setup(app, handler);
+    let set_up = |route: &Route| route.endpoint.setup.map(|setup| setup(app));
+    let extensions: Vec<_> = ROUTES.iter().map(set_up).collect();
+    let app = app.clone();
+    Router::new(move |mut request| {
+        let parts = &mut *request.parts;
+        match POLICY.find(&parts.method, parts.uri.path()) {
+            Ok(index) => {
+                if let Some(extensions) = &extensions[index] {
+                    parts.extensions.extend(extensions.clone());
+                }
+                Box::pin(ROUTES[index].endpoint.respond(app.clone(), request))
+            }
+            Err(problem) => Box::pin(dispatch::unmatched(app.clone(), request, problem.into())),
         }
-        if endpoint.is_sheddable {
-            sheddable = sheddable.route(endpoint.rule.path, handler);
-        } else {
-            others = others.route(endpoint.rule.path, handler);
+    })
+}
+
+/// The entry point for requests from clients and from other nodes.
+#[derive(Clone)]
+pub(crate) struct Router(Arc<dyn Fn(BoxedRequest<Body>) -> ResponseFuture + Send + Sync>);
+
+impl Router {
+    pub(crate) fn new(
+        respond: impl Fn(BoxedRequest<Body>) -> ResponseFuture + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(respond))
+    }
+
+    /// Handles a request and logs its method, path and status, but never its content (F39).
+    pub(crate) fn handle(&self, request: Request) -> impl Future<Output = Response> + Send + use<> {
+        let logged = tracing::enabled!(tracing::Level::DEBUG).then(|| {
+            let path = request.uri().path().to_owned();
+            (request.method().clone(), path, Instant::now())
+        });
+        let is_head = request.method() == Method::HEAD;
+        let responding = self.0(request.into());
+        async move {
+            let response = responding.await;
+            let mut response = Deferred::of(response).await;
+            if is_head {
+                remove_body(&mut response);
+            }
+            if let Some((method, path, begun)) = logged {
+                let status = response.status().as_u16();
+                let took_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+                tracing::debug!(%method, path, status, took_ms, "request completed");
+            }
+            response
         }
     }
-    let sheddable = sheddable.layer(from_fn_with_state(app.clone(), admitted));
-    // The guard responds first. An explicit fallback keeps its layer in the merge below.
-    let others = others
-        .fallback(StatusCode::NOT_FOUND)
-        .layer(from_fn_with_state(app.clone(), guarded));
-    sheddable.merge(others).with_state(app.clone())
 }
 
-async fn guarded(State(app): State<AppState>, request: Request, next: Next) -> Response {
-    let guarded = |request| guard(&app, &POLICY, request, |request| next.run(request));
-    observe(&app, &POLICY, request, guarded).await
-}
-
-async fn admitted(State(app): State<AppState>, request: Request, next: Next) -> Response {
-    let admitted = |request| admit(&app, request, |request| next.run(request));
-    let guarded = |request| guard(&app, &POLICY, request, admitted);
-    observe(&app, &POLICY, request, guarded).await
-}
-
-/// Handles a request and logs its method, path and status, but never its content (F39).
-pub(crate) fn handle(
-    mut router: Router,
-    request: Request,
-) -> impl Future<Output = Response> + Send + 'static {
-    let logged = tracing::enabled!(tracing::Level::DEBUG).then(|| {
-        let path = request.uri().path().to_owned();
-        (request.method().clone(), path, Instant::now())
-    });
-    let answered = Service::<Request>::call(&mut router, request);
-    async move {
-        let response = match answered.await {
-            Ok(response) => Deferred::of(response).await,
-            Err(never) => match never {},
-        };
-        if let Some((method, path, begun)) = logged {
-            let status = response.status().as_u16();
-            let took_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-            tracing::debug!(%method, path, status, took_ms, "request completed");
-        }
-        response
+/// Keeps the length, which a forwarded response already has in its header.
+fn remove_body(response: &mut Response) {
+    let body = std::mem::take(response.body_mut());
+    if let Some(length) = body.size_hint().exact() {
+        let header = response.headers_mut().entry(CONTENT_LENGTH);
+        header.or_insert(HeaderValue::from(length));
     }
 }
 

@@ -9,8 +9,7 @@ use std::pin::Pin;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::Response;
-use axum::routing::{MethodFilter, MethodRouter};
-use http::Uri;
+use http::{Extensions, Uri};
 
 use crate::middleware::auth::policy::{Access, Rule};
 use crate::middleware::format_gate::FormatNeeded;
@@ -21,8 +20,8 @@ use crate::state::AppState;
 pub(super) type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 /// A handler without its type, so that the middleware is compiled once for all routes.
 type BoxedHandler = Box<dyn Fn(Request, AppState) -> ResponseFuture + Send + Sync>;
-/// Runs when a router is built, and may add layers to the route.
-type Setup = fn(&AppState, MethodRouter<AppState>) -> MethodRouter<AppState>;
+/// Runs when a router is built, and returns extensions for the route's requests.
+type Setup = fn(&AppState) -> Extensions;
 
 /// An endpoint and its description.
 pub(super) struct Route {
@@ -35,7 +34,6 @@ pub(super) struct Route {
 /// How requests to a route are authorized and handled.
 pub(super) struct Endpoint {
     pub(super) rule: Rule,
-    pub(super) filter: MethodFilter,
     pub(super) handler: BoxedHandler,
     pub(super) format: Option<FormatNeeded>,
     pub(super) routing: Routing,
@@ -68,15 +66,15 @@ impl<T, H: Handler<T, AppState, Future = ResponseFuture>> HandlerFn<T> for H {}
 
 /// Also serves `HEAD`.
 pub(super) fn get<T>(path: &'static str, access: Access, handler: impl HandlerFn<T>) -> Endpoint {
-    Endpoint::new("GET", MethodFilter::GET, path, access, handler.boxed())
+    Endpoint::new("GET", path, access, handler.boxed())
 }
 
 pub(super) fn post<T>(path: &'static str, access: Access, handler: impl HandlerFn<T>) -> Endpoint {
-    Endpoint::new("POST", MethodFilter::POST, path, access, handler.boxed())
+    Endpoint::new("POST", path, access, handler.boxed())
 }
 
 pub(super) fn put<T>(path: &'static str, access: Access, handler: impl HandlerFn<T>) -> Endpoint {
-    Endpoint::new("PUT", MethodFilter::PUT, path, access, handler.boxed())
+    Endpoint::new("PUT", path, access, handler.boxed())
 }
 
 pub(super) fn delete<T>(
@@ -84,26 +82,18 @@ pub(super) fn delete<T>(
     access: Access,
     handler: impl HandlerFn<T>,
 ) -> Endpoint {
-    Endpoint::new(
-        "DELETE",
-        MethodFilter::DELETE,
-        path,
-        access,
-        handler.boxed(),
-    )
+    Endpoint::new("DELETE", path, access, handler.boxed())
 }
 
 impl Endpoint {
     fn new(
         method: &'static str,
-        filter: MethodFilter,
         path: &'static str,
         access: Access,
         handler: BoxedHandler,
     ) -> Self {
         Self {
             rule: Rule::new(method, path, access),
-            filter,
             handler,
             format: None,
             routing: Routing::Leader(ResponseMode::Immediate),
@@ -174,7 +164,7 @@ impl Endpoint {
     }
 
     /// Skips load shedding, which also sets the deadline that forwarding needs. Implies
-    /// [`Self::local`], and must be the same for all methods of a path.
+    /// [`Self::local`] and any format. The handler must limit the body that it reads.
     pub(super) fn never_shed(mut self) -> Self {
         self.is_sheddable = false;
         self.local()

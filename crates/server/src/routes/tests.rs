@@ -1,68 +1,36 @@
-//! Checks the router, the access policy and the OpenAPI document against the declarations, and the
-//! declared roles against the documentation.
+//! Checks the lookup of routes and the OpenAPI document against the declarations, and the declared
+//! roles against the documentation.
 
 use std::collections::BTreeSet;
 
-use axum::body::Body;
 use fermata_api::headers::JSON;
 use fermata_api::routes;
-use fermata_pool::format::FORMAT_LATEST;
-use fermata_replica::{Replica, Start, Timing, Zone};
 use serde_json::Value;
-use tokio::sync::watch;
 
 use super::*;
-use crate::config::{Config, Options};
 use crate::middleware::auth::policy::{Access, Rule};
 
 fn rules() -> impl Iterator<Item = Rule> {
     ROUTES.iter().map(|route| route.endpoint.rule)
 }
 
-#[tokio::test]
-async fn every_route_has_an_access_rule() {
-    let data = tempfile::tempdir().unwrap();
-    let config = fermata_replica::Config {
-        node: 1,
-        data: data.path().to_owned(),
-        peer_listen: "127.0.0.1:0".parse().unwrap(),
-        peer_advertise: "127.0.0.1:0".to_owned(),
-        client_url: "http://127.0.0.1:1".to_owned(),
-        time_zone: Zone::named("UTC").unwrap(),
-        timing: Timing::Normal,
-        start: Start::Bootstrap,
-        format_max: FORMAT_LATEST,
-    };
-    let replica = Replica::open(config).await.unwrap();
-    let (_close, closing) = watch::channel(false);
-    let app = AppState::new(
-        replica.clone(),
-        &Config::default(),
-        Options::default(),
-        closing,
-    );
-    let router = router(&app);
-    // axum lists its paths only in `Debug` output, and their methods only in `Allow`.
-    let debug = format!("{router:?}");
-    let mut routed = BTreeSet::new();
-    for path in debug
-        .split('"')
-        .filter(|it| it.starts_with('/') && !it.contains("__private__"))
-    {
-        let request = Request::trace(routes::path(path, "x"))
-            .body(Body::empty())
-            .unwrap();
-        let response = handle(router.clone(), request).await;
-        let methods = response.headers()["allow"].to_str().unwrap().split(',');
-        routed.extend(
-            methods
-                .filter(|it| *it != "HEAD")
-                .map(|method| format!("{method} {path}")),
-        );
+#[test]
+fn every_route_is_found_with_its_id() {
+    for (index, rule) in rules().enumerate() {
+        let (method, path) = (rule.method.parse().unwrap(), routes::path(rule.path, "a/b"));
+        assert_eq!(POLICY.find(&method, &path), Ok(index), "{method} {path}");
+        let id = rule.id_range(&path).map(|range| &path[range]);
+        assert_eq!(id, rule.path.contains("{id}").then_some("a%2Fb"));
     }
-    let listed = rules().map(|rule| format!("{} {}", rule.method, rule.path));
-    assert_eq!(routed, listed.collect());
-    replica.shutdown().await.unwrap();
+}
+
+#[test]
+fn allowed_methods_include_head() {
+    assert_eq!(POLICY.allowed_methods(routes::JOBS), "POST,GET,HEAD");
+    assert_eq!(
+        POLICY.find(&Method::HEAD, routes::JOBS),
+        POLICY.find(&Method::GET, routes::JOBS)
+    );
 }
 
 /// `tests/integration/auth/roles.rs` sends requests for every cell of the documented table.

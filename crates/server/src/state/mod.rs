@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_api::excerpt::excerpt;
-use fermata_api::headers::{AGE_MS, APPLIED_INDEX, CLUSTER, MEMBERS};
+use fermata_api::headers::AGE_MS;
 use fermata_api::jobs::Job;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::command::Command;
@@ -35,6 +35,7 @@ use crate::convert::visibility::Visibility;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::header_text;
+use crate::protocol::header_names::{APPLIED_INDEX, CLUSTER, MEMBERS};
 use crate::protocol::response::ApiError;
 use crate::state::access::Access;
 use crate::state::budget::Share;

@@ -26,8 +26,8 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use axum::routing::MethodRouter;
 use futures_util::{StreamExt, stream};
+use http::Extensions;
 use tokio::sync::mpsc;
 
 use crate::convert::visibility::Visibility;
@@ -51,11 +51,13 @@ pub(crate) struct Streams {
 }
 
 /// Spawns the publisher, which ends at shutdown, and links the route of [`open`] to it.
-pub(crate) fn start(app: &AppState, route: MethodRouter<AppState>) -> MethodRouter<AppState> {
+pub(crate) fn start(app: &AppState) -> Extensions {
     let (new_readers, receiver) = mpsc::channel(STREAMS_MAX);
     tokio::spawn(publisher::run(app.clone(), receiver));
     let slots = Budget::with_reserve(STREAMS_MAX, STREAMS_RESERVE);
-    route.route_layer(Extension(Streams { slots, new_readers }))
+    let mut extensions = Extensions::new();
+    extensions.insert(Streams { slots, new_readers });
+    extensions
 }
 
 pub(crate) async fn open(

@@ -1,13 +1,13 @@
 //! Carries W3C trace context from a launch to the worker that runs the job (S61).
 
-use axum::extract::Request;
 use fermata_api::servers::PollResponse;
-use fermata_api::trace::{PollTraces, TRACEPARENT};
+use fermata_api::trace::PollTraces;
 use fermata_pool::Pool;
 use fermata_pool::trace::TraceContext;
 use http::HeaderMap;
 use serde::Serialize;
 
+use crate::protocol::header_names::TRACEPARENT;
 use crate::state::AppState;
 
 /// Reads `traceparent`. An invalid or repeated header counts as absent.
@@ -19,8 +19,8 @@ pub(crate) fn of_headers(headers: &HeaderMap) -> Option<TraceContext> {
 
 /// The context to store with the request's jobs. Proxies add the header unasked, so on an older
 /// format it is dropped and the launch proceeds.
-pub(crate) fn of_launch(app: &AppState, request: &Request) -> Option<TraceContext> {
-    of_headers(request.headers()).filter(|_| app.replica.read(Pool::features).keeps_trace_context())
+pub(crate) fn of_launch(app: &AppState, headers: &HeaderMap) -> Option<TraceContext> {
+    of_headers(headers).filter(|_| app.replica.read(Pool::features).keeps_trace_context())
 }
 
 /// A poll response with the trace contexts of the jobs that it confirms.

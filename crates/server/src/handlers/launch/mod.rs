@@ -4,9 +4,6 @@ mod lease;
 pub(crate) mod response;
 pub(super) mod single;
 
-use std::sync::Arc;
-
-use axum::extract::Request;
 use axum::response::Response;
 use fermata_api::headers;
 use fermata_api::jobs::{LaunchBody, LaunchQuery, ParsedLaunch};
@@ -26,16 +23,20 @@ use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
 use crate::protocol::principal::Principal;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
 use crate::state::budget::Share;
-use crate::state::capacity::RequestSlot;
 use crate::state::{AppState, unexpected};
 use crate::telemetry::trace_context;
 
-pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response, ApiError> {
-    let principal = Principal::of_request(request.extensions())?;
-    let deadline = Deadline::of_request(request.extensions())?;
-    let query: LaunchQuery = extract::query(request.uri())?;
+pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Response, ApiError> {
+    let BoxedRequest { parts, body } = request;
+    let principal = Principal::of_request(&parts.extensions)?;
+    let deadline = Deadline::of_request(&parts.extensions)?;
+    let query: LaunchQuery = match parts.uri.query() {
+        Some(_) => extract::query(&parts.uri)?,
+        None => LaunchQuery::default(),
+    };
     let is_dry = query.dry_run == Some(true);
     if is_dry && query.wait.is_some() {
         let detail = "wait cannot be combined with dry_run, which launches nothing";
@@ -43,25 +44,23 @@ pub(crate) async fn launch(app: &AppState, request: Request) -> Result<Response,
             .with_field("wait")
             .into());
     }
-    let key = extract::idempotency_key(request.headers())?.map(str::to_owned);
-    let seed = key.is_none().then(|| IdSeed::read(request.headers()));
-    let trace = trace_context::of_launch(app, &request);
+    let key = extract::idempotency_key(&parts.headers)?.map(str::to_owned);
+    let seed = key.is_none().then(|| IdSeed::read(&parts.headers));
+    let trace = trace_context::of_launch(app, &parts.headers);
     // A long poll needs the full job.
-    let form = match query.wait.is_none() && extract::prefers_minimal(request.headers()) {
+    let form = match query.wait.is_none() && extract::prefers_minimal(&parts.headers) {
         true => Form::Minimal,
         false => Form::Full,
     };
-    // Reading the body drops the request, but the body must stay counted while it is in memory.
-    let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
-    let body = extract::body(request).await?;
-    match LaunchBody::decode(&body)? {
+    extract::is_json(&parts.headers)?;
+    match LaunchBody::decode(body)? {
         LaunchBody::One(request) => {
             let source = match key {
                 Some(key) => IdSource::Key(key),
                 None => IdSource::Seed(seed.unwrap_or_else(IdSeed::generate), 0),
             };
             // The body parsed as JSON, so it is UTF-8.
-            let json = std::str::from_utf8(&body).unwrap_or_default();
+            let json = std::str::from_utf8(body).unwrap_or_default();
             let mut launch = SingleLaunch::new(app, *request, json, source, trace)?;
             let mut runner = Runner::new(app, &principal, deadline, body.len());
             if is_dry {
@@ -106,12 +105,9 @@ impl AppState {
         let mut keyed = 0;
         let mut launches = Vec::with_capacity(items.len());
         for (place, item) in items.into_iter().enumerate() {
-            let own = item
-                .request
-                .as_ref()
-                .ok()
-                .and_then(|request| request.id.clone())
-                .or_else(|| Some(seed?.id(place)));
+            let given = item.request.as_ref().ok().and_then(|it| it.id.clone());
+            let has_new_id = given.is_none() && seed.is_some();
+            let own = given.or_else(|| Some(seed?.id(place)));
             let of_key = batch.filter(|_| own.is_none());
             let id = job_id::choose(own, key, keyed);
             keyed += usize::from(of_key.is_some());
@@ -124,6 +120,9 @@ impl AppState {
                     .and_then(|()| NewJob::new(request, &id, hash))
                     .map_err(|problem| in_batch(problem, place))
             });
+            if let Ok(job) = &mut launch {
+                job.has_new_id = has_new_id;
+            }
             if let (Ok(job), true) = (&mut launch, of_key.is_some()) {
                 self.scope_job(principal, job);
                 if self
@@ -161,7 +160,7 @@ impl AppState {
             launches
                 .iter()
                 .flatten()
-                .map(|job| pool.params_len(&job.launch))
+                .map(|job| job.params_len(pool))
                 .sum()
         });
         // Leave half of the time for the commit.
@@ -203,7 +202,7 @@ impl AppState {
         let joined = dedup_ids.iter().filter(|(_, id)| self.has_joined(id));
         let joined = Vec::from_iter(joined.map(|(index, _)| *index));
         reservation
-            .attach(self.respond_to_batch(items, &joined, form, visibility))
+            .attach(self.respond_to_batch(items, &joined, params_bytes, form, visibility))
             .await
     }
 }

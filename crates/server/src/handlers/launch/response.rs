@@ -1,5 +1,7 @@
 //! Builds the responses to launches, in full or minimal form.
 
+use std::cell::Cell;
+
 use axum::response::Response;
 use fermata_api::batch::JobSummary;
 use fermata_api::headers::{PREFERENCE_APPLIED, RETURN_MINIMAL};
@@ -10,14 +12,34 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
 use fermata_pool::outcome::{JobOutcome, Standing};
 use http::{HeaderValue, StatusCode};
+use serde::{Serialize, Serializer};
 
 use super::in_batch;
 use crate::convert::visibility::Visibility;
 use crate::convert::{rates, summary, to_api};
 use crate::handlers::full_queue;
 use crate::handlers::rate_headers::{self, Rate};
-use crate::protocol::response::{self, json};
+use crate::protocol::response::{self, json, large_json};
 use crate::state::AppState;
+
+/// Fits a job with a few limits, without its parameters.
+const RESULT_BYTES_TYPICAL: usize = 640;
+
+/// The JSON form of [`BatchResponse`]. Each result is written as soon as it is built, while its
+/// memory is still in the cache and can be reused for the next.
+#[derive(Serialize)]
+#[serde(bound = "I: Iterator<Item = BatchResult>")]
+struct LazyBatchResponse<I> {
+    #[serde(serialize_with = "drain")]
+    results: Cell<Option<I>>,
+}
+
+fn drain<S: Serializer>(
+    results: &Cell<Option<impl Iterator<Item = BatchResult>>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(results.take().into_iter().flatten())
+}
 
 /// How much a response says about each job. A problem always has the full job.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,21 +125,14 @@ impl AppState {
     ) -> Result<JobSummary, ProblemDetails> {
         let (outcome, has_joined) = launched;
         let read = |pool: &Pool| Some(summary::job(pool, &pool.job(&outcome.job)?));
-        let mut summary: JobSummary = match self.replica.read(read).filter(|it| it.reason.is_none())
-        {
-            Some(summary) => summary,
-            // The problem of an aborted job has all of it.
-            None => {
-                let job = self.job(&outcome.job, visibility)?;
-                // A client that watched its job time out repeats the launch to learn when to retry.
-                match job.queue_timeout_s > Some(0) {
-                    true => self.launched(job, visibility)?.into(),
-                    false => self.explain(job, outcome, visibility)?.into(),
-                }
+        match self.replica.read(read).filter(|it| it.reason.is_none()) {
+            Some(mut job) => {
+                job.deduplicated = has_joined;
+                Ok(job)
             }
-        };
-        summary.deduplicated = has_joined;
-        Ok(summary)
+            // The problem of an aborted job has all of it.
+            None => self.launched_job(launched, visibility).map(Into::into),
+        }
     }
 
     /// The problems in `items` must already name their batch item.
@@ -125,22 +140,26 @@ impl AppState {
         &self,
         items: Vec<Result<JobOutcome, ProblemDetails>>,
         joined: &[usize],
+        params_bytes: usize,
         form: Form,
         visibility: &Visibility,
     ) -> Response {
-        match form {
+        let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
+        let rate = self.tightest_rate(&ids);
+        let response = match form {
             Form::Full => {
-                let full = |it: Launched<'_>| self.launched_job(it, visibility);
-                self.batch_response(&describe_each(items, joined, full).collect())
+                let bytes = items.len() * RESULT_BYTES_TYPICAL + params_bytes;
+                let jobs = describe_each(items, joined, |it| self.launched_job(it, visibility));
+                let results = Cell::new(Some(jobs.map(BatchResult::from)));
+                large_json(StatusCode::OK, &LazyBatchResponse { results }, bytes)
             }
             Form::Minimal => {
-                let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.job).collect();
-                let rate = self.tightest_rate(&ids);
                 let batch: MinimalBatchResponse =
                     describe_each(items, joined, |it| self.minimal(it, visibility)).collect();
-                with_rate(rate, mark_minimal(json(StatusCode::OK, &batch)))
+                mark_minimal(json(StatusCode::OK, &batch))
             }
-        }
+        };
+        with_rate(rate, response)
     }
 
     fn minimal(

@@ -10,9 +10,11 @@
 #[cfg(test)]
 mod released;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use ring::digest::{SHA256, digest};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::canonical_json;
@@ -44,17 +46,21 @@ pub(crate) fn of_batch<'a>(items: impl Iterator<Item = &'a str>) -> u64 {
     first_bytes(&text)
 }
 
+/// A field's name, which is borrowed unless it has escapes.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
 /// Appends the canonical JSON of a request, without the `left_out` fields.
 fn write_request(json: &str, left_out: &[&str], out: &mut String) {
     out.reserve(json.len() + json.len() / 4);
-    let Ok(fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json) else {
+    let Ok(fields) = serde_json::from_str::<BTreeMap<Name, &RawValue>>(json) else {
         return canonical_json::write(json, out);
     };
     out.push('{');
     let start = out.len();
-    for (name, value) in &fields {
+    for (Name(name), value) in &fields {
         // Match the parser: null means absent, and booleans are priorities (S19).
-        let value = match (name.as_str(), value.get()) {
+        let value = match (&**name, value.get()) {
             (name, _) if left_out.contains(&name) => continue,
             (_, "null") => continue,
             ("priority", "true") => "1",

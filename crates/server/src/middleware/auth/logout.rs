@@ -2,8 +2,8 @@
 //!
 //! The receiving node verifies the cookie, so only a valid session reaches the leader.
 
-use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::body::Bytes;
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::Denial;
 use fermata_pool::Pool;
@@ -20,6 +20,7 @@ use super::token::Token;
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode, route_to_leader};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{ApiError, no_content};
 use crate::state::AppState;
 
@@ -63,12 +64,15 @@ async fn end_session(app: &AppState, mut parts: Parts) -> Result<Response, ApiEr
     parts
         .extensions
         .insert(principal.unwrap_or(Principal::ANONYMOUS));
-    let leader = app.clone();
-    let propose = move |_: Request| async move {
-        let ended = leader.propose(deadline, command).await;
+    let command = &command;
+    let propose = move || async move {
+        let ended = app.propose(deadline, command.clone()).await;
         ended.map(|_| no_content()).into_response()
     };
-    let request = Request::from_parts(parts, Body::empty());
+    let request = BoxedRequest {
+        parts: Box::new(parts),
+        body: Bytes::new(),
+    };
     let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
     let response = Box::pin(route_to_leader(app, mode, conditions, request, propose)).await;
     if response.status() == StatusCode::NO_CONTENT {

@@ -13,7 +13,7 @@ mod token;
 
 use std::pin::pin;
 
-use axum::extract::Request;
+use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_api::excerpt::excerpt;
@@ -21,7 +21,7 @@ use http::header::{EXPECT, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
-use self::policy::{Access, Policy};
+use self::policy::Access;
 use crate::config::PublicUrl;
 use crate::convert::keys;
 use crate::middleware::Continuation;
@@ -29,6 +29,7 @@ use crate::middleware::load_shedding::drain;
 use crate::protocol::deferred::Deferred;
 use crate::protocol::extract::header_text;
 use crate::protocol::principal::Principal;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
@@ -37,21 +38,15 @@ pub(crate) use sync::maintain;
 /// Attaches the [`Principal`] to a request, or rejects it.
 pub(crate) async fn guard(
     app: &AppState,
-    policy: &Policy,
-    request: Request,
-    next: impl Continuation,
+    access: Access,
+    mut request: BoxedRequest<Body>,
+    next: impl Continuation<Body>,
 ) -> Response {
-    let (mut parts, mut body) = request.into_parts();
-    let principal = match authorize(app, policy, &parts).await {
+    let principal = match authorize(app, access, &request.parts).await {
         Ok(principal) => principal,
-        Err(error) => {
-            // Reading would tell a client that waits for `100 Continue` to send the body.
-            if !parts.headers.contains_key(EXPECT) {
-                tokio::spawn(async move { drain(&mut body).await });
-            }
-            return rejection(app, error);
-        }
+        Err(error) => return reject(app, request, error),
     };
+    let parts = &mut *request.parts;
     if let Some(principal) = &principal {
         parts.extensions.insert(principal.clone());
     }
@@ -59,7 +54,7 @@ pub(crate) async fn guard(
     // A `DELETE` never waits long, and a key may revoke itself.
     let revocable = principal.filter(|it| it.is_revocable() && parts.method != Method::DELETE);
     // Pinned, so that this large future is not copied into the next one.
-    let handled = pin!(next.run(Request::from_parts(parts, body)));
+    let handled = pin!(next.run(request));
     let Some(principal) = revocable else {
         return handled.await;
     };
@@ -71,6 +66,16 @@ pub(crate) async fn guard(
     let rest =
         async move { while_authorized(&app, &principal, is_safe, Deferred::of(response)).await };
     Deferred::new(rest).into_response()
+}
+
+/// Responds to a request whose body has not been read.
+pub(crate) fn reject(app: &AppState, request: BoxedRequest<Body>, error: ApiError) -> Response {
+    let BoxedRequest { parts, mut body } = request;
+    // Reading would tell a client that waits for `100 Continue` to send the body.
+    if !parts.headers.contains_key(EXPECT) {
+        tokio::spawn(async move { drain(&mut body).await });
+    }
+    rejection(app, error)
 }
 
 /// Cancels the request, as a disconnect would, when the sender loses access.
@@ -99,10 +104,9 @@ fn rejection(app: &AppState, error: ApiError) -> Response {
 
 async fn authorize(
     app: &AppState,
-    policy: &Policy,
+    access: Access,
     parts: &Parts,
 ) -> Result<Option<Principal>, ApiError> {
-    let access = policy.access(&parts.method, parts.uri.path())?;
     if access != Access::Asset {
         check_origin(app, &parts.headers)?;
     }

@@ -1,4 +1,6 @@
-//! Finds the role that a request needs. Anything that `routes` does not declare is rejected.
+//! Finds the route of a request, and the role that it needs.
+
+use std::ops::Range;
 
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
@@ -75,7 +77,13 @@ impl Rule {
         }
     }
 
-    /// Like the router, compares undecoded segments, and allows an empty id except at the end.
+    /// The position of `{id}` in a path that matches.
+    pub(crate) fn id_range(&self, path: &str) -> Option<Range<usize>> {
+        let (prefix, suffix) = self.around_id?;
+        Some(prefix.len()..path.len() - suffix.len())
+    }
+
+    /// Compares undecoded segments, and allows an empty id except at the end.
     fn matches(&self, path: &str) -> bool {
         let Some((prefix, suffix)) = self.around_id else {
             return self.path == path;
@@ -97,19 +105,19 @@ impl Policy {
         Self { rules }
     }
 
-    /// Looks up a request. One without a rule gets 404 or 405, even if the router has a handler.
-    pub(super) fn access(&self, method: &Method, path: &str) -> Result<Access, ProblemDetails> {
+    /// Returns the index of a request's rule. A request without one gets 404 or 405.
+    pub(crate) fn find(&self, method: &Method, path: &str) -> Result<usize, ProblemDetails> {
         let wanted = if method == Method::HEAD {
             "GET"
         } else {
             method.as_str()
         };
         let mut rules = self.rules.iter();
-        if let Some(rule) = rules.find(|rule| rule.method == wanted && rule.matches(path)) {
-            return Ok(rule.access);
+        if let Some(index) = rules.position(|rule| rule.method == wanted && rule.matches(path)) {
+            return Ok(index);
         }
         let (shown, method) = (excerpt(path), excerpt(method.as_str()));
-        Err(match self.rule_for_path(path) {
+        Err(match self.rules_for(path).next() {
             Some(_) => ProblemDetails::new(
                 ErrorCode::MethodNotAllowed,
                 format!("{shown} does not support {method}; see the Allow header"),
@@ -118,8 +126,17 @@ impl Policy {
         })
     }
 
-    /// The first rule of any method that matches a path.
-    pub(crate) fn rule_for_path(&self, path: &str) -> Option<&Rule> {
-        self.rules.iter().find(|rule| rule.matches(path))
+    /// The rules of all methods of a path.
+    pub(crate) fn rules_for(&self, path: &str) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().filter(move |rule| rule.matches(path))
+    }
+
+    /// The value of the `Allow` header.
+    pub(crate) fn allowed_methods(&self, path: &str) -> String {
+        let methods = self.rules_for(path).map(|rule| match rule.method {
+            "GET" => "GET,HEAD",
+            method => method,
+        });
+        methods.collect::<Vec<_>>().join(",")
     }
 }

@@ -25,35 +25,37 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::{headers, routes};
 use fermata_replica::{ForwardError, Leadership, Member};
-use http::header::{CONTENT_TYPE, LOCATION};
+use http::header::{CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep_until};
 
-use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::wire::{ForwardedRequest, ForwardedResponse};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{flag, header_text};
+use crate::protocol::header_names;
 use crate::protocol::principal::Principal;
+use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{ApiError, NoLeader};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
 
 /// Retry interval when no leadership change is signalled.
 const LEADER_RETRY_MS: u64 = 25;
-/// The headers that reach handlers. The leader filters too, so a header missing from this list
-/// fails on every node and not only after forwarding.
+/// The headers that are forwarded. [`copy_for_handler`] filters too, so a header missing from this
+/// list fails on every node and not only after forwarding.
 static ALLOWED_HEADERS: [HeaderName; 7] = [
     crate::idempotency::job_id::ID_SEED,
     CONTENT_TYPE,
-    HeaderName::from_static(fermata_api::trace::TRACEPARENT),
-    HeaderName::from_static(headers::IDEMPOTENCY_KEY),
-    HeaderName::from_static(headers::IF_MATCH),
-    HeaderName::from_static(headers::IF_NONE_MATCH),
-    HeaderName::from_static(headers::PREFER),
+    header_names::TRACEPARENT,
+    header_names::IDEMPOTENCY_KEY,
+    IF_MATCH,
+    IF_NONE_MATCH,
+    header_names::PREFER,
 ];
+static PRECONDITIONS: [HeaderName; 2] = [IF_MATCH, IF_NONE_MATCH];
 
 /// A request extension that marks a forwarded request.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,21 @@ pub(crate) enum Preconditions {
     Unsupported,
 }
 
+/// What the leader does with a request. It may run again if it had no effect.
+pub(crate) trait LeaderHandler: Send + Sync {
+    fn run(&self, app: &AppState, request: &BoxedRequest) -> impl Future<Output = Response> + Send;
+}
+
+impl<H, F> LeaderHandler for H
+where
+    H: Fn() -> F + Send + Sync,
+    F: Future<Output = Response> + Send,
+{
+    fn run(&self, _: &AppState, _: &BoxedRequest) -> impl Future<Output = Response> + Send {
+        self()
+    }
+}
+
 enum Attempt {
     Done(Response),
     /// The request had no effect and is safe to retry.
@@ -87,72 +104,67 @@ pub(crate) async fn route_to_leader(
     app: &AppState,
     mode: ResponseMode,
     conditions: Preconditions,
-    request: Request,
-    next: impl Continuation + Clone,
+    mut request: BoxedRequest,
+    handler: impl LeaderHandler,
 ) -> Response {
-    let deadline = match Deadline::of_request(request.extensions()) {
+    let parts = &mut *request.parts;
+    let deadline = match Deadline::of_request(&parts.extensions) {
         Ok(deadline) => deadline,
         Err(problem) => return ApiError::from(problem).into_response(),
     };
-    let (mut parts, body) = request.into_parts();
-    parts.headers = allowed_headers(&parts.headers);
     if conditions == Preconditions::Unsupported
-        && let Some(problem) = unsupported_precondition(&parts)
+        && let Some(problem) = unsupported_precondition(parts)
     {
         return ApiError::from(problem).into_response();
     }
     if parts.method.is_safe() && flag(&parts.uri, "consistency", "stale") {
-        let principal = parts.extensions.get().cloned();
-        let mut response = next.run(Request::from_parts(parts, body)).await;
+        let mut response = handler.run(app, &request).await;
+        let principal = request.parts.extensions.get();
         // No leader checks this read, and a node that is catching up may require keys by now.
-        if let Err(error) = app.check_access(&principal.unwrap_or(Principal::ANONYMOUS)) {
+        if let Err(error) = app.check_access(principal.unwrap_or(&Principal::ANONYMOUS)) {
             return error.into_response();
         }
         app.set_staleness_headers(response.headers_mut());
         return response;
     }
-    let body = match body.collect().await {
-        Ok(body) => body.to_bytes(),
-        Err(error) => {
-            let detail = format!("cannot read the request body: {error}");
-            return ApiError::from(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
-                .into_response();
-        }
-    };
     if mode == ResponseMode::LongPoll {
-        detach(&mut parts);
+        detach(parts);
     }
-    let mut routed = RoutedRequest {
+    let routed = RoutedRequest {
         app,
         mode,
         deadline,
         is_read: parts.method.is_safe() || is_dry_run(&parts.uri),
         is_forwarded: parts.extensions.get::<Forwarded>().is_some(),
-        call: ForwardedRequest {
-            method: parts.method.clone(),
-            uri: parts.uri.clone(),
-            headers: HeaderMap::new(),
-            body,
-        },
-        parts,
-        next,
+        request,
+        handler,
     };
     routed.run().await
 }
 
-struct RoutedRequest<'a, C> {
+/// A copy for a handler that consumes its request.
+pub(crate) fn copy_for_handler(request: &BoxedRequest) -> Request {
+    let BoxedRequest { parts, body } = request;
+    let mut copy = Request::new(Body::from(body.clone()));
+    *copy.method_mut() = parts.method.clone();
+    *copy.uri_mut() = parts.uri.clone();
+    *copy.headers_mut() = allowed_headers(&parts.headers);
+    *copy.extensions_mut() = parts.extensions.clone();
+    copy
+}
+
+struct RoutedRequest<'a, H> {
     app: &'a AppState,
     mode: ResponseMode,
     deadline: Deadline,
     is_read: bool,
     is_forwarded: bool,
-    call: ForwardedRequest,
-    parts: Parts,
-    next: C,
+    request: BoxedRequest,
+    handler: H,
 }
 
-impl<C: Continuation + Clone> RoutedRequest<'_, C> {
-    async fn run(&mut self) -> Response {
+impl<H: LeaderHandler> RoutedRequest<'_, H> {
+    async fn run(&self) -> Response {
         let mut leadership = self.app.replica.leadership();
         loop {
             let now = leadership.borrow_and_update().clone();
@@ -165,7 +177,7 @@ impl<C: Continuation + Clone> RoutedRequest<'_, C> {
                     return ApiError::no_leader("this node is not the leader").into_response();
                 }
                 Leadership::Follower { leader } if self.wants_redirect() => {
-                    return redirect(&leader, &self.call.uri);
+                    return redirect(&leader, &self.request.parts.uri);
                 }
                 // Boxed to keep the future small for requests that the leader gets directly.
                 Leadership::Follower { leader } => match Box::pin(self.forward(&leader)).await {
@@ -189,19 +201,16 @@ impl<C: Continuation + Clone> RoutedRequest<'_, C> {
     }
 
     fn wants_redirect(&self) -> bool {
-        flag(&self.call.uri, "redirect", "true")
+        flag(&self.request.parts.uri, "redirect", "true")
     }
 
-    async fn handle_locally(&mut self) -> Attempt {
+    async fn handle_locally(&self) -> Attempt {
         if self.is_read
             && let Err(error) = Box::pin(self.app.confirm(self.deadline)).await
         {
             return Attempt::Retry(error.into_response());
         }
-        let body = Body::from(self.call.body.clone());
-        let request = Request::from_parts(self.parts.clone(), body);
-        let next = self.next.clone();
-        let mut response = next.run(request).await;
+        let mut response = self.handler.run(self.app, &self.request).await;
         self.app.set_leader_headers(response.headers_mut());
         if response.extensions().get::<NoLeader>().is_some() {
             Attempt::Retry(response)
@@ -210,7 +219,7 @@ impl<C: Continuation + Clone> RoutedRequest<'_, C> {
         }
     }
 
-    async fn forward(&mut self, leader: &Member) -> Attempt {
+    async fn forward(&self, leader: &Member) -> Attempt {
         let deadline = match self.mode {
             ResponseMode::LongPoll if !self.deadline.is_given => {
                 self.deadline.left() + Duration::from_millis(POLL_WAIT_MS_MAX)
@@ -218,23 +227,33 @@ impl<C: Continuation + Clone> RoutedRequest<'_, C> {
             ResponseMode::LongPoll | ResponseMode::Immediate => self.deadline.left(),
         };
         if self.mode == ResponseMode::LongPoll
-            && let Some(slot) = self.parts.extensions.get::<std::sync::Arc<RequestSlot>>()
+            && let Some(slot) = self
+                .request
+                .parts
+                .extensions
+                .get::<std::sync::Arc<RequestSlot>>()
             && let Err(error) = slot.hold()
         {
             return Attempt::Done(error.into_response());
         }
-        self.call.headers = self.parts.headers.clone();
-        write_sender(&self.parts, &mut self.call.headers);
+        let BoxedRequest { parts, body } = &self.request;
+        let mut call = ForwardedRequest {
+            method: parts.method.clone(),
+            uri: parts.uri.clone(),
+            headers: allowed_headers(&parts.headers),
+            body: body.clone(),
+        };
+        write_sender(parts, &mut call.headers);
         if self.mode == ResponseMode::Immediate || self.deadline.is_given {
             // The leader's response must get back before the deadline here.
             let transit = self.app.replica.timers().round_trip_max().min(deadline / 4);
             let left_ms = u64::try_from((deadline - transit).as_millis()).unwrap_or(u64::MAX);
             let value = HeaderValue::from(left_ms);
-            self.call.headers.insert(headers::TIMEOUT_MS, value);
+            call.headers.insert(headers::TIMEOUT_MS, value);
         }
         let waits = self.mode == ResponseMode::LongPoll || self.is_read;
         let answer = tokio::select! {
-            answer = self.app.replica.forward(self.call.encode(), deadline) => answer,
+            answer = self.app.replica.forward(call.encode(), deadline) => answer,
             // The previous leader may be frozen and never respond.
             () = replaced(self.app, leader), if waits => {
                 return match self.is_read {
@@ -309,7 +328,7 @@ fn write_sender(parts: &Parts, headers: &mut HeaderMap) {
 }
 
 fn unsupported_precondition(parts: &Parts) -> Option<ProblemDetails> {
-    let mut names = [headers::IF_MATCH, headers::IF_NONE_MATCH].into_iter();
+    let mut names = PRECONDITIONS.iter();
     let (name, value) = names.find_map(|name| Some((name, parts.headers.get(name)?)))?;
     let detail = format!(
         "invalid {name}: got {}, but {} has no revision; only quotas, events, categories, \
@@ -318,12 +337,13 @@ fn unsupported_precondition(parts: &Parts) -> Option<ProblemDetails> {
         excerpt(parts.uri.path())
     );
     let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
-    (!parts.method.is_safe()).then(|| problem.with_field(name))
+    (!parts.method.is_safe()).then(|| problem.with_field(name.as_str()))
 }
 
 /// Copies the URI and headers out of the connection's 8 KiB read buffer, which a long poll would
 /// otherwise keep alive.
 fn detach(parts: &mut Parts) {
+    parts.headers = allowed_headers(&parts.headers);
     for value in parts.headers.values_mut() {
         // Copying a valid value cannot fail.
         if let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) {
