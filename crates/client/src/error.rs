@@ -1,6 +1,5 @@
 //! Request errors.
 
-use std::fmt;
 use std::iter::successors;
 use std::time::Duration;
 
@@ -270,13 +269,49 @@ pub enum Cause {
         url: String,
     },
     /// The request was not sent, because all connections
-    /// ([`crate::ClientOptions::connections_max`]) stayed busy until the deadline. The cluster may
-    /// be healthy.
+    /// ([`crate::ClientOptions::connections_max`]) or all batches stayed busy until the deadline.
+    /// The cluster may be healthy.
     #[error("timed out waiting for a free client connection")]
     Busy,
 }
 
 impl Cause {
+    /// Copies the failure of a shared request for one of its callers. A source becomes its text.
+    pub(crate) fn duplicate(&self) -> Self {
+        match self {
+            Self::Connect { url, source } => Self::Connect {
+                url: url.clone(),
+                source: causes(source.as_ref()).into(),
+            },
+            Self::Tls { url, detail } => Self::Tls {
+                url: url.clone(),
+                detail: detail.clone(),
+            },
+            Self::LeaderChanged { url } => Self::LeaderChanged { url: url.clone() },
+            Self::Broken { url, source } => Self::Broken {
+                url: url.clone(),
+                source: causes(source.as_ref()).into(),
+            },
+            Self::Timeout { url, timeout } => Self::Timeout {
+                url: url.clone(),
+                timeout: *timeout,
+            },
+            Self::Answered {
+                url,
+                status,
+                code,
+                detail,
+            } => Self::Answered {
+                url: url.clone(),
+                status: *status,
+                code: *code,
+                detail: detail.clone(),
+            },
+            Self::OtherCluster { url } => Self::OtherCluster { url: url.clone() },
+            Self::Busy => Self::Busy,
+        }
+    }
+
     /// Whether a confirmation failed because the start action had not finished.
     pub(crate) fn is_start_action_pending(&self) -> bool {
         let pending = Some(ErrorCode::StartActionPending);
@@ -294,7 +329,7 @@ fn unavailable(waited: Duration, cause: &Cause) -> String {
 }
 
 /// Formats the whole error chain, since hyper's own message omits the cause.
-fn causes(error: &(dyn std::error::Error + 'static)) -> impl fmt::Display {
+fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = successors(Some(error), |&error| error.source());
     let causes: Vec<String> = causes.map(ToString::to_string).collect();
     causes.join(": ")

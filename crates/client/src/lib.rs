@@ -43,6 +43,14 @@
 //!
 //! Numbers such as S40 refer to the rules in the repository's `crates/pool/SEMANTICS.md`.
 //!
+//! # Concurrent calls
+//!
+//! A lone call is sent at once on its own route. Beyond four at a time, launches, takes, charges,
+//! renewals, completions and cancellations share `POST /v1/batch` requests, and waits for jobs and
+//! permits share one watch. Each call keeps its own result, deadline and retries. If a node or a
+//! proxy rejects these routes, the client sends calls separately for the next minute.
+//! [`ClientBuilder::combine_requests`] turns sharing off.
+//!
 //! # Quotas, costs and tenants
 //!
 //! [`Client::put_quota`] stores a named set of limits, under which a launch or permit

@@ -41,7 +41,8 @@ impl Client {
         attempt: Option<u32>,
     ) -> Result<AttemptAnswer, ClientError> {
         let target = routes::path(routes::JOB_HEARTBEAT, id);
-        self.post(target, &HeartbeatRequest { attempt }).await
+        self.post_combinable(target, &HeartbeatRequest { attempt })
+            .await
     }
 
     /// Sends one heartbeat without retries, so that the caller knows when the renewal was sent.
@@ -53,7 +54,8 @@ impl Client {
     ) -> Result<AttemptAnswer, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_HEARTBEAT, id))
             .json(&HeartbeatRequest { attempt })?
-            .renewal();
+            .renewal()
+            .combinable();
         self.send_once(&call, answer_timeout).await?.value()
     }
 
@@ -71,7 +73,7 @@ impl Client {
         id: &str,
         completion: &CompletionReport,
     ) -> Result<Job, ClientError> {
-        self.post(routes::path(routes::JOB_COMPLETED, id), completion)
+        self.post_combinable(routes::path(routes::JOB_COMPLETED, id), completion)
             .await
     }
 }

@@ -63,7 +63,7 @@ impl Client {
     /// Codes include `unknown_job`, and `final` if the job ended in another way.
     pub async fn cancel_job(&self, id: &str) -> Result<Job, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
-        let response = self.send(&call).await?;
+        let response = self.send(&call.combinable()).await?;
         response.value().or_else(|error| match error.job() {
             Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job),
             _ => Err(error),

@@ -2,6 +2,9 @@
 //!
 //! A failed node costs at most the rest of one slice. Each slice has its own deadline, so even an
 //! hour-long wait fails soon after the cluster becomes unreachable.
+//!
+//! Only the first few waiters send their own slices. The others use the client's shared watch, and
+//! a slice settles whatever that leaves open.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
 use http::Method;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::query_string;
 use crate::batches::with_id;
@@ -79,7 +82,7 @@ impl WaitBuilder {
         match self.subject {
             Subject::Launch(launch) => client.launch_and_poll(*launch, until, ends).await,
             Subject::Job(id) => {
-                let job = client.slice(get_job(&id), until, ends).await?;
+                let job = client.poll_job(&id, until, ends).await?;
                 client.wait_on(job, until, ends).await
             }
         }
@@ -101,8 +104,21 @@ impl Client {
         let launch = with_id(launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
         let waited = async {
-            let job = self.slice(call, wait, ends).await?;
-            match self.wait_on(job.clone(), wait, ends).await {
+            let own_poll = self.own_poll();
+            let is_watched = own_poll.is_none();
+            let job = match own_poll {
+                Some(_turn) => self.slice(call, wait, ends).await?,
+                None => self.launch_without_waiting(call, ends).await?,
+            };
+            let rest = async {
+                let mut job = job.clone();
+                // No long poll has ended yet, so there is no need to pause.
+                if is_watched && is_waiting(&job, wait, ends) {
+                    job = self.poll_again(&job, wait, ends).await?;
+                }
+                self.wait_on(job, wait, ends).await
+            };
+            match rest.await {
                 // The launch succeeded, so the error must not claim that nothing happened.
                 Err(ClientError::Unavailable { waited, cause }) => Err(ClientError::Unknown {
                     launched: Vec::new(),
@@ -120,14 +136,62 @@ impl Client {
         }
     }
 
+    /// Outlasts the same outages as a launch that is sent as a slice.
+    async fn launch_without_waiting(
+        &self,
+        call: ApiRequest,
+        ends: Instant,
+    ) -> Result<Job, ClientError> {
+        let call = call.combinable();
+        loop {
+            let deadline = self.options().deadline + left(ends).min(SLICE_MAX);
+            let sent = self.send_within(&call, deadline).await;
+            if !is_worth_queueing_again(&sent, ends) {
+                return sent?.value();
+            }
+        }
+    }
+
+    /// Like a wait with a timeout of `hold`, but stays in the shared watch until the job starts,
+    /// which saves reading it again and again.
+    pub(crate) async fn poll_start(&self, id: &str, hold: Duration) -> Result<Job, ClientError> {
+        let own_poll = self.own_poll();
+        if own_poll.is_none()
+            && let Some(job) = self.watch_job(id, Wait::Start).await?
+        {
+            return Ok(job);
+        }
+        let ends = Instant::now() + hold;
+        let job = self.slice(get_job(id), Wait::Start, ends).await?;
+        drop(own_poll);
+        self.wait_on(job, Wait::Start, ends).await
+    }
+
     async fn wait_on(&self, mut job: Job, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
-        while !job.state.has_come(wait) && rounded_seconds(left(ends)) > 0 {
+        while is_waiting(&job, wait, ends) {
             sleep(PAUSE).await;
-            let deduplicated = job.deduplicated;
-            job = self.slice(get_job(&job.id), wait, ends).await?;
-            job.deduplicated = deduplicated;
+            job = self.poll_again(&job, wait, ends).await?;
         }
         Ok(job)
+    }
+
+    async fn poll_again(&self, job: &Job, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
+        let mut now = self.poll_job(&job.id, wait, ends).await?;
+        now.deduplicated = job.deduplicated;
+        Ok(now)
+    }
+
+    /// Waits for one slice, or in the shared watch.
+    async fn poll_job(&self, id: &str, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
+        let own_poll = self.own_poll();
+        if own_poll.is_none()
+            && rounded_seconds(left(ends)) > 0
+            && let Ok(watched) = timeout_at(ends, self.watch_job(id, wait)).await
+            && let Some(job) = watched?
+        {
+            return Ok(job);
+        }
+        self.slice(get_job(id), wait, ends).await
     }
 
     /// Sends one long poll.
@@ -151,15 +215,28 @@ impl Client {
                 false => SLICE_MAX,
             };
             call = call.long_poll(hold.min(slice));
-            match self.send(&call).await {
-                // No slot was free. Keep trying while there is time left.
-                Err(ClientError::Unavailable {
-                    cause: Cause::Busy, ..
-                }) if !left(ends).is_zero() => {}
-                sent => return sent?.value(),
+            let sent = self.send(&call).await;
+            if !is_worth_queueing_again(&sent, ends) {
+                return sent?.value();
             }
         }
     }
+}
+
+/// Whether no connection was free, and there is time left.
+fn is_worth_queueing_again<T>(sent: &Result<T, ClientError>, ends: Instant) -> bool {
+    let is_busy = matches!(
+        sent,
+        Err(ClientError::Unavailable {
+            cause: Cause::Busy,
+            ..
+        })
+    );
+    is_busy && !left(ends).is_zero()
+}
+
+fn is_waiting(job: &Job, wait: Wait, ends: Instant) -> bool {
+    !job.state.has_come(wait) && rounded_seconds(left(ends)) > 0
 }
 
 fn get_job(id: &str) -> ApiRequest {

@@ -66,6 +66,16 @@ impl Client {
         self.send(&call).await?.value()
     }
 
+    /// Like `post`, for a route that `POST /v1/batch` allows.
+    async fn post_combinable<B: Serialize, T: DeserializeOwned>(
+        &self,
+        target: String,
+        body: &B,
+    ) -> Result<T, ClientError> {
+        let call = ApiRequest::new(Method::POST, target).json(body)?;
+        self.send(&call.combinable()).await?.value()
+    }
+
     /// Sends a launch or a batch as a dry run.
     async fn predict<B: Serialize, T: DeserializeOwned>(&self, body: &B) -> Result<T, ClientError> {
         let query = LaunchQuery {

@@ -156,7 +156,7 @@ impl TakeBuilder {
         let (client, has_own_key) = (&self.client, self.key.is_some());
         let at_once = keyed(routes::QUOTA_TAKE, &self.quota, &self.take, self.key)?;
         if self.timeout.is_zero() {
-            return TakeOutcome::of(client.use_quota(&at_once).await);
+            return TakeOutcome::of(client.use_quota(&at_once.combinable()).await);
         }
         let mut waiting = at_once.clone().long_poll(self.timeout);
         waiting.waits_for = Some(String::new());
@@ -230,7 +230,7 @@ impl ChargeBuilder {
     /// another request.
     pub async fn send(self) -> Result<QuotaReceipt, ClientError> {
         let call = keyed(routes::QUOTA_CHARGE, &self.quota, &self.charge, self.key)?;
-        self.client.use_quota(&call).await
+        self.client.use_quota(&call.combinable()).await
     }
 }
 

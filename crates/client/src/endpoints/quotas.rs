@@ -79,7 +79,8 @@ impl Client {
     /// Codes include `invalid_request`, and `membership_conflict` on format 1. A denial is a
     /// successful result.
     pub async fn take(&self, key: &str, take: &TakeRequest) -> Result<Take, ClientError> {
-        let response = self.post(routes::path(routes::RATE_TAKE, key), take).await;
+        let target = routes::path(routes::RATE_TAKE, key);
+        let response = self.post_combinable(target, take).await;
         match self.explain_old_nodes(2, response).await {
             Err(error) if error.code() == Some(ErrorCode::RateLimited) => Ok(Take::Denied {
                 retry_after: error.retry_after(),

@@ -184,7 +184,7 @@ impl SubmitBuilder {
     pub async fn send(self) -> Result<Job, ClientError> {
         let launch = with_id(self.launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
-        let sent = self.client.send(&call).await;
+        let sent = self.client.send(&call.combinable()).await;
         sent.map_err(|error| error.of_launch(launch.id))?.value()
     }
 

@@ -9,6 +9,7 @@ use tracing::warn;
 
 use crate::error::ClientError;
 use crate::transport::backoff::{jitter, next_backoff};
+use crate::transport::combine::alignment::Alignment;
 use crate::transport::denial::Denials;
 use crate::transport::{Client, RESPONSE_TIMEOUT_MIN};
 
@@ -28,6 +29,7 @@ pub(super) struct Renewal {
     client: Client,
     job: String,
     lease: Duration,
+    alignment: Alignment,
     status: watch::Sender<LeaseStatus>,
 }
 
@@ -39,6 +41,7 @@ impl Renewal {
             is_cancelled: false,
         });
         Self {
+            alignment: client.alignment(),
             client,
             job,
             lease,
@@ -61,7 +64,8 @@ impl Renewal {
         let mut denials = Denials::default();
         loop {
             let last = self.status.borrow().sent;
-            sleep_until(last + self.lease / RENEWALS_PER_LEASE).await;
+            let interval = self.lease / RENEWALS_PER_LEASE;
+            sleep_until(self.alignment.next(&self.client, last, interval)).await;
             let sent = Instant::now();
             let beat = self
                 .client

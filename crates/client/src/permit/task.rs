@@ -345,8 +345,14 @@ impl PermitTask {
     /// Long-polls for the start. Returns `None` if the job no longer exists.
     async fn wait_for_start(&mut self, id: &str) -> Result<Option<Job>, AcquireError> {
         loop {
-            let wait = self.client.wait_for_job(id, Wait::Start);
-            match wait.timeout(HOLD).send().await {
+            let waited = if self.failure.is_none() {
+                self.client.poll_start(id, HOLD).await
+            } else {
+                // Only a wait that times out shows that the cluster is reachable again.
+                let wait = self.client.wait_for_job(id, Wait::Start);
+                wait.timeout(HOLD).send().await
+            };
+            match waited {
                 Ok(job) => {
                     self.on_response();
                     return Ok(Some(job));

@@ -12,10 +12,12 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::sync::Semaphore;
 
 use super::api_key::{ApiKey, KeySource};
-use super::confirm_support::ConfirmSupport;
+use super::combine::Combiner;
+use super::job_watch::JobWatch;
 use super::leader_watch::LeaderWatch;
 use super::nodes::Nodes;
 use super::options::{ClientOptions, TIME_MAX};
+use super::support::Support;
 use super::{Client, Shared};
 use crate::error::ClientError;
 
@@ -48,6 +50,7 @@ pub struct ClientBuilder {
     options: ClientOptions,
     api_key: Option<KeySource>,
     trust: Trust,
+    combines_requests: bool,
 }
 
 impl fmt::Debug for ClientBuilder {
@@ -93,6 +96,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets whether concurrent calls [share requests](crate#concurrent-calls). Defaults to true.
+    /// If false, each call is one HTTP request on its own route.
+    pub fn combine_requests(mut self, combine: bool) -> Self {
+        self.combines_requests = combine;
+        self
+    }
+
     /// Creates the client. Connections are opened on the first request.
     ///
     /// # Errors
@@ -120,7 +130,9 @@ impl ClientBuilder {
                 http,
                 api_key,
                 leader_watch,
-                confirm_support: ConfirmSupport::default(),
+                combiner: Combiner::new(self.combines_requests),
+                job_watch: JobWatch::new(self.combines_requests),
+                confirm_support: Support::new(true),
                 nodes,
                 options,
                 slots: Semaphore::new(options.connections_max),
@@ -147,6 +159,7 @@ impl Client {
             options: ClientOptions::default(),
             api_key: None,
             trust: Trust::system(),
+            combines_requests: true,
         }
     }
 

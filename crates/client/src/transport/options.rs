@@ -21,7 +21,8 @@ pub struct ClientOptions {
     ///
     /// Long polls for jobs and permits have a separate limit of the same size, so they never block
     /// other requests. Beyond it they take one-second turns and see updates slightly later. Permit
-    /// renewals (up to 32 at a time) and a worker's two polls are not counted.
+    /// renewals (up to 32 at a time), a worker's two polls and the two of the shared watch are not
+    /// counted. A batch of [concurrent calls](crate#concurrent-calls) counts as one request.
     pub connections_max: usize,
 }
 

@@ -27,7 +27,7 @@ pub(crate) enum RetryPolicy {
 }
 
 /// Selects the concurrency limit that applies to a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum RequestClass {
     Ordinary,
     LongPoll,
@@ -57,6 +57,8 @@ pub(crate) struct ApiRequest {
     pub(crate) warns_on_failure: bool,
     /// Whether to leave the body of a successful response unread.
     pub(super) is_streamed: bool,
+    /// Whether the request may be an item of `POST /v1/batch`.
+    pub(super) is_combinable: bool,
     /// The value of the `Prefer` header.
     preference: Option<&'static str>,
 }
@@ -75,6 +77,7 @@ impl ApiRequest {
             class: RequestClass::Ordinary,
             warns_on_failure: false,
             is_streamed: false,
+            is_combinable: false,
             preference: None,
         }
     }
@@ -98,6 +101,13 @@ impl ApiRequest {
 
     pub(crate) fn read_only(mut self) -> Self {
         self.is_read = true;
+        self
+    }
+
+    /// Lets the request share a batch with concurrent ones. It must not wait on the server, and an
+    /// idempotency key must be its only header.
+    pub(crate) fn combinable(mut self) -> Self {
+        self.is_combinable = true;
         self
     }
 

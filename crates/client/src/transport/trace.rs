@@ -1,10 +1,10 @@
 //! Sends the caller's trace context with launches (S61).
 
 use fermata_api::routes;
-use fermata_api::trace::TRACEPARENT;
-use http::{HeaderValue, Method, Request};
+use http::{HeaderValue, Method};
 
 use super::Client;
+use super::request::ApiRequest;
 
 /// Version 0 has 55 bytes, and later versions may append fields.
 const TRACEPARENT_BYTES_MAX: usize = 512;
@@ -22,12 +22,9 @@ impl Client {
     }
 
     /// Only launches get the header. Lease renewals and long polls would flood the trace.
-    pub(super) fn add_traceparent<B>(&self, request: &mut Request<B>) {
-        if let Some(value) = &self.traceparent
-            && request.method() == Method::POST
-            && request.uri().path().ends_with(routes::JOBS)
-        {
-            request.headers_mut().insert(TRACEPARENT, value.clone());
-        }
+    pub(super) fn traceparent_of(&self, call: &ApiRequest) -> Option<&HeaderValue> {
+        self.traceparent.as_ref().filter(|_| {
+            call.method == Method::POST && call.target.split('?').next() == Some(routes::JOBS)
+        })
     }
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::expect_used, reason = "a failed expectation fails the test")]
 
 mod access;
+mod combining;
 mod compat;
 mod confirmed_permits;
 mod fake_node;
@@ -12,4 +13,5 @@ mod permits;
 mod quotas;
 mod released_examples;
 mod requests;
+mod shared_watch;
 mod workers;
