@@ -1,4 +1,4 @@
-//! Runs the requests that may be items of a batch. A request on its own route is a list of one.
+//! Runs the requests that may be items of a batch. Their own routes use the same steps.
 //!
 //! Each operation is *prepared*, which authorizes it and yields its command. The commands are then
 //! proposed together, and each outcome is *finished* into a [`Reply`]. The resource's own file has
@@ -12,6 +12,7 @@ use fermata_api::jobs::{AttemptAnswer, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_FIRST;
 use fermata_pool::outcome::{JobOutcome, Outcome, Refusal};
 use fermata_pool::quota::Take;
 use futures_util::future::join;
@@ -93,7 +94,9 @@ pub(super) struct Runner<'a> {
     /// Whether a command was applied or may still be.
     pub(super) has_effect: bool,
     body_bytes: usize,
-    formats: Vec<(u32, Result<(), ApiError>)>,
+    /// The cluster has at least this format.
+    format: u32,
+    missing_formats: Vec<(u32, ApiError)>,
     unknown_quotas: Vec<(Refusal, ProblemDetails)>,
 }
 
@@ -108,6 +111,12 @@ struct Progress {
 }
 
 impl Progress {
+    fn new(operations: usize) -> Self {
+        let mut progress = Self::default();
+        progress.replies.resize_with(operations, || None);
+        progress
+    }
+
     fn record(&mut self, place: usize, step: Result<Step, ApiError>) {
         match step {
             Ok(Step::Propose(command, pending)) => {
@@ -141,7 +150,8 @@ impl<'a> Runner<'a> {
             may_free_quota: false,
             has_effect: false,
             body_bytes,
-            formats: Vec::new(),
+            format: FORMAT_FIRST,
+            missing_formats: Vec::new(),
             unknown_quotas: Vec::new(),
         }
     }
@@ -152,9 +162,23 @@ impl<'a> Runner<'a> {
         operation: Operation,
         form: Form,
     ) -> Result<Response, ApiError> {
-        let reply = self.run(vec![Ok(operation)]).await.pop();
+        let mut step = self.prepare(operation).await?;
+        // Most requests need one command and nothing else, and so skip the bookkeeping of a list.
+        if let Step::Propose(command, pending) = step {
+            let outcome = self.propose(vec![command]).await?.pop();
+            step = self.finish(pending, outcome.ok_or_else(ApiError::unknown)?)?;
+        }
+        let reply = match step {
+            Step::Done(reply) if !matches!(&reply, Reply::Launched(it, _) if it.repeated) => reply,
+            step => {
+                let mut progress = Progress::new(1);
+                progress.record(0, Ok(step));
+                let reply = Box::pin(self.complete(progress)).await.pop();
+                reply.ok_or_else(ApiError::unknown)??
+            }
+        };
         let (app, visibility) = (self.app, &self.visibility);
-        Ok(match reply.ok_or_else(ApiError::unknown)?? {
+        Ok(match reply {
             Reply::Launched(outcome, has_joined) => {
                 app.respond_to_launch((&outcome, has_joined), form, visibility)
             }
@@ -178,8 +202,7 @@ impl<'a> Runner<'a> {
         &mut self,
         operations: Vec<Result<Operation, ApiError>>,
     ) -> Vec<Result<Reply, ApiError>> {
-        let mut progress = Progress::default();
-        progress.replies.resize_with(operations.len(), || None);
+        let mut progress = Progress::new(operations.len());
         for (place, operation) in operations.into_iter().enumerate() {
             let step = match operation {
                 Ok(operation) => self.prepare(operation).await,
@@ -187,9 +210,13 @@ impl<'a> Runner<'a> {
             };
             progress.record(place, step);
         }
+        self.complete(progress).await
+    }
+
+    async fn complete(&mut self, mut progress: Progress) -> Vec<Result<Reply, ApiError>> {
         match progress.heartbeats.is_empty() {
             true => self.commit_all(&mut progress).await,
-            false => Box::pin(self.commit_and_renew(&mut progress)).await,
+            false => self.commit_and_renew(&mut progress).await,
         }
         let replies = progress.replies.into_iter();
         let mut replies: Vec<_> = replies
@@ -244,7 +271,7 @@ impl<'a> Runner<'a> {
         loop {
             let has_committed = !progress.commands.is_empty() && self.commit(progress).await;
             if !progress.unverified.is_empty() {
-                Box::pin(self.verify(progress, has_committed)).await;
+                self.verify(progress, has_committed).await;
             }
             if progress.commands.is_empty() {
                 return;
@@ -252,18 +279,19 @@ impl<'a> Runner<'a> {
         }
     }
 
+    async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ApiError> {
+        let (app, count, bytes) = (self.app, commands.len(), self.body_bytes);
+        let share = app
+            .capacity
+            .reserve_commands(self.principal, count, bytes)?;
+        app.propose_reserved(self.deadline, commands, share).await
+    }
+
     /// Returns whether the commands were applied.
     async fn commit(&mut self, progress: &mut Progress) -> bool {
         let commands = mem::take(&mut progress.commands);
         let pending = mem::take(&mut progress.pending);
-        let (app, bytes) = (self.app, self.body_bytes);
-        let share = app
-            .capacity
-            .reserve_commands(self.principal, commands.len(), bytes);
-        let proposed = match share {
-            Ok(share) => app.propose_reserved(self.deadline, commands, share).await,
-            Err(error) => Err(error),
-        };
+        let proposed = self.propose(commands).await;
         self.has_effect |= !proposed.as_ref().is_err_and(|error| error.is_no_leader);
         match proposed {
             Ok(outcomes) => {
@@ -303,11 +331,17 @@ impl<'a> Runner<'a> {
 
     /// Checks each format once, because a failure polls all nodes.
     pub(super) async fn require_format(&mut self, format: u32) -> Result<(), ApiError> {
-        if let Some((_, result)) = self.formats.iter().find(|(it, _)| *it == format) {
-            return result.clone();
+        if format <= self.format {
+            return Ok(());
+        }
+        if let Some((_, error)) = self.missing_formats.iter().find(|(it, _)| *it == format) {
+            return Err(error.clone());
         }
         let result = self.app.require_format(format).await;
-        self.formats.push((format, result.clone()));
+        match &result {
+            Ok(()) => self.format = format,
+            Err(error) => self.missing_formats.push((format, error.clone())),
+        }
         result
     }
 

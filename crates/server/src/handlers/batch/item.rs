@@ -1,7 +1,5 @@
 //! Routes and parses the items of a batch, with the checks in the same order as on their own routes.
 
-use std::borrow::Cow;
-
 use fermata_api::batch::ItemRequest;
 use fermata_api::decode::parse;
 use fermata_api::excerpt::excerpt;
@@ -11,7 +9,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::routes;
 use fermata_pool::trace::TraceContext;
 use http::Uri;
-use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 
 use crate::convert::{from_api, quotas};
@@ -90,7 +87,7 @@ impl Parser<'_> {
         };
         let operation = (self.authorize)(route, self.principal).and_then(|()| {
             let timeout_s = timeout_s(kind, query)?;
-            Ok(self.operation(kind, &decode(id)?, timeout_s, item, place)?)
+            Ok(self.operation(kind, &extract::decode_id(id)?, timeout_s, item, place)?)
         });
         Item {
             route,
@@ -159,13 +156,6 @@ fn not_allowed(path: &str) -> ProblemDetails {
         excerpt(path)
     );
     ProblemDetails::new(ErrorCode::NotFound, detail).with_field("path")
-}
-
-fn decode(id: &str) -> Result<Cow<'_, str>, ProblemDetails> {
-    percent_decode_str(id).decode_utf8().map_err(|_| {
-        let detail = "invalid id in the path: Invalid URL: Invalid UTF-8 in `id`";
-        ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("id")
-    })
 }
 
 fn timeout_s(kind: Kind, query: &str) -> Result<u64, ProblemDetails> {

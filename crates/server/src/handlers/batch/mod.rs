@@ -163,7 +163,7 @@ fn params_bytes(pool: &Pool, items: &[Item]) -> usize {
     for operation in items.iter().filter_map(|item| item.operation.as_ref().ok()) {
         total += match operation {
             Operation::Launch(it) => {
-                let bytes = pool.params_len(&it.job.launch);
+                let bytes = it.job.params_len(pool);
                 largest = largest.max(bytes);
                 bytes
             }

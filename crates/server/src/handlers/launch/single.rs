@@ -46,8 +46,11 @@ impl SingleLaunch {
                 (job_id::choose(None, Some(&key), 0), true)
             }
         };
+        let has_new_id = request.id.is_none() && !is_derived;
+        let mut job = NewJob::new(request, &id, fingerprint::of_launch(json))?;
+        job.has_new_id = has_new_id;
         Ok(Self {
-            job: NewJob::new(request, &id, fingerprint::of_launch(json))?,
+            job,
             is_derived,
             trace,
         })
