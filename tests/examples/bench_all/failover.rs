@@ -5,31 +5,47 @@ pub(crate) mod contender;
 #[path = "../bench_failover/etcd.rs"]
 mod etcd;
 #[path = "../bench_failover/fermata.rs"]
-mod fermata;
+pub(crate) mod fermata;
 #[path = "../bench_failover/load.rs"]
 mod load;
+#[path = "../bench_failover/switching.rs"]
+pub(crate) mod switching;
 
 use self::contender::Contender;
 use self::fermata::Fermata;
 use self::load::Load;
+use crate::frozen::{Freeze, Frozen};
 use crate::sample::{Sample, Spread};
 
-pub(crate) async fn measure_fermata(kills: usize) -> Sample {
+/// What happens to the leader.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    Kill,
+    Freeze,
+}
+
+pub(crate) async fn measure_fermata(fault: Fault, kills: usize) -> Sample {
     let mut fermata = Fermata::start().await;
-    let sample = measure(&mut fermata, kills).await;
+    let sample = measure(&mut fermata, fault, kills).await;
     crate::fermata::stop(&mut fermata.0).await;
     sample
 }
 
-pub(crate) async fn measure_etcd(kills: usize) -> Sample {
+pub(crate) async fn measure_etcd(fault: Fault, kills: usize) -> Sample {
     let mut etcd = etcd::start().await.expect("etcd is installed");
-    let sample = measure(&mut etcd, kills).await;
+    let sample = measure(&mut etcd, fault, kills).await;
     etcd.stop().await;
     sample
 }
 
-/// Returns the median in milliseconds.
-async fn measure<C: Contender>(cluster: &mut C, kills: usize) -> Sample {
+async fn measure(cluster: &mut impl Freeze, fault: Fault, kills: usize) -> Sample {
+    match fault {
+        Fault::Kill => median_ms(cluster, kills).await,
+        Fault::Freeze => median_ms(&mut Frozen(cluster), kills).await,
+    }
+}
+
+async fn median_ms<C: Contender>(cluster: &mut C, kills: usize) -> Sample {
     let mut load = Load::on(cluster);
     let mut times_ms = Vec::new();
     for _ in 0..kills {

@@ -5,15 +5,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use fermata_api::bounds::{AMOUNT_MAX, BUDGET_BYTES_MAX, JOBS_KEPT_MAX};
 use fermata_api::stats::StatsView;
-use fermata_e2e::{Cluster, ClusterOptions, binary};
+use fermata_e2e::{Cluster, ClusterOptions, DelayedPeers, binary};
 use http::StatusCode;
 use memchr::memmem::{self, Finder};
 use serde_json::{Value, json};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, encode_post};
 use crate::cycle;
 use crate::failover::contender::params;
 use crate::load::{Client, Load, Outcome};
@@ -114,12 +115,7 @@ impl Launches {
         } else {
             ""
         };
-        let length = body.len();
-        format!(
-            "POST /v1/jobs HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\n\
-             content-length: {length}\r\n{prefer}\r\n{body}"
-        )
-        .into_bytes()
+        encode_post(address, "/v1/jobs", prefer, &body)
     }
 }
 
@@ -177,12 +173,12 @@ pub(crate) struct Fermata {
 
 impl Fermata {
     pub(crate) async fn start(binary: &Path, pools: Pools) -> Self {
-        let options = ClusterOptions {
-            flags: ["--profile", "fast"].map(str::to_owned).to_vec(),
-            ..ClusterOptions::default()
-        };
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let cluster = Cluster::start_binary(binary, directory, options).await;
+        let cluster = Cluster::start_binary(binary, directory, cluster_options()).await;
+        Self::set_up(cluster, pools).await
+    }
+
+    async fn set_up(cluster: Cluster, pools: Pools) -> Self {
         let leader = cluster.leader().await;
         let put = async |path, body| cluster.http().put(&cluster.url(leader, path), &body).await;
 
@@ -225,6 +221,13 @@ impl Fermata {
     }
 }
 
+fn cluster_options() -> ClusterOptions {
+    ClusterOptions {
+        flags: ["--profile", "fast"].map(str::to_owned).to_vec(),
+        ..ClusterOptions::default()
+    }
+}
+
 /// Waits for the nodes to exit, so that they cannot disturb the next measurement.
 pub(crate) async fn stop(cluster: &mut Cluster) {
     for id in 1..=cluster.nodes().len() as u64 {
@@ -234,6 +237,21 @@ pub(crate) async fn stop(cluster: &mut Cluster) {
 
 pub(crate) async fn measure(launches: Launches, load: Load) -> Sample {
     let fermata = Fermata::start(&binary(), launches.pools).await;
+    measure_on(fermata, launches, load).await
+}
+
+/// Like [`measure`], with latency between the nodes.
+pub(crate) async fn measure_distant(
+    launches: Launches,
+    load: Load,
+    round_trip: Duration,
+) -> Sample {
+    let (cluster, _proxies) = DelayedPeers::start(cluster_options(), round_trip).await;
+    let fermata = Fermata::set_up(cluster, launches.pools).await;
+    measure_on(fermata, launches, load).await
+}
+
+async fn measure_on(fermata: Fermata, launches: Launches, load: Load) -> Sample {
     let mut launchers = launches.connect(fermata.leader_address().await).await;
     let mismatch = launchers[0].probe(launches).await;
     let mut sample = load.run(launchers).await;

@@ -1,4 +1,4 @@
-//! Compares fermata with etcd, BullMQ and the released binary.
+//! Compares fermata with etcd, libraries on Redis and the released binary.
 //!
 //! Run it with `scripts/bench/all`, which validates the arguments and describes the method.
 
@@ -7,13 +7,15 @@
     reason = "a benchmark that cannot continue panics"
 )]
 
-mod bullmq;
 mod closed_loop;
 mod connection;
 mod cycle;
+mod driver;
 mod etcd;
 mod failover;
 mod fermata;
+mod flood;
+mod frozen;
 mod latency;
 mod load;
 mod open_loop;
@@ -81,38 +83,34 @@ async fn run(options: &Options) -> Report {
     rows.sort_unstable();
     rows.dedup();
     for row in rows {
-        match row.comparison() {
-            Some(comparison) => {
-                let samples = measure(&comparison, options).await;
-                report.add_comparison(&comparison, &samples);
-            }
-            None => {
-                let curves = latency::sweep(options, &mut report).await;
-                report.add_latencies(&curves);
-                if let Some(path) = &options.plot
-                    && let Err(error) = plot::write(path, &curves)
-                {
-                    report.add_note(format!("cannot write {}: {error}", path.display()));
-                }
+        for comparison in row.comparisons() {
+            let samples = measure(&comparison, options).await;
+            report.add_comparison(&comparison, &samples);
+        }
+        if row == Row::Latency {
+            let curves = latency::sweep(options, &mut report).await;
+            report.add_latencies(&curves);
+            if let Some(path) = &options.plot
+                && let Err(error) = plot::write(path, &curves)
+            {
+                report.add_note(format!("cannot write {}: {error}", path.display()));
             }
         }
     }
     report
 }
 
-/// Returns the samples by round: first fermata's, then each peer's.
-async fn measure(comparison: &Comparison, options: &Options) -> Vec<Vec<Sample>> {
-    let peers = comparison.peers.iter().map(|peer| peer.workload);
-    let workloads: Vec<_> = std::iter::once(comparison.subject).chain(peers).collect();
-    let mut samples = vec![Vec::new(); workloads.len()];
-    // fermata runs second, so that it is adjacent to each of up to two peers.
-    let mut order: Vec<usize> = (0..workloads.len()).collect();
-    order.swap(0, 1);
+/// Returns the samples by round: first fermata's, then the peer's.
+async fn measure(comparison: &Comparison, options: &Options) -> [Vec<Sample>; 2] {
+    let workloads = [comparison.subject, comparison.peer];
+    let systems = ["fermata", comparison.peer.peer_name()];
+    let mut samples = [Vec::new(), Vec::new()];
+    let mut order = [1, 0];
     for round in 1..=options.rounds {
-        for &index in &order {
-            let sample = workloads[index].measure(options).await;
-            let system = workloads[index].system();
-            eprintln!("{}, round {round}, {system}: {sample}", comparison.title);
+        for index in order {
+            let sample = Box::pin(workloads[index].measure(options)).await;
+            let (title, system) = (&comparison.title, systems[index]);
+            eprintln!("{title}, round {round}, {system}: {sample}");
             samples[index].push(sample);
         }
         order.reverse();

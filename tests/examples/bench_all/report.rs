@@ -3,10 +3,11 @@
 use std::fmt;
 use std::process::Command;
 
+use crate::Options;
+use crate::driver::{node_package_version, python_interpreter, python_package_version};
 use crate::latency::Curve;
 use crate::rows::{Comparison, Target};
 use crate::sample::{Sample, Spread};
-use crate::{Options, bullmq};
 
 const COMPARISON_COLUMNS: &[&str] = &["Row", "fermata", "Peer", "Ratio", "Target", "Met"];
 const LATENCY_COLUMNS: &[&str] = &[
@@ -52,35 +53,30 @@ impl Report {
         self.notes.push(note);
     }
 
-    /// `samples` has the rounds of fermata, then those of each peer.
-    pub(crate) fn add_comparison(&mut self, comparison: &Comparison, samples: &[Vec<Sample>]) {
-        let (title, own) = (comparison.title, &samples[0]);
-        self.add_notes(title, comparison.subject.system(), own);
-        for (peer, theirs) in comparison.peers.iter().zip(&samples[1..]) {
-            let system = peer.workload.system();
-            self.add_notes(title, system, theirs);
-            for (metric, unit) in comparison.metrics.iter().enumerate() {
+    /// Takes the rounds of fermata and those of the peer.
+    pub(crate) fn add_comparison(&mut self, comparison: &Comparison, samples: &[Vec<Sample>; 2]) {
+        let [own, theirs] = samples;
+        let (title, peer) = (&comparison.title, comparison.peer.peer_name());
+        self.add_notes(title, "fermata", own);
+        self.add_notes(title, peer, theirs);
+        for (metric, unit) in comparison.metrics.iter().enumerate() {
+            let cell = |samples| spread(Spread::of_metric(samples, metric), number);
+            let mut cells = vec![format!("{title}, {unit}"), cell(own)];
+            if metric < theirs[0].values.len() {
                 let rounds = own.iter().zip(theirs);
                 let ratio = Spread::of(rounds.map(|(a, b)| a.values[metric] / b.values[metric]));
-                let (target, is_met) = match peer.targets.get(metric) {
-                    Some(Target::AtLeast(min)) => (format!("≥ {min}"), Some(ratio.median >= *min)),
-                    Some(Target::AtMost(max)) => (format!("≤ {max}"), Some(ratio.median <= *max)),
-                    None => (String::new(), None),
-                };
-                self.comparisons.push(vec![
-                    format!("{title}, {unit}"),
-                    spread(Spread::of_metric(own, metric), integer),
-                    format!(
-                        "{system}: {}",
-                        spread(Spread::of_metric(theirs, metric), integer)
-                    ),
-                    spread(ratio, |ratio| format!("{ratio:.2}")),
-                    target,
-                    is_met
-                        .map_or("", |is_met| if is_met { "yes" } else { "no" })
-                        .to_owned(),
-                ]);
+                cells.push(format!("{peer}: {}", cell(theirs)));
+                cells.push(spread(ratio, |ratio| format!("{ratio:.2}")));
+                if let Some(target) = comparison.targets.get(metric) {
+                    let (target, is_met) = match target {
+                        Target::AtLeast(min) => (format!("≥ {min}"), ratio.median >= *min),
+                        Target::AtMost(max) => (format!("≤ {max}"), ratio.median <= *max),
+                    };
+                    cells.extend([target, if is_met { "yes" } else { "no" }.to_owned()]);
+                }
             }
+            cells.resize(COMPARISON_COLUMNS.len(), String::new());
+            self.comparisons.push(cells);
         }
     }
 
@@ -141,6 +137,15 @@ fn spread(spread: Spread, number: fn(f64) -> String) -> String {
     format!("{median} ({min} to {max})")
 }
 
+/// Keeps the decimals that matter in small values, such as latencies.
+fn number(value: f64) -> String {
+    if value >= 100.0 || value.fract() == 0.0 {
+        integer(value)
+    } else {
+        format!("{value:.*}", if value < 10.0 { 2 } else { 1 })
+    }
+}
+
 /// Rounds, and separates thousands with commas.
 fn integer(value: f64) -> String {
     let mut text = format!("{value:.0}");
@@ -167,8 +172,15 @@ fn versions() -> String {
     let versions = [
         ("etcd", version_of("etcd", "Version: ")),
         ("Redis", version_of("redis-server", "v=")),
-        ("BullMQ", bullmq::version()),
         ("Node", version_of("node", "v")),
+        ("BullMQ", node_package_version("bullmq")),
+        (
+            "rate-limiter-flexible",
+            node_package_version("rate-limiter-flexible"),
+        ),
+        ("ioredis", node_package_version("ioredis")),
+        ("Python", version_of(&python_interpreter(), "Python ")),
+        ("limits", python_package_version("limits")),
     ];
     let versions = versions
         .map(|(name, version)| format!("{name} {}", version.as_deref().unwrap_or("not installed")));

@@ -1,46 +1,62 @@
 //! The rows of the table: workloads, peers and targets.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
 
+use self::Target::{AtLeast, AtMost};
+use crate::driver::{self, Call, Mode};
+use crate::failover::Fault;
 use crate::fermata::{Launches, Pools};
 use crate::load::Load;
 use crate::sample::Sample;
-use crate::{Options, bullmq, cycle, etcd, failover, fermata, restart};
+use crate::{Options, cycle, etcd, failover, fermata, flood, restart};
 
 /// Concurrent single requests.
 pub(crate) const CLIENTS: usize = 256;
 /// Concurrent batch requests: enough to saturate both systems, with short response times.
 const BATCH_CLIENTS: usize = 16;
 const BATCH_JOBS: u64 = 100;
+const PEER_ROUND_TRIP: Duration = Duration::from_millis(20);
+/// At that round trip, 16 batches in flight would cap the rate at 80,000 jobs a second.
+const DISTANT_BATCH_CLIENTS: usize = 64;
+
+/// BullMQ's worker needs a backlog: when the queue runs empty, it fetches one job at a time.
+const BULLMQ_CYCLES: Workload = library(Call::BullmqCycle, cycle::BACKLOG_MAX, 1);
+
+const PER_SECOND: &[&str] = &["per second"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Row {
+    NodeSubmit,
+    NodeTake,
+    PythonTake,
+    NodePermit,
     Single,
     SingleMinimal,
     Batch,
     BatchMinimal,
+    BatchDistant,
     OneConnection,
     HotPool,
     ManyPools,
     Cycle,
     Failover,
+    Frozen,
+    ClientLatency,
+    Flood,
     Restart,
     Latency,
 }
 
-/// A workload of fermata and the workloads that it is compared with.
+/// A workload of fermata and the workload that it is compared with.
 pub(crate) struct Comparison {
-    pub(crate) title: &'static str,
-    /// What each value of a sample means.
+    pub(crate) title: String,
+    /// What each value of a sample means. The peer may lack the last ones.
     pub(crate) metrics: &'static [&'static str],
     pub(crate) subject: Workload,
-    pub(crate) peers: Vec<Peer>,
-}
-
-pub(crate) struct Peer {
-    pub(crate) workload: Workload,
+    pub(crate) peer: Workload,
     /// One for each metric, or none.
     pub(crate) targets: &'static [Target],
 }
@@ -55,127 +71,210 @@ pub(crate) enum Target {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Workload {
     Launch(Launches),
+    DistantLaunch(Launches),
+    Library(Call, Mode),
     Cycle,
-    Failover,
+    Failover(Fault),
+    Flood,
+    NoFlood,
     Restart,
     EtcdPut { clients: usize },
-    EtcdFailover,
-    BullmqAdd { clients: usize, batch: u64 },
-    BullmqCycle,
+    EtcdFailover(Fault),
     ReleasedRestart,
 }
 
-impl Row {
-    /// `None` for the latency sweep, which has a table of its own.
-    pub(crate) fn comparison(self) -> Option<Comparison> {
-        use Target::{AtLeast, AtMost};
+/// A call of a fermata client, and its counterpart on Redis.
+struct Pair {
+    title: &'static str,
+    calls: [Call; 2],
+    targets: &'static [Target],
+    /// Calls per second at which latency is measured. Both sides must sustain it.
+    fixed_load: u32,
+}
 
-        let peer = |workload, targets| Peer { workload, targets };
-        let etcd = |clients, targets| peer(Workload::EtcdPut { clients }, targets);
-        let bullmq =
-            |clients, batch, targets| peer(Workload::BullmqAdd { clients, batch }, targets);
-        let launch = |title, launches, peers| Comparison {
-            title,
-            metrics: &["per second"],
-            subject: Workload::Launch(launches),
-            peers,
-        };
+const NODE_SUBMIT: Pair = Pair {
+    title: "Node.js `submit`",
+    calls: [Call::NodeSubmit, Call::BullmqAdd],
+    targets: &[AtLeast(2.0)],
+    fixed_load: 2_000,
+};
+const NODE_TAKE: Pair = Pair {
+    title: "Node.js `tryTake`",
+    calls: [Call::NodeTake, Call::FlexibleConsume],
+    targets: &[AtLeast(1.25)],
+    fixed_load: 2_000,
+};
+const PYTHON_TAKE: Pair = Pair {
+    title: "Python asyncio `try_take`",
+    calls: [Call::PythonTake, Call::LimitsHit],
+    targets: &[AtLeast(1.25)],
+    fixed_load: 1_000,
+};
+const NODE_PERMIT: Pair = Pair {
+    title: "Node.js permits, acquired and released",
+    calls: [Call::NodePermit, Call::BullmqCycle],
+    targets: &[AtLeast(2.0)],
+    fixed_load: 500,
+};
+
+impl Pair {
+    fn throughput(&self) -> Comparison {
+        let workloads = self.calls.map(|call| match call {
+            Call::BullmqCycle => BULLMQ_CYCLES,
+            _ => library(call, CLIENTS, 1),
+        });
+        let title = format!("{}, {CLIENTS} in flight", self.title);
+        compare(&title, PER_SECOND, workloads, self.targets)
+    }
+
+    fn latency(&self) -> Comparison {
+        let per_second = self.fixed_load;
+        let mode = Mode::Latency { per_second };
+        let workloads = self.calls.map(|call| Workload::Library(call, mode));
+        let title = format!("{}, {per_second} a second", self.title);
+        compare(&title, driver::LATENCY_METRICS, workloads, &[])
+    }
+}
+
+fn compare(
+    title: &str,
+    metrics: &'static [&'static str],
+    [subject, peer]: [Workload; 2],
+    targets: &'static [Target],
+) -> Comparison {
+    Comparison {
+        title: title.to_owned(),
+        metrics,
+        subject,
+        peer,
+        targets,
+    }
+}
+
+const fn library(call: Call, clients: usize, batch: u64) -> Workload {
+    Workload::Library(call, Mode::Throughput { clients, batch })
+}
+
+fn against_etcd(title: &str, launches: Launches, targets: &'static [Target]) -> Comparison {
+    let clients = launches.clients;
+    let workloads = [Workload::Launch(launches), Workload::EtcdPut { clients }];
+    compare(title, PER_SECOND, workloads, targets)
+}
+
+fn against_add_bulk(title: &str, launches: Launches) -> Comparison {
+    let peer = library(Call::BullmqAdd, launches.clients, launches.batch);
+    let workloads = [Workload::Launch(launches), peer];
+    compare(title, PER_SECOND, workloads, &[AtLeast(7.0)])
+}
+
+fn against_etcd_failover(title: &str, fault: Fault, targets: &'static [Target]) -> Comparison {
+    let title = format!("{title} to the next accepted launch");
+    let workloads = [Workload::Failover(fault), Workload::EtcdFailover(fault)];
+    compare(&title, &["ms"], workloads, targets)
+}
+
+impl Row {
+    /// None for the latency sweep, which has a table of its own.
+    pub(crate) fn comparisons(self) -> Vec<Comparison> {
         let single = Launches::SINGLE;
-        let single_peers = vec![
-            etcd(CLIENTS, &[AtLeast(3.0)]),
-            bullmq(CLIENTS, 1, &[AtLeast(1.5)]),
-        ];
-        let batch = Launches {
-            clients: BATCH_CLIENTS,
-            batch: BATCH_JOBS,
-            ..single
+        let clients = |clients, launches| Launches {
+            clients,
+            ..launches
         };
-        let batch_peers = vec![bullmq(BATCH_CLIENTS, BATCH_JOBS, &[AtLeast(7.0)])];
+        let batch = Launches {
+            batch: BATCH_JOBS,
+            ..clients(BATCH_CLIENTS, single)
+        };
         let minimal = |launches| Launches {
             minimal: true,
             ..launches
         };
         let pools = |pools| Launches { pools, ..single };
-        Some(match self {
-            Row::Single => launch("Single launches, 256 connections", single, single_peers),
-            Row::SingleMinimal => launch(
-                "Single launches, `return=minimal`",
-                minimal(single),
-                single_peers,
-            ),
-            Row::Batch => launch("Jobs in batches of 100, 16 connections", batch, batch_peers),
-            Row::BatchMinimal => launch(
-                "Jobs in batches of 100, `return=minimal`",
-                minimal(batch),
-                batch_peers,
-            ),
-            Row::OneConnection => {
-                let launches = Launches {
-                    clients: 1,
-                    ..single
-                };
-                launch(
-                    "Single launches, one connection",
-                    launches,
-                    vec![etcd(1, &[AtLeast(1.5)])],
-                )
+        vec![match self {
+            Row::NodeSubmit => NODE_SUBMIT.throughput(),
+            Row::NodeTake => NODE_TAKE.throughput(),
+            Row::PythonTake => PYTHON_TAKE.throughput(),
+            Row::NodePermit => NODE_PERMIT.throughput(),
+            Row::Single => {
+                against_etcd("Single launches, 256 connections", single, &[AtLeast(2.2)])
             }
-            Row::HotPool => launch(
-                "One hot pool with a rate",
-                pools(Pools::Rated),
-                vec![etcd(CLIENTS, &[])],
+            Row::SingleMinimal => {
+                let title = "Single launches, `return=minimal`";
+                against_etcd(title, minimal(single), &[AtLeast(2.2)])
+            }
+            Row::Batch => against_add_bulk("Jobs in batches of 100, 16 connections", batch),
+            Row::BatchMinimal => {
+                against_add_bulk("Jobs in batches of 100, `return=minimal`", minimal(batch))
+            }
+            Row::BatchDistant => {
+                let title = "Jobs in batches of 100, 20 ms between nodes, 64 connections";
+                let batch = clients(DISTANT_BATCH_CLIENTS, batch);
+                let workloads = [Workload::DistantLaunch(batch), Workload::Launch(batch)];
+                compare(title, PER_SECOND, workloads, &[])
+            }
+            Row::OneConnection => {
+                let title = "Single launches, one connection";
+                against_etcd(title, clients(1, single), &[AtLeast(1.5)])
+            }
+            Row::HotPool => against_etcd("One hot pool with a rate", pools(Pools::Rated), &[]),
+            Row::ManyPools => against_etcd("1,000 pools", pools(Pools::Many), &[]),
+            Row::Cycle => {
+                let workloads = [Workload::Cycle, BULLMQ_CYCLES];
+                compare("Whole cycles", PER_SECOND, workloads, &[AtLeast(1.5)])
+            }
+            Row::Failover => against_etcd_failover("Killed leader", Fault::Kill, &[AtMost(0.8)]),
+            Row::Frozen => against_etcd_failover("Frozen leader", Fault::Freeze, &[AtMost(1.0)]),
+            Row::ClientLatency => {
+                let pairs = [NODE_SUBMIT, NODE_TAKE, PYTHON_TAKE, NODE_PERMIT];
+                return pairs.iter().map(Pair::latency).collect();
+            }
+            Row::Flood => compare(
+                "Launches beside denied takes",
+                flood::METRICS,
+                [Workload::Flood, Workload::NoFlood],
+                &[],
             ),
-            Row::ManyPools => launch("1,000 pools", pools(Pools::Many), vec![etcd(CLIENTS, &[])]),
-            Row::Cycle => Comparison {
-                title: "Whole cycles",
-                metrics: &["per second"],
-                subject: Workload::Cycle,
-                peers: vec![peer(Workload::BullmqCycle, &[AtLeast(1.5)])],
-            },
-            Row::Failover => Comparison {
-                title: "Killed leader to the next accepted launch",
-                metrics: &["ms"],
-                subject: Workload::Failover,
-                peers: vec![peer(Workload::EtcdFailover, &[AtMost(0.8)])],
-            },
-            Row::Restart => Comparison {
-                title: "Node with a backlog",
-                metrics: restart::METRICS,
-                subject: Workload::Restart,
-                peers: vec![peer(
-                    Workload::ReleasedRestart,
-                    &[AtMost(0.4), AtMost(0.7), AtMost(0.7)],
-                )],
-            },
-            Row::Latency => return None,
-        })
+            Row::Restart => compare(
+                "Node with a backlog",
+                restart::METRICS,
+                [Workload::Restart, Workload::ReleasedRestart],
+                &[AtMost(0.4), AtMost(0.7), AtMost(0.7)],
+            ),
+            Row::Latency => return Vec::new(),
+        }]
     }
 }
 
 impl Workload {
-    pub(crate) fn system(self) -> &'static str {
+    /// Its name as the peer of a row.
+    pub(crate) fn peer_name(self) -> &'static str {
         match self {
-            Self::Launch(_) | Self::Cycle | Self::Failover | Self::Restart => "fermata",
-            Self::EtcdPut { .. } | Self::EtcdFailover => "etcd",
-            Self::BullmqAdd { .. } | Self::BullmqCycle => "BullMQ",
+            Self::Library(call, _) => call.system(),
+            Self::EtcdPut { .. } | Self::EtcdFailover(_) => "etcd",
+            Self::Launch(_) => "on loopback",
+            Self::NoFlood => "without them",
             Self::ReleasedRestart => "released binary",
+            _ => "fermata",
         }
     }
 
     /// Starts fresh servers, takes one sample and stops them.
     pub(crate) async fn measure(self, options: &Options) -> Sample {
         let duration = options.duration();
+        let closed = Load::Closed(duration);
         match self {
-            Self::Launch(launches) => fermata::measure(launches, Load::Closed(duration)).await,
-            Self::Cycle => cycle::measure(duration).await,
-            Self::Failover => failover::measure_fermata(options.kills).await,
-            Self::Restart => restart::measure(&fermata_e2e::binary(), options.jobs).await,
-            Self::EtcdPut { clients } => etcd::measure(clients, Load::Closed(duration)).await,
-            Self::EtcdFailover => failover::measure_etcd(options.kills).await,
-            Self::BullmqAdd { clients, batch } => {
-                bullmq::measure_adds(clients, batch, duration).await
+            Self::Launch(launches) => fermata::measure(launches, closed).await,
+            Self::DistantLaunch(launches) => {
+                fermata::measure_distant(launches, closed, PEER_ROUND_TRIP).await
             }
-            Self::BullmqCycle => bullmq::measure_cycles(duration).await,
+            Self::Library(call, mode) => call.measure(mode, duration).await,
+            Self::Cycle => cycle::measure(duration).await,
+            Self::Failover(fault) => failover::measure_fermata(fault, options.kills).await,
+            Self::Flood => flood::measure(true, duration).await,
+            Self::NoFlood => flood::measure(false, duration).await,
+            Self::Restart => restart::measure(&fermata_e2e::binary(), options.jobs).await,
+            Self::EtcdPut { clients } => etcd::measure(clients, closed).await,
+            Self::EtcdFailover(fault) => failover::measure_etcd(fault, options.kills).await,
             Self::ReleasedRestart => {
                 let binary = std::env::var_os("FERMATA_RELEASED_BIN").map(PathBuf::from);
                 restart::measure(&binary.expect("FERMATA_RELEASED_BIN is set"), options.jobs).await

@@ -1,24 +1,19 @@
 //! etcd over gRPC, with timers as close to the `fast` profile as it allows.
 
-use std::error::Error;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use fermata_e2e::{Etcd, EtcdClient};
-use tokio::time::timeout;
 
 use super::contender::{Backoff, Contender, Launcher, PAYLOAD_BYTES};
+use super::switching::{Endpoint, Switching};
 
 /// The heartbeat matches the `fast` profile. etcd needs five heartbeats per election timeout, and
-/// campaigns after one to two timeouts. The profile campaigns after 450 to 500 ms.
+/// campaigns after one to two timeouts.
 const FLAGS: &[&str] = &[
     "--heartbeat-interval=50",
     "--election-timeout=250",
     "--pre-vote",
 ];
-/// A request that was forwarded to a dead leader takes seven seconds to fail, which would hide the
-/// election time.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Starts etcd. Prints a note and returns `None` if it is not installed.
 pub(crate) async fn start() -> Option<Etcd> {
@@ -26,16 +21,12 @@ pub(crate) async fn start() -> Option<Etcd> {
 }
 
 impl Contender for Etcd {
-    type Launcher = EtcdLauncher;
+    type Launcher = Switching<EtcdClient>;
 
     const NAME: &str = "etcd";
 
-    fn launcher(&self) -> EtcdLauncher {
-        EtcdLauncher {
-            target: rand::random_range(0..self.addresses().len()),
-            members: self.addresses().to_vec(),
-            client: None,
-        }
+    fn launcher(&self) -> Self::Launcher {
+        Switching::new(self.addresses().to_vec())
     }
 
     async fn wait_until_caught_up(&mut self) -> u64 {
@@ -51,35 +42,18 @@ impl Contender for Etcd {
     }
 }
 
-pub(crate) struct EtcdLauncher {
-    members: Vec<SocketAddr>,
-    /// The index of the member that gets the next request. A follower forwards it.
-    target: usize,
-    client: Option<EtcdClient>,
-}
-
-impl EtcdLauncher {
-    /// Keeps the connection only after a success.
-    async fn put(&mut self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let mut client = match self.client.take() {
-            Some(client) => client,
-            None => EtcdClient::connect(self.members[self.target]).await?,
-        };
-        client.put(b"launch", &[b'x'; PAYLOAD_BYTES]).await??;
-        self.client = Some(client);
-        Ok(())
+impl Endpoint for EtcdClient {
+    async fn connect(address: SocketAddr) -> Option<Self> {
+        EtcdClient::connect(address).await.ok()
     }
 
-    async fn attempt(&mut self) -> bool {
-        let is_done = matches!(timeout(RESPONSE_TIMEOUT, self.put()).await, Ok(Ok(())));
-        if !is_done {
-            self.target = (self.target + 1) % self.members.len();
-        }
-        is_done
+    async fn write(&mut self) -> bool {
+        let status = self.put(b"launch", &[b'x'; PAYLOAD_BYTES]).await;
+        matches!(status, Ok(Ok(())))
     }
 }
 
-impl Launcher for EtcdLauncher {
+impl Launcher for Switching<EtcdClient> {
     async fn launch(&mut self) {
         let mut backoff = Backoff::new();
         while !self.attempt().await {

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::contender::{Contender, Launcher, params};
 
+pub(crate) const EVENT: &str = "waiting";
 /// A node that lags by at most this many in-flight entries counts as caught up.
 const LAG_MAX: u64 = 16;
 
@@ -21,7 +22,7 @@ impl Fermata {
         .await;
         let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 10_000_000}]);
         let event = json!({"limits": limits});
-        cluster.define_event("waiting", event).await;
+        cluster.define_event(EVENT, event).await;
         Self(cluster)
     }
 }
@@ -57,7 +58,7 @@ impl Contender for Fermata {
 impl Launcher for Client {
     async fn launch(&mut self) {
         let params = serde_json::from_str(&params().to_string()).expect("valid params");
-        self.submit("waiting")
+        self.submit(EVENT)
             .params(params)
             .send()
             .await

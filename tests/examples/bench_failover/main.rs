@@ -14,6 +14,7 @@ mod contender;
 mod etcd;
 mod fermata;
 mod load;
+mod switching;
 
 use std::time::{Duration, Instant};
 
