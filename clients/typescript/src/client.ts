@@ -30,8 +30,10 @@ export class Fermata {
 
   /** Launches an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
-    const body = JSON.stringify(encodeLaunch(options.id ?? randomUUID(), event, options));
-    return new Job(this.#session, await this.#session.call("post", ["/v1/jobs", body]));
+    const id = options.id ?? randomUUID();
+    const body = JSON.stringify(encodeLaunch(id, event, options));
+    const view = await this.#session.call("submit", [body]);
+    return new Job(this.#session, typeof view === "string" ? { id, state: view } : view);
   }
 
   /** Reads a job. */

@@ -44,7 +44,7 @@ export class Job {
   readonly #session: Session;
 
   /** @internal */
-  constructor(session: Session, view: JobView) {
+  constructor(session: Session, view: Omit<JobView, "attempt">) {
     this.#session = session;
     this.id = view.id;
     this.state = view.state;
@@ -66,10 +66,9 @@ export class Job {
 
   /** Cancels the job unless it has ended. A running job ends once its worker has stopped it. */
   async cancel(): Promise<Job> {
-    const path = jobPath(this.id);
-    const view = await this.#session.call("post", [`${path}/cancel`]).catch((error) => {
+    const view = await this.#session.call("cancel", [this.id]).catch((error) => {
       if (!(error instanceof ApiError && error.code === "final")) throw error;
-      return this.#session.request<JobView>({ method: "GET", path });
+      return this.#session.request<JobView>({ method: "GET", path: jobPath(this.id) });
     });
     return new Job(this.#session, view);
   }

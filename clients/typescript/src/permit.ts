@@ -125,9 +125,10 @@ export class Permit {
   }
 
   #detach(outcome: Report["outcome"]): Report {
-    holders.delete(this.#origin.lease);
+    holders.take(this.#origin.lease);
     this.#unfollow?.();
-    return { ...this.#report, outcome };
+    const { cost, throttledMs } = this.#report;
+    return { outcome, cost, throttledMs };
   }
 
   #checkLease(): void {

@@ -105,8 +105,9 @@ export interface Report {
 export interface Operations {
   /** Sends a request on its own route. */
   request: [[ApiRequest], unknown];
-  /** Sends a request about a job in a batch. */
-  post: [[path: string, body?: string], JobView];
+  /** Returns only the state if the launch says all the rest. */
+  submit: [[body: string], JobView | JobState];
+  cancel: [[job: string], JobView];
   wait: [[job: string], JobView];
   charge: [[path: string, body: string], void];
   /** Returns the denial, if there is one. */

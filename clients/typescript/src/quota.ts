@@ -8,6 +8,10 @@ import type { Session } from "./session";
 import { checkMs, now } from "./time";
 
 const LEASE_MS_DEFAULT = 30_000;
+const SHARED_OPTIONS = ["tenant", "priority", "timeoutMs", "cost"];
+const TAKE_OPTIONS = [...SHARED_OPTIONS, "signal"];
+const PERMIT_OPTIONS = [...TAKE_OPTIONS, "leaseMs"];
+const FETCH_OPTIONS = [...SHARED_OPTIONS, "leaseMs", "maxRetries", "maxHoldMs", "fetch"];
 
 export interface ChargeOptions {
   /** Each unit that is not named costs 1. */
@@ -99,7 +103,7 @@ export class Quota {
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
   fetch(preset: PresetName | Preset = "default", options: FetchOptions = {}): typeof fetch {
-    checkOptions(options, ["cost", "leaseMs", "maxRetries", "maxHoldMs", "fetch"]);
+    checkOptions(options, FETCH_OPTIONS);
     const { tenant, priority, leaseMs } = options;
     return limitedFetch(findPreset(preset), options, (cost, timeoutMs, signal) =>
       this.#acquire({ tenant, priority, timeoutMs, leaseMs, cost, signal }, true),
@@ -115,14 +119,14 @@ export class Quota {
   readonly #failOpen = (error: unknown) => this.#session.failOpen(error, this.name);
 
   #acquire(options: PermitOptions, isEstimate: boolean) {
-    const base = this.#demand(options, ["leaseMs"]);
+    const base = this.#demand(options, PERMIT_OPTIONS);
     const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
-    const demand = { ...base, leaseS, isEstimate };
+    const demand = Object.assign(base, { leaseS, isEstimate });
     return Permit.acquire(this.#session, demand, options.signal);
   }
 
-  #demand(options: TakeOptions, further: string[] = []): Demand {
-    checkOptions(options, ["cost", "signal", ...further]);
+  #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {
+    checkOptions(options, known);
     const { cost, tenant, priority, timeoutMs = Infinity } = options;
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
     return {
@@ -137,9 +141,8 @@ export class Quota {
 }
 
 /** A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1. */
-function checkOptions(options: TakeOptions, further: string[]): void {
+function checkOptions(options: TakeOptions, known: string[]): void {
   if (typeof options !== "object") throw new TypeError("invalid options: expected an object");
-  const known = ["tenant", "priority", "timeoutMs", ...further];
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown) throw new TypeError(`unknown option "${unknown}": expected ${known.join(", ")}`);
   if (typeof (options.tenant ?? "") !== "string") {

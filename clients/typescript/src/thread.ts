@@ -8,6 +8,7 @@ import { messageOf } from "./errors";
 import { CLEANUP_MS, decodeError } from "./protocol";
 import type { Call, Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
 import { SignalGuard } from "./signals";
+import { Table } from "./table";
 
 /** The bundled code of `worker/main.ts`, which the build inserts. */
 declare const WORKER_SOURCE: string;
@@ -26,8 +27,8 @@ type Reply = Exclude<FromWorker, ["lost", ...unknown[]]>;
 /** The operations that hold a permit or a place in a queue. */
 const GUARDED: ReadonlySet<keyof Operations> = new Set(["take", "acquire", "release"]);
 
-export const holders = new Map<number, Holder>();
-const pending = new Map<number, (reply: Reply) => void>();
+export const holders = new Table<Holder>();
+const pending = new Table<(reply: Reply) => void>();
 /** The numbers under which the worker knows the clients' settings, by their JSON. */
 const clients = new Map<string, number>();
 const outbox: ToWorker[] = [];
@@ -98,13 +99,8 @@ function start(): Worker {
   const thread = new Worker(workerSource, { eval: true, execArgv: [], env, name: "fermata" });
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
-      const id = message[1];
-      if (message[0] === "lost") {
-        holders.get(id)?.lose(message[2]);
-      } else {
-        pending.get(id)?.(message);
-        pending.delete(id);
-      }
+      if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
+      else pending.take(message[1])?.(message);
     }
     if (pending.size === 0) thread.unref();
   });
@@ -115,9 +111,8 @@ function start(): Worker {
     process.off("exit", releaseAll);
     const message = `fermata's worker thread failed: ${messageOf(cause)}`;
     const error = { name: "FermataError", message };
-    pending.forEach((resolve, id) => resolve(["error", id, error]));
-    pending.clear();
-    holders.forEach((holder) => holder.lose(message));
+    for (const [id] of pending.entries()) pending.take(id)?.(["error", id, error]);
+    for (const holder of holders.values()) holder.lose(message);
   });
   process.on("exit", releaseAll);
   return thread;
@@ -126,7 +121,7 @@ function start(): Worker {
 /** Blocks until every permit is released and every queue left, or for `CLEANUP_MS`. */
 function releaseAll(): void {
   if (!worker) return;
-  const reports = new Map([...holders].map(([lease, holder]) => [lease, holder.report()]));
+  const reports = new Map(holders.entries().map(([lease, holder]) => [lease, holder.report()]));
   const done = new Int32Array(new SharedArrayBuffer(4));
   post(["exit", reports, done]);
   flush();

@@ -60,7 +60,11 @@ test("bad input fails no other call", async (t) => {
     return isItem ? [...problem(400, "whole"), {}] : problem(400, "own");
   });
   const fermata = new Fermata(cluster.url);
-  const inputs = { good: {}, big: { text: "x".repeat(70_000) }, surrogate: { text: "\ud800" } };
+  const inputs = {
+    good: { user: "corp\\udo" },
+    big: { text: "x".repeat(70_000) },
+    surrogate: { text: "\ud800" },
+  };
   await Promise.all([
     ...Object.entries(inputs).map(([event, params]) => fermata.submit(event, { params })),
     assert.rejects(fermata.submit("bigint", { params: { n: 1n } }), TypeError),

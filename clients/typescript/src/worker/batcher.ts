@@ -69,8 +69,7 @@ export class Batcher {
   /** Repeats a request until it gets a final response. */
   send(post: Post, options: PostOptions = {}): Promise<Answer> {
     const { path, body = "" } = post;
-    // `JSON.stringify` writes a lone surrogate as such an escape.
-    if (path.length + body.length > ITEM_LENGTH_MAX || body.includes("\\ud")) {
+    if (path.length + body.length > ITEM_LENGTH_MAX || hasLoneSurrogate(body)) {
       return this.#sendAlone(post, options);
     }
     return new Promise((resolve, reject) => {
@@ -203,6 +202,11 @@ export class Batcher {
     this.#waiting = items.concat(this.#waiting);
     this.#flush();
   }
+}
+
+/** `JSON.stringify` writes one as `\ud…`, whose backslash is not itself escaped. */
+function hasLoneSurrogate(json: string): boolean {
+  return json.includes("\\ud") && json.replaceAll("\\\\", "").includes("\\ud");
 }
 
 function encode({ post: { path, body, idempotencyKey } }: Item): string {

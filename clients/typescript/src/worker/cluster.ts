@@ -4,6 +4,7 @@ import { readKey } from "../config";
 import { FermataError, messageOf, QuotaTimeout, Unavailable } from "../errors";
 import { pick } from "../json";
 import type { ApiRequest, Connection } from "../protocol";
+import { Table } from "../table";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
 import { Batcher } from "./batcher";
@@ -96,7 +97,8 @@ export class Cluster {
   readonly #connection: Connection;
   readonly #nodes: Nodes;
   readonly #http: Http;
-  readonly #attempts = new Set<Attempt>();
+  readonly #attempts = new Table<Attempt>();
+  #lastAttempt = 0;
   /** The nodes whose TLS handshake failed before any node had responded. */
   readonly #untrusted = new Set<string>();
   #apiKey: string | undefined;
@@ -145,17 +147,16 @@ export class Cluster {
   }
 
   /** Runs a call that may fail open. After one has, the others fail at once until a node responds. */
-  async unlessDown<T>(call: () => Promise<T>): Promise<T> {
-    if (this.#outage) throw this.#outage;
-    try {
-      return await call();
-    } catch (error) {
-      if (this.#connection.failsOpen && error instanceof Unavailable) {
+  unlessDown<T>(call: () => Promise<T>): Promise<T> {
+    if (!this.#connection.failsOpen) return call();
+    if (this.#outage) return Promise.reject(this.#outage);
+    return call().catch((error) => {
+      if (error instanceof Unavailable) {
         this.#outage = error;
         void this.#awaitRecovery();
       }
       throw error;
-    }
+    });
   }
 
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
@@ -202,9 +203,10 @@ export class Cluster {
     const attempt: Attempt = { url: this.#nodes.current, sentAt: now(), signal: new Signal() };
     const { url, sentAt } = attempt;
     const key = this.#apiKey;
-    signal?.onAbort((reason) => this.#attempts.has(attempt) && attempt.signal.abort(reason));
+    const id = ++this.#lastAttempt;
+    signal?.onAbort((reason) => this.#attempts.get(id)?.signal.abort(reason));
     signal?.throwIfAborted();
-    this.#attempts.add(attempt);
+    this.#attempts.set(id, attempt);
     void this.#probeSlowNodes();
     try {
       const response = await this.#exchange(url, request, responseMs, attempt.signal, onSent);
@@ -218,7 +220,7 @@ export class Cluster {
       signal?.throwIfAborted();
       return this.failed(url, error, attempt.probedAt ?? sentAt);
     } finally {
-      this.#attempts.delete(attempt);
+      this.#attempts.take(id);
     }
   }
 
@@ -282,7 +284,9 @@ export class Cluster {
     this.#isProbing = true;
     while (this.#attempts.size > 0) {
       await sleep(PROBE_INTERVAL_MS);
-      const slow = [...this.#attempts].filter((it) => it.sentAt <= now() - PROBE_INTERVAL_MS + 10);
+      const slow = this.#attempts
+        .values()
+        .filter((it) => it.sentAt <= now() - PROBE_INTERVAL_MS + 10);
       await Promise.all([...new Set(slow.map((it) => it.url))].map((url) => this.#probe(url)));
     }
     this.#isProbing = false;
@@ -317,7 +321,7 @@ export class Cluster {
     }
     // Another status says nothing about the node's other requests.
     if (response && response.status !== 200) return response.status;
-    for (const attempt of this.#attempts) {
+    for (const attempt of this.#attempts.values()) {
       if (attempt.url !== url) continue;
       if (isWorking) attempt.probedAt = now();
       else attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);

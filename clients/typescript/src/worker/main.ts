@@ -3,18 +3,19 @@ import { parentPort } from "node:worker_threads";
 import { FermataError } from "../errors";
 import { encodeError, jobPath } from "../protocol";
 import type { Call, Connection, FromWorker, JobView, Report, ToWorker } from "../protocol";
-import { bodyOf } from "./answer";
+import { Table } from "../table";
+import { type Answer, bodyOf } from "./answer";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
 import { ABORTED, Signal } from "./signal";
 import { charge, take, tryTake } from "./take";
-import { allFinished, coalesced, track } from "./tasks";
+import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
 
 /** Clients with the same settings share connections and the known leader. */
 const clients = new Map<number, { connection: Connection; cluster?: Cluster }>();
-const calls = new Map<number, Signal>();
+const calls = new Table<Signal>();
 /** The leases that the application holds. */
-const leases = new Map<number, Lease>();
+const leases = new Table<Lease>();
 
 const outbox: FromWorker[] = [];
 const flush = coalesced(() => parentPort?.postMessage(outbox.splice(0)));
@@ -29,7 +30,7 @@ parentPort?.on("message", (messages: ToWorker[]) => {
     if (message[0] === "connect") clients.set(message[1], { connection: message[2] });
     else if (message[0] === "abort") calls.get(message[1])?.abort(ABORTED);
     else if (message[0] === "exit") void exit(message[1], message[2]);
-    else track(respond(message));
+    else void respond(message);
   }
 });
 
@@ -37,12 +38,14 @@ async function respond(call: Call): Promise<void> {
   const id = call[1];
   const signal = new Signal();
   calls.set(id, signal);
+  onStarted();
   try {
     post(["result", id, await run(call, signal)]);
   } catch (error) {
     post(["error", id, encodeError(error)]);
   }
-  calls.delete(id);
+  calls.take(id);
+  onFinished();
 }
 
 /** A plain write ignores `signal`, so that it is finished even at exit. */
@@ -53,8 +56,10 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   switch (call[0]) {
     case "request":
       return cluster.send(call[3]).then(bodyOf);
-    case "post":
-      return cluster.calls.send({ path: call[3], body: call[4] }).then(bodyOf);
+    case "submit":
+      return cluster.calls.send({ path: "/v1/jobs", body: call[3] }).then(launched);
+    case "cancel":
+      return cluster.calls.send({ path: `${jobPath(call[3])}/cancel` }).then(bodyOf);
     case "wait":
       return waitForEnd(cluster, call[3], signal);
     case "charge":
@@ -64,10 +69,10 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     case "take":
       return cluster.unlessDown(() => take(cluster, call[3], signal));
     case "release":
-      return takeLease(call[3])?.release(call[4]);
+      return leases.take(call[3])?.release(call[4]);
     case "acquire": {
       const [, , , id, demand, report] = call;
-      const held = takeLease(id);
+      const held = leases.take(id);
       const start = async () => {
         const lease = held ?? new Lease(cluster, demand, (reason) => post(["lost", id, reason]));
         const grant = await (report ? lease.requeue(report, signal) : lease.acquire(signal));
@@ -80,10 +85,11 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   }
 }
 
-function takeLease(id: number): Lease | undefined {
-  const lease = leases.get(id);
-  leases.delete(id);
-  return lease;
+/** A new job's state is much cheaper to pass on than the job. */
+function launched(answer: Answer) {
+  const job = bodyOf<JobView>(answer);
+  const hasHistory = job.ended_at ?? job.retry_of ?? job.description ?? job.code;
+  return job.deduplicated || hasHistory !== undefined ? job : job.state;
 }
 
 async function waitForEnd(cluster: Cluster, id: string, signal: Signal): Promise<JobView> {
@@ -98,14 +104,14 @@ async function waitForEnd(cluster: Cluster, id: string, signal: Signal): Promise
 
 async function exit(reports: Map<number, Report>, done: Int32Array): Promise<void> {
   const error = new FermataError("the process is exiting");
-  calls.forEach((signal) => signal.abort(error));
-  for (const [id, lease] of leases) {
+  for (const signal of calls.values()) signal.abort(error);
+  for (const [id, lease] of leases.entries()) {
+    leases.take(id);
     // The process survives the signal if it is a container's first process.
     lease.lose(error.message);
     // Without a report, the grant has not reached the application.
     void lease.release(reports.get(id) ?? { outcome: "unused" });
   }
-  leases.clear();
   await allFinished();
   Atomics.store(done, 0, 1);
   Atomics.notify(done, 0);

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError } from "../errors";
 import { jobPath, type SharedTime } from "../protocol";
+import { Table } from "../table";
 import { now } from "../time";
 import { bodyOf } from "./answer";
 import type { Batcher } from "./batcher";
@@ -28,7 +29,8 @@ function nextSlot(): SharedTime {
 /** The one timer of all leases of one length. They are renewed together, so a new one is early. */
 export class Schedule {
   readonly batcher: Batcher;
-  readonly #renewals = new Set<Renewal>();
+  readonly #renewals = new Table<Renewal>();
+  #lastKey = 0;
   readonly #intervalMs: number;
   #renewAt = Infinity;
   #wakeAt = Infinity;
@@ -44,14 +46,16 @@ export class Schedule {
     this.batcher = cluster.renewals(responseMs);
   }
 
-  add(renewal: Renewal): void {
+  /** Returns the key for `delete`. */
+  add(renewal: Renewal): number {
     if (this.#renewals.size === 0) this.#renewAt = now() + this.#intervalMs;
-    this.#renewals.add(renewal);
+    this.#renewals.set(++this.#lastKey, renewal);
     this.wakeBy(this.#renewAt);
+    return this.#lastKey;
   }
 
-  delete(renewal: Renewal): void {
-    if (!this.#renewals.delete(renewal) || this.#renewals.size > 0) return;
+  delete(key: number): void {
+    if (!this.#renewals.take(key) || this.#renewals.size > 0) return;
     clearTimeout(this.#timer);
     this.cluster.schedules.delete(this.leaseMs);
   }
@@ -68,7 +72,7 @@ export class Schedule {
     const isDue = time >= this.#renewAt;
     if (isDue) this.#renewAt = time + this.#intervalMs;
     let next = this.#renewAt;
-    for (const renewal of this.#renewals) {
+    for (const renewal of this.#renewals.values()) {
       if (renewal.expiresAt <= time) renewal.lose("its lease could not be renewed");
       if (isDue) void renewal.renew();
       next = Math.min(next, renewal.expiresAt);
@@ -83,6 +87,7 @@ export class Renewal {
   readonly #id: string;
   readonly #leaseMs: number;
   readonly #schedule: Schedule;
+  readonly #key: number;
   readonly #stopped = new Signal();
   /** When the last successful launch or heartbeat was sent. The lease counts from there. */
   #renewedAt = -Infinity;
@@ -96,7 +101,7 @@ export class Renewal {
     this.#leaseMs = leaseMs;
     this.#schedule = cluster.schedules.get(leaseMs) ?? new Schedule(cluster, leaseMs);
     cluster.schedules.set(leaseMs, this.#schedule);
-    this.#schedule.add(this);
+    this.#key = this.#schedule.add(this);
   }
 
   /** Whether enough of the lease is left to begin work. */
@@ -140,7 +145,7 @@ export class Renewal {
   stop(): void {
     this.requeue();
     this.#stopped.abort(ABORTED);
-    this.#schedule.delete(this);
+    this.#schedule.delete(this.#key);
   }
 
   /** Sends a heartbeat until one succeeds. */

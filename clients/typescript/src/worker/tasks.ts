@@ -9,12 +9,16 @@ export const TIMED_OUT = new Error("no response in time");
 let running = 0;
 const idleListeners: (() => void)[] = [];
 
-function onFinished(): void {
+export function onStarted(): void {
+  running++;
+}
+
+export function onFinished(): void {
   if (--running === 0) idleListeners.splice(0).forEach((listener) => listener());
 }
 
 export function track(task: Promise<unknown>): void {
-  running++;
+  onStarted();
   task.then(onFinished, onFinished);
 }
 
