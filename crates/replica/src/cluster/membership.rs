@@ -156,7 +156,8 @@ pub(super) fn committed_voters(effective: &Membership, committed: &Membership) -
 }
 
 pub(super) fn is_committed_voter(core: &Core, node: NodeId) -> bool {
-    let metrics = core.raft.server_metrics();
+    // The status reads these metrics too, and openraft publishes them last.
+    let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
     let committed = metrics.committed_membership_config.membership();
     committed_voters(metrics.membership_config.membership(), committed).contains(&node)
