@@ -32,7 +32,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::SerdeInstant;
 use openraft::type_config::alias::InstantOf;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -91,6 +91,8 @@ pub(crate) struct Core {
     pub(crate) digest_mismatch: Notify,
     /// Monotonic time of the last message from a leader.
     leader_contact_us: AtomicI64,
+    /// Appends and heartbeats that this node has read but not answered.
+    pub(crate) appends_in_progress: AtomicU32,
     /// Notified when a leader makes contact after a timeout.
     pub(crate) leader_is_back: Notify,
     /// The last vote whose leader this node considered dead.
@@ -165,6 +167,7 @@ impl Core {
             optional_auth_s: watch::Sender::new(None),
             digest_mismatch: Notify::new(),
             leader_contact_us: AtomicI64::new(i64::MIN),
+            appends_in_progress: AtomicU32::new(0),
             leader_is_back: Notify::new(),
             waived_lease: Mutex::new(None),
             staleness: Staleness::default(),
@@ -195,7 +198,7 @@ impl Core {
     /// Records an accepted append, sent no earlier than `sent_us`, and its commit index.
     pub(crate) fn record_leader_contact(&self, committed: u64, sent_us: i64) {
         let now_us = self.time.monotonic_us();
-        let applied = *self.state.applied().borrow();
+        let applied = self.state.applied_index();
         self.staleness.record_append(sent_us, committed, applied);
         let before_us = self.leader_contact_us.swap(now_us, Ordering::Relaxed);
         // The driver may have seen the new vote first and published an unknown leader.
@@ -237,11 +240,11 @@ impl Core {
 
     /// Time since the local copy last held every committed entry.
     pub(crate) fn copy_age(&self) -> Duration {
-        let applied = *self.state.applied().borrow();
+        let applied = self.state.applied_index();
         let age_us = match self.staleness.at_us(applied) {
             Some(at_us) => self.time.monotonic_us().saturating_sub(at_us),
             // No leader contact since startup: use the age of the last entry.
-            None => self.now().since_us(self.state.read(|pool| pool.stamp().at)),
+            None => self.now().since_us(self.state.summary().stamp),
         };
         from_us(age_us)
     }
@@ -295,24 +298,29 @@ impl Core {
     }
 
     fn with_clock<R>(&self, act: impl FnOnce(&mut Clock, &Readings<'_>) -> R) -> R {
-        let voters: Vec<NodeId> = self.members().voter_ids().collect();
-        let (last_stamp, step_s) = self
-            .state
-            .read(|pool| (pool.stamp().at, pool.settings().max_clock_step_s));
+        // `voter_ids` would build a set, and most requests read the clock.
+        let members = self.members();
+        let is_voter = |node: &NodeId| {
+            members
+                .get_joint_config()
+                .iter()
+                .any(|it| it.contains(node))
+        };
+        let summary = self.state.summary();
         let mut clock_state = self.clock_state();
         let monotonic_us = self.time.monotonic_us();
         clock_state.others.retain(|node, (_, asked_us)| {
-            voters.contains(node) && monotonic_us - *asked_us <= OTHERS_CLOCK_AGE_US_MAX
+            is_voter(node) && monotonic_us - *asked_us <= OTHERS_CLOCK_AGE_US_MAX
         });
         let ahead = clock_state.others.values().map(|(ahead_us, _)| *ahead_us);
         let others_us: Vec<i64> = ahead.map(|us| us.saturating_add(monotonic_us)).collect();
         let readings = Readings {
             wall_us: self.time.wall_us(),
             monotonic_us,
-            last_stamp_us: last_stamp.us(),
-            step_us_max: i64::from(step_s) * 1_000_000,
+            last_stamp_us: summary.stamp.us(),
+            step_us_max: i64::from(summary.clock_step_s_max) * 1_000_000,
             others_us: &others_us,
-            voters: voters.len(),
+            voters: members.nodes().filter(|(node, _)| is_voter(node)).count(),
         };
         act(&mut clock_state.own, &readings)
     }
@@ -359,7 +367,7 @@ impl Core {
             return Instant::from_us(self.clock_us());
         }
         let wall = Instant::from_us(self.time.wall_us());
-        self.state.read(|pool| pool.stamp().at).max(wall)
+        self.state.summary().stamp.max(wall)
     }
 }
 

@@ -128,7 +128,10 @@ pub(crate) fn encode_into<T: Serialize>(
             most: bytes_max,
         });
     }
+    out.reserve(given as usize);
+    // With a limit, bincode would compute the size again.
     options(bytes_max)
+        .with_no_limit()
         .serialize_into(out, value)
         .map_err(|error| FormatError::damaged(what, error.to_string()))
 }

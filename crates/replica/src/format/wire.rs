@@ -15,7 +15,7 @@
 //! protocol grows by appended variants. A peer closes the connection on a variant that it does not
 //! know, so send one only to peers whose [`Standing::format_max`] covers it.
 
-use super::log::{LogId, MemberRecord, MembershipRecord, Vote};
+use super::log::{LogId, MemberRecord, MembershipRecord, Vote, payload_bytes};
 use super::{FormatError, raft};
 use serde::{Deserialize, Serialize};
 
@@ -372,7 +372,8 @@ impl Request {
     pub(crate) fn append(
         request: &openraft::raft::AppendEntriesRequest<raft::TypeConfig>,
     ) -> Result<(Request, Vec<u8>), FormatError> {
-        let mut tail = Vec::new();
+        let payloads = request.entries.iter().map(|entry| &entry.payload);
+        let mut tail = Vec::with_capacity(payloads.map(payload_bytes).sum::<u64>() as usize);
         let mut entries = Vec::with_capacity(request.entries.len());
         for entry in &request.entries {
             let before = tail.len();

@@ -71,20 +71,23 @@ pub(super) fn load_leases(core: &Core, at: Instant) {
 ///
 /// Outcomes do not distinguish launches from other changes, so the pool tells whether the caller
 /// was seen under this claim. If not, its next renewal must be committed, or the next takeover
-/// would not extend the lease.
+/// would not extend the lease. The pool may already be a few entries ahead; their own updates follow.
 pub(super) fn update_caller_leases(core: &Core, outcomes: &[Outcome], moves: &[Move]) {
     let now_us = core.time.monotonic_us();
     let changed = outcomes.iter().filter_map(|outcome| match outcome {
         Outcome::Job(job) if !job.repeated && !job.standing.is_final() => Some(job),
         _ => None,
     });
-    let held: Vec<(&JobOutcome, Lease, bool)> = core.state.read(|pool| {
-        let held = changed.filter_map(|job| {
-            let lease = lease(pool, &job.job)?;
-            Some((job, lease, lease.seen_under == pool.takeovers()))
+    let mut changed = changed.peekable();
+    let mut held: Vec<(&JobOutcome, Lease, bool)> = Vec::new();
+    if core.state.summary().has_caller_leases && changed.peek().is_some() {
+        core.state.read(|pool| {
+            held.extend(changed.filter_map(|job| {
+                let lease = lease(pool, &job.job)?;
+                Some((job, lease, lease.seen_under == pool.takeovers()))
+            }));
         });
-        held.collect()
-    });
+    }
     if let Some(leases) = core.leases().as_mut() {
         // Remove first, because an id may be reused.
         for moved in moves.iter().filter(|moved| moved.standing.is_final()) {

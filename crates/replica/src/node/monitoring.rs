@@ -1,4 +1,4 @@
-//! Health checks and storage measurements, for probes and metrics.
+//! Health checks, storage measurements and client URLs, for probes, metrics and headers.
 
 use super::replica::Replica;
 use crate::cluster::{health, optional_auth};
@@ -9,6 +9,19 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 impl Replica {
+    /// The members' non-empty client URLs, separated by `", "`.
+    #[must_use]
+    pub fn client_urls(&self) -> String {
+        let members = self.inner.core.members();
+        let urls = || members.nodes().map(|(_, at)| &*at.client_url);
+        let mut joined = String::with_capacity(urls().map(|url| url.len() + 2).sum());
+        for url in urls().filter(|url| !url.is_empty()) {
+            let separator = if joined.is_empty() { "" } else { ", " };
+            joined.extend([separator, url]);
+        }
+        joined
+    }
+
     /// Checks the quorum and this node's part in it, with a round that begins after the call.
     /// Concurrent callers share rounds, so probes cannot flood the leader.
     pub async fn health(&self) -> Health {

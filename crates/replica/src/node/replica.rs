@@ -166,13 +166,13 @@ impl Replica {
         let core = &self.inner.core;
         self.ensure_leader()?;
         let mut proposed = Proposed {
-            index: *core.state.applied().borrow(),
-            outcomes: Vec::with_capacity(commands.len()),
+            index: core.state.applied_index(),
+            outcomes: Vec::new(),
         };
         // An older follower could not decode a newer command, so convert or reject it.
         let newest = commands.iter().map(Command::format).max();
         if let Some(newest) = newest.filter(|newest| *newest > FORMAT_FIRST)
-            && let format = self.read(Pool::format)
+            && let format = core.state.summary().format
             && format < newest
         {
             commands = Vec::from_iter(commands.into_iter().map(|it| it.for_format(format)));
@@ -186,6 +186,7 @@ impl Replica {
         for answer in core.queue.enqueue(commands)? {
             // A dropped sender means that Raft stopped.
             match answer.await.unwrap_or(Err(ProposeError::Unknown)) {
+                Ok(part) if proposed.outcomes.is_empty() => proposed = part,
                 Ok(part) => {
                     proposed.index = part.index;
                     proposed.outcomes.extend(part.outcomes);
@@ -362,7 +363,7 @@ impl Replica {
     /// Raft has stopped.
     pub async fn take_snapshot(&self) -> Result<SnapshotTaken, ReplicaError> {
         let core = &self.inner.core;
-        let wanted = *core.state.applied().borrow();
+        let wanted = core.state.applied_index();
         let metrics = core.raft.metrics();
         loop {
             let taken = metrics.borrow_watched().snapshot.map(|id| id.index);

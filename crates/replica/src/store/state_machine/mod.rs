@@ -12,10 +12,12 @@
 mod digest_history;
 mod snapshot_builder;
 pub(crate) mod spans;
+mod summary;
 
 pub use snapshot_builder::SnapshotBuilder;
 
 use self::digest_history::DigestHistory;
+use self::summary::Summary;
 use super::database::Recovered;
 use super::restore::RowRestore;
 use super::snapshot::{READ_BYTES_MAX, Recovery, SnapshotReader};
@@ -31,7 +33,7 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{broadcast, watch};
 
 /// Rows that a snapshot reads per lock acquisition; takes well under a millisecond.
@@ -55,6 +57,8 @@ pub type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Snapsho
 #[derive(Debug)]
 pub struct Shared {
     machine: Mutex<Machine>,
+    /// Updated before `machine` is unlocked, so it is never older than an earlier read.
+    summary: Mutex<Summary>,
     applied: watch::Sender<u64>,
     events: broadcast::Sender<CopyEvent>,
     /// The fatal error, once there is one.
@@ -106,10 +110,22 @@ impl Shared {
         (machine.applied.map(|id| id.index), read(&machine.pool))
     }
 
+    pub(crate) fn summary(&self) -> Summary {
+        *self.summary.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn summarize(&self, pool: &Pool) {
+        *self.summary.lock().unwrap_or_else(PoisonError::into_inner) = Summary::of(pool);
+    }
+
     /// The index of the last entry that was applied; 0 before the first.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
+    }
+
+    pub(crate) fn applied_index(&self) -> u64 {
+        *self.applied.borrow()
     }
 
     /// Subscribes to change notifications. A slow receiver misses some and must reread the state.
@@ -219,6 +235,7 @@ impl StateMachine {
         let applied = watch::Sender::new(machine.applied.map_or(0, |id| id.index));
         Ok(StateMachine {
             shared: Arc::new(Shared {
+                summary: Mutex::new(Summary::of(&machine.pool)),
                 machine: Mutex::new(machine),
                 applied,
                 events: broadcast::Sender::new(EVENTS_MAX),
@@ -267,6 +284,7 @@ impl StateMachine {
     /// Sets the state of a new store. It is durable only after a snapshot.
     pub(super) fn seed(&self, pool: Pool, applied: LogId, membership: StoredMembership) {
         let mut machine = self.shared.lock();
+        self.shared.summarize(&pool);
         machine.pool = pool;
         machine.applied = Some(applied);
         machine.membership = membership;
@@ -280,15 +298,17 @@ impl StateMachine {
 
     /// Applies one entry. Rate limit spans are emitted only if this node proposed it (`is_own`).
     fn apply_entry(&self, entry: &LogEntry, is_own: bool) -> Result<Response, ReplicaError> {
+        // Declared first, so that the commands are freed after the lock is released.
+        let decoded;
         let mut machine = self.shared.lock();
         machine.pool.record_rate_checks(is_own && spans::enabled());
         let applied = match &entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(proposal) => {
                 machine.growth.log_bytes += proposal.bytes().len() as u64;
-                let applied = machine
-                    .pool
-                    .apply(entry.log_id.index, &proposal.take_entry()?);
+                decoded = proposal.take_entry()?;
+                let applied = machine.pool.apply(entry.log_id.index, &decoded);
+                self.shared.summarize(&machine.pool);
                 Some(Arc::new(applied))
             }
             EntryPayload::Membership(membership) => {
@@ -439,6 +459,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
         machine.installed += 1;
         let old = std::mem::take(&mut machine.pool);
+        self.shared.summarize(&pool);
         machine.replace(pool, meta, snapshot);
         let known = machine.check_format();
         drop(machine);

@@ -1,0 +1,27 @@
+//! The few values of the state that every request and every new entry needs.
+//!
+//! They are copied after each entry, so that their readers do not wait for the next one to apply.
+//! On the replica's own threads, that wait would also hold up heartbeats.
+
+use fermata_pool::Pool;
+use fermata_pool::time::Instant;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Summary {
+    /// The last applied timestamp.
+    pub(crate) stamp: Instant,
+    pub(crate) clock_step_s_max: u32,
+    pub(crate) format: u32,
+    pub(crate) has_caller_leases: bool,
+}
+
+impl Summary {
+    pub(super) fn of(pool: &Pool) -> Summary {
+        Summary {
+            stamp: pool.stamp().at,
+            clock_step_s_max: pool.settings().max_clock_step_s,
+            format: pool.format(),
+            has_caller_leases: pool.leases().next().is_some(),
+        }
+    }
+}
