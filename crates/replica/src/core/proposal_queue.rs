@@ -7,7 +7,7 @@ use fermata_pool::outcome::Outcome;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 /// Maximum commands in the proposal queue.
 pub const QUEUED_COMMANDS_MAX: u64 = 50_000;
@@ -15,12 +15,15 @@ pub const QUEUED_COMMANDS_MAX: u64 = 50_000;
 pub const QUEUED_BYTES_MAX: u64 = 64 << 20;
 /// A larger command gets an entry of its own.
 const BATCH_BYTES_MAX: u64 = 1 << 20;
+/// From this size, an entry's fixed cost in messages and syncs is small beside that of its commands.
+const LARGE_BATCH_COMMANDS: u64 = 200;
+const LARGE_BATCH_BYTES: u64 = BATCH_BYTES_MAX / 4;
 /// Upper bound on an entry's size without its commands.
 const ENTRY_OVERHEAD_BYTES: u64 = 256;
 
 pub(crate) type ProposeResult = Result<Proposed, ProposeError>;
 
-/// The part of a proposal that fits into one entry.
+/// The part of a proposal that fits into one entry. Without commands, it is a barrier.
 #[derive(Debug)]
 pub(crate) struct Pending {
     commands: Vec<Command>,
@@ -35,6 +38,12 @@ pub(crate) struct Pending {
 struct Load {
     commands: AtomicU64,
     bytes: AtomicU64,
+    /// Notified when the queue grows into a large batch.
+    became_large: Notify,
+}
+
+fn is_large(commands: u64, bytes: u64) -> bool {
+    commands >= LARGE_BATCH_COMMANDS || bytes >= LARGE_BATCH_BYTES
 }
 
 impl Pending {
@@ -52,9 +61,9 @@ impl Pending {
     }
 
     fn release(&self) {
-        self.load
-            .commands
-            .fetch_sub(self.count as u64, Ordering::Relaxed);
+        // A barrier takes the place of one command.
+        let reserved = self.count.max(1) as u64;
+        self.load.commands.fetch_sub(reserved, Ordering::Relaxed);
         self.load.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
@@ -76,6 +85,7 @@ impl Queue {
         let batcher = Batcher {
             receiver,
             ahead: VecDeque::new(),
+            load: Arc::clone(&queue.load),
         };
         (queue, batcher)
     }
@@ -95,33 +105,47 @@ impl Queue {
             bytes += part_bytes;
         }
         self.reserve(count, bytes)?;
-        let mut answers = Vec::with_capacity(parts.len());
-        for (commands, bytes) in parts {
-            let (answer, answered) = oneshot::channel();
-            let waiting = Pending {
-                count: commands.len(),
-                commands,
-                bytes,
-                answer,
-                load: Arc::clone(&self.load),
-            };
-            // The channel has a slot per reserved command, so this fails only at shutdown, which
-            // also closes the receivers.
-            if let Err(error) = self.sender.try_send(waiting) {
-                error.into_inner().release();
-            }
-            answers.push(answered);
+        let parts = parts.into_iter();
+        Ok(Vec::from_iter(
+            parts.map(|(commands, bytes)| self.send(commands, bytes)),
+        ))
+    }
+
+    /// Enqueues a barrier, which succeeds once no earlier command can still be applied.
+    ///
+    /// # Errors
+    /// The queue is full.
+    pub(crate) fn enqueue_barrier(&self) -> Result<oneshot::Receiver<ProposeResult>, ProposeError> {
+        self.reserve(1, 0)?;
+        Ok(self.send(Vec::new(), 0))
+    }
+
+    fn send(&self, commands: Vec<Command>, bytes: u64) -> oneshot::Receiver<ProposeResult> {
+        let (answer, answered) = oneshot::channel();
+        let waiting = Pending {
+            count: commands.len(),
+            commands,
+            bytes,
+            answer,
+            load: Arc::clone(&self.load),
+        };
+        // The channel has a slot per reserved command, so this fails only at shutdown, which also
+        // closes the receivers.
+        if let Err(error) = self.sender.try_send(waiting) {
+            error.into_inner().release();
         }
-        Ok(answers)
+        answered
     }
 
     fn reserve(&self, commands: u64, bytes: u64) -> Result<(), ProposeError> {
         let load = &self.load;
         let commands_before = load.commands.fetch_add(commands, Ordering::Relaxed);
         let bytes_before = load.bytes.fetch_add(bytes, Ordering::Relaxed);
-        if commands_before + commands <= QUEUED_COMMANDS_MAX
-            && bytes_before + bytes <= QUEUED_BYTES_MAX
-        {
+        let (commands_after, bytes_after) = (commands_before + commands, bytes_before + bytes);
+        if commands_after <= QUEUED_COMMANDS_MAX && bytes_after <= QUEUED_BYTES_MAX {
+            if is_large(commands_after, bytes_after) && !is_large(commands_before, bytes_before) {
+                load.became_large.notify_one();
+            }
             return Ok(());
         }
         load.commands.fetch_sub(commands, Ordering::Relaxed);
@@ -132,6 +156,13 @@ impl Queue {
 
 /// Splits commands into parts that fit into an entry, each with its size in bytes.
 fn split(commands: Vec<Command>) -> Result<Vec<(Vec<Command>, u64)>, ProposeError> {
+    if (1..=COMMANDS_PER_ENTRY_MAX).contains(&commands.len()) {
+        let sizes = commands.iter().map(command_bytes);
+        let bytes = sizes.fold(0, u64::saturating_add);
+        if bytes <= BATCH_BYTES_MAX {
+            return Ok(vec![(commands, bytes)]);
+        }
+    }
     let most = ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES;
     let mut parts: Vec<(Vec<Command>, u64)> = Vec::new();
     for command in commands {
@@ -158,6 +189,7 @@ pub(crate) struct Batcher {
     receiver: mpsc::Receiver<Pending>,
     /// Received but not yet batched.
     ahead: VecDeque<Pending>,
+    load: Arc<Load>,
 }
 
 impl Batcher {
@@ -168,6 +200,21 @@ impl Batcher {
             self.ahead.push_back(waiting);
         }
         Some(())
+    }
+
+    /// Waits until the queue holds a large batch. Cancel safe.
+    pub(crate) async fn wait_until_large(&self) {
+        let Load {
+            commands,
+            bytes,
+            became_large,
+        } = &*self.load;
+        while !is_large(
+            commands.load(Ordering::Relaxed),
+            bytes.load(Ordering::Relaxed),
+        ) {
+            became_large.notified().await;
+        }
     }
 
     /// Dequeues the next entry's commands in order; may be empty.
@@ -207,6 +254,7 @@ pub struct Proposed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt;
 
     fn cancel(name_bytes: usize) -> Command {
         Command::Cancel {
@@ -232,6 +280,22 @@ mod tests {
         assert_eq!(counts(&first), [600, 400]);
         assert_eq!(counts(&batcher.next_batch()), [1]);
         assert_eq!(counts(&batcher.next_batch()), [0; 0]);
+    }
+
+    #[test]
+    fn many_commands_or_bytes_make_a_large_batch() {
+        let few = LARGE_BATCH_COMMANDS as usize - 1;
+        for first in [
+            vec![cancel(1); few],
+            vec![cancel(LARGE_BATCH_BYTES as usize - 50)],
+        ] {
+            let (queue, batcher) = Queue::new();
+            let mut large = std::pin::pin!(batcher.wait_until_large());
+            queue.enqueue(first).expect("there is room");
+            assert_eq!(large.as_mut().now_or_never(), None);
+            queue.enqueue(vec![cancel(50)]).expect("there is room");
+            assert_eq!(large.now_or_never(), Some(()));
+        }
     }
 
     #[test]

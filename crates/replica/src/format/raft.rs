@@ -11,6 +11,7 @@ use crate::format::{self, FormatError};
 use fermata_pool::command::Entry;
 use fermata_pool::outcome::Applied;
 use openraft::impls::leader_id_std;
+use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use openraft::type_config::alias;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -45,6 +46,11 @@ pub type Membership = openraft::Membership<NodeId, Node>;
 pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 /// Snapshot metadata.
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+
+/// Watches the log and the replication progress.
+pub(crate) type DataMetrics = alias::WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>;
+/// Watches the vote, the role and the membership.
+pub(crate) type ServerMetrics = alias::WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 /// A node's addresses, as stored in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

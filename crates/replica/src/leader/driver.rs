@@ -9,17 +9,18 @@
 //! commands have an unknown outcome. Losing the quorum does the same, but the claim resumes if the
 //! quorum returns.
 //!
-//! Invariants: one entry is in flight at a time ([`TermState::in_flight`]), in queue order. Timestamps
-//! never decrease. Nothing is proposed before the takeover is applied.
+//! Invariants: entries are proposed and completed in queue order ([`Pipeline`]). Timestamps never
+//! decrease. Nothing is proposed before the takeover is applied.
 //!
 //! `state == Leader` can be stale. The pool's claim check decides whether an entry takes effect.
 
 use super::lease_expiry::{self, Renewals};
+use super::pipeline::{InFlight, NextEntry, Pipeline, Written};
 use super::{calendars, quorum_loss, sweep};
 use crate::cluster::{membership, peer_status, upgrade};
 use crate::core::proposal_queue::{Batcher, Pending, Proposed};
 use crate::core::{Core, TransferRequest};
-use crate::format::raft::{NodeId, Proposal, Response, TypeConfig};
+use crate::format::raft::{NodeId, Proposal, Response, ServerMetrics, TypeConfig};
 use crate::model::request_error::ProposeError;
 use crate::model::status::Leadership;
 use crate::platform::time::from_us;
@@ -29,15 +30,11 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::error::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
-use openraft::type_config::alias::{OneshotReceiverOf, WatchReceiverOf};
 use openraft::{ReadPolicy, ServerState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::MissedTickBehavior;
-
-type ServerMetrics = WatchReceiverOf<TypeConfig, openraft::metrics::RaftServerMetrics<TypeConfig>>;
-type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
+use tokio::time::{Instant, MissedTickBehavior};
 
 pub(crate) struct Driver {
     core: Arc<Core>,
@@ -46,14 +43,6 @@ pub(crate) struct Driver {
     transfer_requests: mpsc::Receiver<TransferRequest>,
     /// Set once Raft has stopped.
     stopped: bool,
-}
-
-struct InFlight {
-    written: Written,
-    /// The proposers; empty once they have a response.
-    waiting: Vec<Pending>,
-    /// Recorded on apply, even if the proposers are gone.
-    renewals: Renewals,
 }
 
 impl Driver {
@@ -160,7 +149,8 @@ impl Driver {
         let core = Arc::clone(&self.core);
         let mut state = TermState {
             claim,
-            in_flight: None,
+            pipeline: Pipeline::new(),
+            transfer: None,
             quorum_lost: false,
             backing_off: false,
         };
@@ -174,6 +164,10 @@ impl Driver {
         self.publish_other_leader();
         state.abandon();
         *core.leases() = None;
+        if let Some(transfer) = state.transfer {
+            // The receiver may have been dropped.
+            let _ = transfer.tried.send(false);
+        }
     }
 
     /// Retries the takeover until it is applied. Returns false if leadership is lost first.
@@ -224,14 +218,21 @@ impl Driver {
         let mut ticks = tokio::time::interval(self.core.timers.heartbeat());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.stopped && self.elected() == Some(state.claim.0) {
-            let may_propose = state.in_flight.is_none();
+            let is_idle = state.pipeline.is_empty();
+            if let Some(transfer) = state.transfer.take_if(|_| is_idle) {
+                let gone = self.transfer_leadership(state.claim, transfer.to).await;
+                // The receiver may have been dropped.
+                let _ = transfer.tried.send(gone);
+                continue;
+            }
             // An in-flight entry already advances time, and a tick needs a quorum.
-            let may_tick = may_propose && !state.quorum_lost && !state.backing_off;
-            let due = self.due_in().filter(|_| may_tick);
+            let may_tick = is_idle && !state.quorum_lost && !state.backing_off;
+            let due = may_tick.then(|| self.due_in()).flatten();
+            let next_entry = state.next_entry();
             tokio::select! {
                 changed = self.metrics.changed() => self.stopped = changed.is_err(),
-                written = state.written() => self.written(state, written),
-                ready = self.batcher.ready(), if may_propose => match ready {
+                (entry, written) = state.pipeline.finished() => self.written(state, entry, written),
+                ready = next_entry.wait(&mut self.batcher) => match ready {
                     Some(()) if state.quorum_lost => self.reject_queued(),
                     Some(()) => self.propose(state).await,
                     None => self.stopped = true,
@@ -239,19 +240,27 @@ impl Driver {
                 () = sleep_for(due) => if self.due_in() == Some(Duration::ZERO) {
                     self.propose(state).await;
                 },
-                Some(transfer) = self.transfer_requests.recv(), if may_propose => {
-                    let gone = self.transfer_leadership(state.claim, transfer.to).await;
-                    // The receiver may have been dropped.
-                    let _ = transfer.tried.send(gone);
+                Some(transfer) = self.transfer_requests.recv(), if state.transfer.is_none() => {
+                    state.transfer = Some(transfer);
                 }
                 _ = ticks.tick() => {
                     // Read the clock even when idle: a step is timed from when it is first seen.
                     self.core.clock_us();
                     state.backing_off = false;
+                    state.pipeline.slow_round_trip = self.slow_round_trip();
                     self.check_quorum(state);
                 }
             }
         }
+    }
+
+    /// The round trip to the nearest quorum, if the link is slow.
+    fn slow_round_trip(&self) -> Option<Duration> {
+        let members = self.core.members();
+        let others = members.voter_ids().filter(|&node| node != self.core.node);
+        let mut times = Vec::from_iter(others.map(|node| self.core.network.slow_round_trip(node)));
+        times.sort_unstable();
+        times[times.len().checked_sub(1)? / 2]
     }
 
     /// Time until the pool's next deadline or sweep, if there is one.
@@ -264,25 +273,38 @@ impl Driver {
     /// Proposes the next batch, or an empty entry that advances time.
     async fn propose(&mut self, state: &mut TermState) {
         let mut waiting = self.batcher.next_batch();
-        let commands: Vec<Command> = waiting.iter_mut().flat_map(Pending::take).collect();
+        let mut commands = Vec::with_capacity(waiting.iter().map(Pending::count).sum());
+        for one in &mut waiting {
+            commands.append(&mut one.take());
+        }
+        if commands.is_empty() && !waiting.is_empty() {
+            // Barriers alone need no entry.
+            match state.pipeline.newest() {
+                Some(newest) => newest.waiting.append(&mut waiting),
+                None => respond(waiting, self.core.state.applied_index(), &[]),
+            }
+            return;
+        }
+        let proposed_at = Instant::now();
         let renewals = Renewals::among(&commands, self.core.time.monotonic_us());
         match self.write(state.claim, commands).await {
-            Some(written) => {
-                state.in_flight = Some(InFlight {
-                    written,
-                    waiting,
-                    renewals,
-                });
-            }
+            Some(written) => state.pipeline.push(InFlight {
+                written,
+                waiting,
+                renewals,
+                proposed_at,
+            }),
             None => reject(waiting, &ProposeError::Unknown),
         }
     }
 
-    /// Responds to the proposers of the in-flight entry.
-    fn written(&self, state: &mut TermState, written: Option<ClientWriteResult<TypeConfig>>) {
-        let Some(entry) = state.in_flight.take() else {
-            return;
-        };
+    /// Responds to the proposers of an entry.
+    fn written(
+        &self,
+        state: &mut TermState,
+        entry: InFlight,
+        written: Option<ClientWriteResult<TypeConfig>>,
+    ) {
         match written {
             Some(Ok(response)) => match response.data {
                 Response(Some(applied)) => self.applied(&applied, entry),
@@ -304,14 +326,7 @@ impl Driver {
         };
         lease_expiry::update_caller_leases(&self.core, outcomes, &applied.moves);
         entry.renewals.record(&self.core, outcomes);
-        let mut outcomes = outcomes.iter().cloned();
-        for one in entry.waiting {
-            let own: Vec<Outcome> = outcomes.by_ref().take(one.count()).collect();
-            one.respond(Ok(Proposed {
-                index: applied.index,
-                outcomes: own,
-            }));
-        }
+        respond(entry.waiting, applied.index, outcomes);
     }
 
     /// Fails all waiters when the quorum is lost, and resumes when it returns.
@@ -378,8 +393,9 @@ impl Driver {
 /// The driver's state under one claim.
 struct TermState {
     claim: Claim,
-    /// At most one entry is in flight.
-    in_flight: Option<InFlight>,
+    pipeline: Pipeline,
+    /// Waits for the entries in flight, and holds back new ones.
+    transfer: Option<TransferRequest>,
     /// While set, proposals are rejected.
     quorum_lost: bool,
     /// openraft rejected an entry although the metrics still show this node as leader: it was just
@@ -388,19 +404,27 @@ struct TermState {
 }
 
 impl TermState {
-    /// The in-flight entry's result; pending forever if there is none.
-    async fn written(&mut self) -> Option<ClientWriteResult<TypeConfig>> {
-        match &mut self.in_flight {
-            Some(entry) => (&mut entry.written).await.ok(),
-            None => std::future::pending().await,
+    fn next_entry(&self) -> NextEntry {
+        match (self.quorum_lost, &self.transfer) {
+            // The commands are rejected, so they need no room in the pipeline.
+            (true, _) => NextEntry::Now,
+            (false, Some(_)) => NextEntry::Later,
+            (false, None) => self.pipeline.next_entry(),
         }
     }
 
     /// Tells in-flight proposers that their outcome is unknown.
     fn abandon(&mut self) {
-        if let Some(entry) = &mut self.in_flight {
-            reject(std::mem::take(&mut entry.waiting), &ProposeError::Unknown);
-        }
+        reject(self.pipeline.take_waiting(), &ProposeError::Unknown);
+    }
+}
+
+/// Gives each proposer its share of an entry's outcomes.
+fn respond(waiting: Vec<Pending>, index: u64, outcomes: &[Outcome]) {
+    let mut outcomes = outcomes.iter().cloned();
+    for one in waiting {
+        let outcomes = outcomes.by_ref().take(one.count()).collect();
+        one.respond(Ok(Proposed { index, outcomes }));
     }
 }
 

@@ -3,6 +3,7 @@
 mod calendars;
 pub(crate) mod driver;
 mod lease_expiry;
+mod pipeline;
 mod quorum_loss;
 pub(crate) mod read_index;
 mod sweep;

@@ -1,6 +1,7 @@
 //! Node startup and the public [`Replica`](replica::Replica) handle.
 
 pub(crate) mod backup;
+mod barrier;
 mod calendars;
 mod monitoring;
 mod open;

@@ -240,6 +240,12 @@ async fn assemble(
         let cause = halted.borrow().clone();
         cause.unwrap_or_else(|| core_error(error))
     })?;
+    network.metrics.get_or_init(|| raft.data_metrics());
+    let forwards = Forwards::new(
+        dialer.clone(),
+        raft.server_metrics(),
+        runtime::Handle::current(),
+    );
     let (queue, batcher) = Queue::new();
     let (transfers, transfer_requests) = mpsc::channel(TRANSFER_REQUESTS_MAX);
     let (read_index, rounds) = ReadIndexQueue::new();
@@ -254,7 +260,7 @@ async fn assemble(
         raft,
         state,
         recovery,
-        forwards: Forwards::new(dialer.clone(), runtime::Handle::current()),
+        forwards,
         dialer,
         time,
         network,

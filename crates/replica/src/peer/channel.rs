@@ -1,4 +1,4 @@
-//! A reconnecting channel to one peer, which carries one request at a time.
+//! A reconnecting channel to one peer. It carries one request at a time, or a few appends.
 //!
 //! A task owns the connection, so a caller's timeout cancels neither a dial nor a request that was
 //! sent. The task reads a late response and discards it. If a response is long overdue, the task
@@ -23,6 +23,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Concurrent attempts of one dial.
 const ATTEMPTS_MAX: u32 = 8;
+/// Unanswered requests on a connection for appends.
+pub(super) const APPENDS_IN_FLIGHT_MAX: usize = 4;
+/// Below this round trip, sharing a sync gains more than overlapping appends.
+const SLOW_ROUND_TRIP_MIN: Duration = Duration::from_millis(4);
 const SAMPLES_MAX: usize = 5;
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -52,6 +56,20 @@ pub(super) struct Reply {
     pub(super) round_trip: Duration,
 }
 
+/// The response to a request that the channel has accepted.
+pub(super) struct PendingReply(oneshot::Receiver<Result<Reply, PeerError>>);
+
+impl PendingReply {
+    /// Cancel safe.
+    pub(super) async fn receive(&mut self) -> Result<Reply, PeerError> {
+        (&mut self.0).await.map_err(|_| aborted())?
+    }
+}
+
+fn aborted() -> PeerError {
+    PeerError::Broken(io::ErrorKind::ConnectionAborted.into())
+}
+
 struct Call {
     request: Request,
     tail: Vec<u8>,
@@ -79,26 +97,45 @@ impl Channel {
 
     /// Sends a request at most once. The caller sets the timeout.
     pub(super) async fn ask(&self, request: Request, tail: Vec<u8>) -> Result<Reply, PeerError> {
-        let stopped = || PeerError::Broken(io::ErrorKind::ConnectionAborted.into());
+        self.send(request, tail).await?.receive().await
+    }
+
+    /// Queues a request behind the earlier ones.
+    pub(super) async fn send(
+        &self,
+        request: Request,
+        tail: Vec<u8>,
+    ) -> Result<PendingReply, PeerError> {
         let (reply, replied) = oneshot::channel();
         let call = Call {
             request,
             tail,
             reply,
         };
-        self.calls.send(call).await.map_err(|_| stopped())?;
-        replied.await.map_err(|_| stopped())?
+        self.calls.send(call).await.map_err(|_| aborted())?;
+        Ok(PendingReply(replied))
     }
 
     /// The median round trip of recent status requests, including late ones.
     pub(super) fn round_trip(&self) -> Option<Duration> {
+        let times = self.sorted_round_trips();
+        Some(times[times.len().checked_sub(1)? / 2])
+    }
+
+    /// The shortest recent round trip, if even that is slow. A busy machine inflates the others.
+    pub(super) fn slow_round_trip(&self) -> Option<Duration> {
+        let shortest = *self.sorted_round_trips().first()?;
+        (shortest >= SLOW_ROUND_TRIP_MIN).then_some(shortest)
+    }
+
+    fn sorted_round_trips(&self) -> Vec<Duration> {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let recent = samples
             .iter()
             .filter(|(at, _)| at.elapsed() < SAMPLE_AGE_MAX);
         let mut times: Vec<Duration> = recent.map(|(_, time)| *time).collect();
         times.sort_unstable();
-        Some(times[times.len().checked_sub(1)? / 2])
+        times
     }
 }
 
@@ -155,50 +192,79 @@ impl Worker {
             }
             waiting = tokio::select! {
                 biased;
-                () = connection.reader.closed() => return,
+                () = connection.reader.readable() => return,
                 Some(call) = self.queued.recv() => Some(call),
             };
         }
     }
 
-    /// Returns the connection for the next request, if one is usable.
-    async fn exchange(&self, mut connection: Connection, mut call: Call) -> Option<Connection> {
-        let sent = Instant::now();
-        let replacement = async {
-            call.reply.closed().await;
-            let lease = self.endpoint.dialer.timers.lease();
-            let mut next_dial = sent + lease;
-            // A failed dial, as in a DNS outage, is no reason to give up the old connection.
-            loop {
-                sleep_until(next_dial).await;
-                next_dial = Instant::now() + lease;
-                if let Ok(connection) = self.endpoint.dial().await {
-                    return connection;
+    /// Sends `call`, and any appends that follow while a response is outstanding. Returns the
+    /// connection for the next request, if one is usable.
+    async fn exchange(&mut self, mut connection: Connection, call: Call) -> Option<Connection> {
+        let overlaps = self.endpoint.purpose == Purpose::Appends;
+        let mut unsent = Some((call.request, call.tail));
+        let mut outstanding = VecDeque::from([(Instant::now(), call.reply)]);
+        while let Some((sent, mut reply)) = outstanding.pop_front() {
+            let answer = async {
+                loop {
+                    if let Some((request, tail)) = unsent.take() {
+                        connection.writer.send(&request, &tail).await?;
+                    }
+                    let has_room = overlaps && outstanding.len() + 1 < APPENDS_IN_FLIGHT_MAX;
+                    tokio::select! {
+                        biased;
+                        () = connection.reader.readable() => break,
+                        Some(call) = self.queued.recv(), if has_room => if !call.reply.is_closed() {
+                            unsent = Some((call.request, call.tail));
+                            outstanding.push_back((Instant::now(), call.reply));
+                        },
+                    }
                 }
+                let (answer, _) = connection.reader.next::<Answer>().await?;
+                Ok::<_, PeerError>(answer)
+            };
+            let replacement = async {
+                reply.closed().await;
+                self.endpoint.replace_if_overdue(sent).await
+            };
+            let answer = tokio::select! {
+                biased;
+                answer = answer => answer,
+                replacement = replacement => return Some(replacement),
+            };
+            let round_trip = sent.elapsed();
+            // Other requests may wait for the peer's disk.
+            if matches!(answer, Ok(Answer::Stands(_))) {
+                let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+                samples.push_front((sent, round_trip));
+                samples.truncate(SAMPLES_MAX);
             }
-        };
-        let answer = tokio::select! {
-            biased;
-            answer = connection.ask(&call.request, &call.tail) => answer,
-            replacement = replacement => return Some(replacement),
-        };
-        let round_trip = sent.elapsed();
-        // Other requests may wait for the peer's disk.
-        if matches!(answer, Ok(Answer::Stands(_))) {
-            let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
-            samples.push_front((sent, round_trip));
-            samples.truncate(SAMPLES_MAX);
+            let is_broken = answer.is_err();
+            // The caller may have timed out.
+            let _ = reply.send(answer.map(|answer| Reply { answer, round_trip }));
+            if is_broken {
+                return None;
+            }
         }
-        let usable = answer.is_ok().then_some(connection);
-        // The caller may have timed out.
-        let _ = call
-            .reply
-            .send(answer.map(|answer| Reply { answer, round_trip }));
-        usable
+        Some(connection)
     }
 }
 
 impl Endpoint {
+    /// Dials once the response to a request that was `sent` is long overdue.
+    async fn replace_if_overdue(&self, sent: Instant) -> Connection {
+        let lease = self.dialer.timers.lease();
+        let mut next_dial = sent + lease;
+        // A failed dial, as in a DNS outage, is no reason to give up the old connection.
+        loop {
+            sleep_until(next_dial).await;
+            next_dial = Instant::now() + lease;
+            if let Ok(connection) = self.dial().await {
+                return connection;
+            }
+        }
+    }
+
     /// Starts staggered attempts until one ends, so that a lost packet or an outdated address does
     /// not cost a whole connect timeout.
     async fn dial(&self) -> Result<Connection, PeerError> {

@@ -1,10 +1,10 @@
 //! Lets the next entry carry the commit index to a follower.
 //!
-//! openraft announces each commit with an empty append. A connection carries one request at a time,
+//! openraft announces each commit with an empty append. A follower handles one request at a time,
 //! so under load that doubles the messages and delays the next entry by a round trip.
 
 use crate::format::raft::TypeConfig;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -12,29 +12,30 @@ use tokio::time::{Instant, timeout_at};
 /// How much later a follower may learn of a commit. Proposers do not wait for that.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
-type Append = AppendEntriesRequest<TypeConfig>;
+pub(super) type Append = AppendEntriesRequest<TypeConfig>;
 
-/// Holds back each empty append briefly, and drops it if another append follows. That one continues
-/// from the same entry and has at least the same commit index.
-pub(super) fn merge_empty_appends(
-    appends: impl Stream<Item = Append> + Send + Unpin,
-) -> impl Stream<Item = Append> + Send + Unpin {
-    Box::pin(stream::unfold(appends.fuse(), |mut appends| async move {
-        let mut append = appends.next().await?;
-        let deadline = Instant::now() + COMMIT_DELAY;
-        while append.entries.is_empty()
-            && let Ok(Some(next)) = timeout_at(deadline, appends.next()).await
-        {
-            append = next;
-        }
-        Some((append, appends))
-    }))
+/// The next append to send. Holds back an empty one briefly, and drops it if another follows. That
+/// one continues from the same entry and has at least the same commit index.
+///
+/// `appends` must be fused.
+pub(super) async fn next_merged(
+    appends: &mut (impl Stream<Item = Append> + Unpin),
+) -> Option<Append> {
+    let mut append = appends.next().await?;
+    let deadline = Instant::now() + COMMIT_DELAY;
+    while append.entries.is_empty()
+        && let Ok(Some(next)) = timeout_at(deadline, appends.next()).await
+    {
+        append = next;
+    }
+    Some(append)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::format::raft::{LogEntry, LogId, Vote};
+    use futures_util::stream;
     use openraft::entry::RaftEntry;
 
     fn append(committed: u64, entries: u64) -> Append {
@@ -60,11 +61,13 @@ mod tests {
                 start.elapsed(),
             )
         };
-        merge_empty_appends(appends)
-            .take(count)
-            .map(summary)
-            .collect()
-            .await
+        let (mut appends, mut sent) = (appends.fuse(), Vec::new());
+        while sent.len() < count
+            && let Some(append) = next_merged(&mut appends).await
+        {
+            sent.push(summary(append));
+        }
+        sent
     }
 
     #[tokio::test(start_paused = true)]

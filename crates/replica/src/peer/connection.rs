@@ -86,8 +86,8 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Resolves when an idle connection ends or receives unrequested data. Cancel safe.
-    pub(crate) async fn closed(&mut self) {
+    /// Resolves when data arrives or the connection ends. Cancel safe.
+    pub(crate) async fn readable(&mut self) {
         let _ = self.half.fill_buf().await;
     }
 

@@ -5,11 +5,16 @@
 //!
 //! The connection is replaced if requests time out and nothing arrives for a connect timeout, since
 //! the peer may have vanished. Requests that still wait on it are not affected.
+//!
+//! A frozen leader never responds. Once it has a successor, unwritten requests fail at once, and
+//! the others after a request timeout of silence.
 
 use super::connection::{Connection, Dialer, PeerError, Writer};
+use crate::format::raft::{NodeId, ServerMetrics};
 use crate::format::wire::{ACCEPTS_PARTS, Answer, FORWARDED_BYTES_MAX, Purpose, Request};
 use crate::model::config::Member;
 use crate::model::request_error::ForwardError;
+use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
@@ -23,6 +28,7 @@ use tokio::time::Instant;
 /// Per connection, on both sides. Exceeds the HTTP server's long poll limit, so that long polls
 /// cannot block other requests.
 pub(crate) const IN_FLIGHT_MAX: usize = 32_768;
+const REPLACED: &str = "it is no longer the leader";
 /// Far above the largest batch or page; guards against a faulty leader.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
@@ -46,6 +52,7 @@ impl Drop for PendingGuard<'_> {
 /// The forwarding client.
 pub(crate) struct Forwards {
     dialer: Dialer,
+    metrics: ServerMetrics,
     runtime: tokio::runtime::Handle,
     /// A single connection, since all requests go to the leader.
     link: Mutex<Option<Handle>>,
@@ -75,9 +82,14 @@ struct Outgoing {
 }
 
 impl Forwards {
-    pub(crate) fn new(dialer: Dialer, runtime: tokio::runtime::Handle) -> Forwards {
+    pub(crate) fn new(
+        dialer: Dialer,
+        metrics: ServerMetrics,
+        runtime: tokio::runtime::Handle,
+    ) -> Forwards {
         Forwards {
             dialer,
+            metrics,
             runtime,
             link: Mutex::new(None),
         }
@@ -145,8 +157,9 @@ impl Forwards {
             silent_since: Mutex::default(),
             closed: AtomicBool::new(false),
         });
+        let (dialer, metrics) = (self.dialer.clone(), self.metrics.clone());
         self.runtime
-            .spawn(run_link(self.dialer.clone(), Arc::clone(&link), requests));
+            .spawn(run_link(dialer, metrics, Arc::clone(&link), requests));
         let handle = Handle { link, outgoing };
         *slot = Some(handle.clone());
         handle
@@ -226,19 +239,38 @@ impl Link {
 }
 
 /// Connects and relays requests until the connection fails or all handles are dropped.
-async fn run_link(dialer: Dialer, link: Arc<Link>, mut requests: mpsc::Receiver<Outgoing>) {
+async fn run_link(
+    dialer: Dialer,
+    mut metrics: ServerMetrics,
+    link: Arc<Link>,
+    mut requests: mpsc::Receiver<Outgoing>,
+) {
     let to = &link.to;
-    let opened = dialer
-        .open(&to.peer, Some(to.node), Purpose::Forwards)
-        .await;
+    let opened = tokio::select! {
+        biased;
+        () = replaced(&mut metrics, to.node) => return link.close(requests, REPLACED),
+        opened = dialer.open(&to.peer, Some(to.node), Purpose::Forwards) => opened,
+    };
     let Connection { mut reader, writer } = match opened {
         Ok(connection) => connection,
         Err(error) => return link.close(requests, &error.to_string()),
+    };
+    let has_responded = AtomicBool::new(false);
+    let vanished = async {
+        loop {
+            replaced(&mut metrics, to.node).await;
+            has_responded.store(false, Ordering::Relaxed);
+            tokio::time::sleep(dialer.timers.request_timeout()).await;
+            if !has_responded.load(Ordering::Relaxed) && is_replaced(&metrics, to.node) {
+                return;
+            }
+        }
     };
     let answers = async {
         loop {
             let frame = reader.next::<Answer>().await?;
             *link.silent_since() = None;
+            has_responded.store(true, Ordering::Relaxed);
             match frame {
                 (Answer::ForwardedPart { number }, tail) => link.receive(number, tail),
                 (Answer::Forwarded { number }, tail) => {
@@ -259,12 +291,27 @@ async fn run_link(dialer: Dialer, link: Arc<Link>, mut requests: mpsc::Receiver<
     let ended = tokio::select! {
         ended = answers => ended,
         ended = write_all(writer, &mut requests) => ended,
+        () = vanished => Ok(()),
     };
     let why = match ended {
-        Ok(()) => "it is no longer the leader".to_owned(),
+        Ok(()) => REPLACED.to_owned(),
         Err(error) => error.to_string(),
     };
     link.close(requests, &why);
+}
+
+fn is_replaced(metrics: &ServerMetrics, leader: NodeId) -> bool {
+    let current = metrics.borrow_watched().current_leader;
+    current.is_some_and(|current| current != leader)
+}
+
+/// Resolves when another node is known to lead.
+async fn replaced(metrics: &mut ServerMetrics, leader: NodeId) {
+    while !is_replaced(metrics, leader) {
+        if metrics.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
 }
 
 async fn write_all(

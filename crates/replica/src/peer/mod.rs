@@ -11,6 +11,8 @@
 
 pub(crate) mod acknowledged;
 mod addresses;
+mod append_stream;
+mod appends;
 mod channel;
 mod commit_delay;
 pub(crate) mod connection;

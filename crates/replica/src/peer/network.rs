@@ -2,13 +2,13 @@
 
 use super::acknowledged::Acknowledged;
 use super::addresses::Addresses;
+use super::append_stream::{Follower, Rpc, stream_appends};
 use super::channel::{Channel, Endpoint, Reply};
-use super::commit_delay::merge_empty_appends;
 use super::connection::{Dialer, PeerError};
 use super::pre_vote::PreVoteTieBreaker;
 use super::presence::Presence;
 use crate::format::log::MembershipRecord;
-use crate::format::raft::{Membership, Node, NodeId, TypeConfig, Vote};
+use crate::format::raft::{DataMetrics, Membership, Node, NodeId, TypeConfig, Vote};
 use crate::format::wire::{
     Answer, Candidacy, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline, Standing,
 };
@@ -19,9 +19,7 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::error::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{
-    RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
-};
+use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -31,16 +29,12 @@ use openraft::{OptionalSend, StorageError};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Base timeout for a durable append, before adding the round trip and transfer time.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum leadership transfer timeout, however short the heartbeat interval.
 const TRANSFER_TIMEOUT_MIN: Duration = Duration::from_millis(250);
-/// The slowest supported link: 1 MiB per second.
-const BYTES_PER_MS_MIN: u64 = 1_049;
 /// Time for a peer to verify its partial snapshot.
 const SNAPSHOT_RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a peer to store one snapshot part.
@@ -48,19 +42,19 @@ const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a peer to restore and persist a snapshot.
 const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-type Rpc<T> = Result<T, RPCError<TypeConfig>>;
-
 type Channels = BTreeMap<(NodeId, Purpose), Arc<Channel>>;
 
 /// Makes a [`PeerClient`] per peer and purpose.
 #[derive(Clone)]
 pub(crate) struct Network {
-    dialer: Dialer,
+    pub(super) dialer: Dialer,
     pub(crate) addresses: Addresses,
     /// Kept here because openraft creates new clients for every election and term.
     channels: Arc<Mutex<Channels>>,
     heartbeats_paused: Arc<AtomicBool>,
-    acknowledged: Acknowledged,
+    pub(super) acknowledged: Acknowledged,
+    /// Set once Raft exists. Tells the append streams about new entries.
+    pub(crate) metrics: Arc<OnceLock<DataMetrics>>,
     pub(crate) tie_breaker: PreVoteTieBreaker,
     pub(crate) presence: Presence,
 }
@@ -74,6 +68,7 @@ impl Network {
             channels: Arc::default(),
             heartbeats_paused: Arc::default(),
             acknowledged: Acknowledged::default(),
+            metrics: Arc::default(),
             presence: Presence::default(),
         }
     }
@@ -94,6 +89,17 @@ impl Network {
 
     pub(crate) fn pause_heartbeats(&self, paused: bool) {
         self.heartbeats_paused.store(paused, Ordering::Relaxed);
+    }
+
+    pub(super) fn are_heartbeats_paused(&self) -> bool {
+        self.heartbeats_paused.load(Ordering::Relaxed)
+    }
+
+    /// The round trip to a peer, if it is long enough for appends to overlap.
+    pub(crate) fn slow_round_trip(&self, to: NodeId) -> Option<Duration> {
+        self.channels()
+            .get(&(to, Purpose::Votes))?
+            .slow_round_trip()
     }
 
     /// The recent round trip to a peer, if it has responded to status requests.
@@ -195,14 +201,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 /// A channel, with the node ids that openraft's errors name.
-struct Route {
+pub(super) struct Route {
     from: NodeId,
-    to: NodeId,
-    channel: Arc<Channel>,
+    pub(super) to: NodeId,
+    pub(super) channel: Arc<Channel>,
 }
 
 impl Route {
-    /// Sends a request with a timeout, and converts errors for openraft.
     async fn rpc(
         &self,
         action: RPCTypes,
@@ -210,9 +215,19 @@ impl Route {
         tail: Vec<u8>,
         timeout: Duration,
     ) -> Rpc<Answer> {
-        match tokio::time::timeout(timeout, self.channel.ask(request, tail)).await {
-            Ok(Ok(reply)) => Ok(reply.answer),
-            Ok(Err(error)) => Err(to_rpc(&error)),
+        let reply = self.within(action, timeout, self.channel.ask(request, tail));
+        Ok(reply.await?.answer)
+    }
+
+    /// Applies a timeout, and converts errors for openraft.
+    pub(super) async fn within<T>(
+        &self,
+        action: RPCTypes,
+        timeout: Duration,
+        step: impl Future<Output = Result<T, PeerError>>,
+    ) -> Rpc<T> {
+        match tokio::time::timeout(timeout, step).await {
+            Ok(result) => result.map_err(|error| to_rpc(&error)),
             Err(_) => Err(RPCError::Timeout(Timeout {
                 action,
                 id: self.from,
@@ -223,7 +238,7 @@ impl Route {
     }
 }
 
-fn to_rpc(error: &PeerError) -> RPCError<TypeConfig> {
+pub(super) fn to_rpc(error: &PeerError) -> RPCError<TypeConfig> {
     match error {
         // These make openraft back off.
         PeerError::Unreachable { .. }
@@ -235,16 +250,16 @@ fn to_rpc(error: &PeerError) -> RPCError<TypeConfig> {
     }
 }
 
-fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
+pub(super) fn unexpected(answer: &Answer) -> RPCError<TypeConfig> {
     to_rpc(&PeerError::unexpected(answer))
 }
 
 /// openraft's client for one peer and purpose. Votes and transfers always use their own connection.
 pub(crate) struct PeerClient {
-    votes: Route,
-    bulk: Route,
-    purpose: Purpose,
-    network: Network,
+    pub(super) votes: Route,
+    pub(super) bulk: Route,
+    pub(super) purpose: Purpose,
+    pub(super) network: Network,
 }
 
 impl PeerClient {
@@ -275,25 +290,6 @@ impl PeerClient {
                 last_log_id: last.map(Into::into),
             }),
             other => Err(unexpected(&other)),
-        }
-    }
-
-    /// Tells a peer that it lost acknowledged entries. Best effort: the next append repeats it.
-    async fn notify_rollback(&self, vote: &Vote, error: &PeerError) {
-        if let PeerError::RolledBack {
-            acknowledged,
-            lacks,
-            ..
-        } = *error
-        {
-            let request = Request::PutBack {
-                vote: vote.into(),
-                acknowledged,
-                lacks,
-            };
-            let asking = self.votes.channel.ask(request, Vec::new());
-            let timeout = self.network.dialer.timers.request_timeout();
-            let _ = tokio::time::timeout(timeout, asking).await;
         }
     }
 
@@ -382,64 +378,21 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let (request, tail) =
-            Request::append(&rpc).map_err(|error| to_rpc(&PeerError::Format(error)))?;
-        // Appends get more than the heartbeat interval, or a slow disk would cause endless resends.
-        let timeout = if self.purpose == Purpose::Heartbeats {
-            if self.network.heartbeats_paused.load(Ordering::Relaxed) {
-                let why = std::io::Error::other("heartbeats are paused without a quorum");
-                return Err(RPCError::Network(NetworkError::new(&why)));
-            }
-            option.hard_ttl()
-        } else {
-            let transfer = Duration::from_millis(tail.len() as u64 / BYTES_PER_MS_MIN);
-            APPEND_TIMEOUT + self.network.dialer.timers.request_timeout() + transfer
-        };
-        let answer = self
-            .bulk
-            .rpc(RPCTypes::AppendEntries, request, tail, timeout)
-            .await?;
-        let peer = self.bulk.to;
-        match answer {
-            Answer::Appended => {
-                let last = rpc.entries.last().map(|entry| entry.log_id);
-                let last = last.or(rpc.prev_log_id);
-                self.network.acknowledged.record(peer, &rpc.vote, last);
-                Ok(AppendEntriesResponse::Success)
-            }
-            Answer::AppendedUpTo(last) => {
-                let last = last.map(Into::into);
-                self.network.acknowledged.record(peer, &rpc.vote, last);
-                Ok(AppendEntriesResponse::PartialSuccess(last))
-            }
-            Answer::AppendConflict => {
-                let lacks = rpc.prev_log_id;
-                if let Err(error) = self
-                    .network
-                    .acknowledged
-                    .check_conflict(peer, &rpc.vote, lacks)
-                {
-                    self.notify_rollback(&rpc.vote, &error).await;
-                    return Err(to_rpc(&error));
-                }
-                Ok(AppendEntriesResponse::Conflict)
-            }
-            Answer::AppendHigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            other => Err(unexpected(&other)),
-        }
+        self.send(rpc).await?.await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        stream_append_sequential(self, merge_empty_appends(input), option)
+        let results: BoxStream<'s, _> = Box::pin(stream_appends(&*self, input));
+        Box::pin(std::future::ready(Ok(results)))
     }
 
     async fn vote(

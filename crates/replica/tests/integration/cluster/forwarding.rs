@@ -121,3 +121,27 @@ async fn large_responses_arrive_whole_and_fail_no_other_request() {
     let (poll, ()) = tokio::join!(forward(0), batches);
     assert_eq!(poll, Ok(vec![0]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_to_a_silent_leader_fails_once_it_has_a_successor() {
+    let cluster = Cluster::with_nodes(3).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let called = Arc::new(tokio::sync::Notify::new());
+    let calls = Arc::clone(&called);
+    leader.answer_forwarded(Arc::new(move |_| {
+        calls.notify_one();
+        Box::pin(std::future::pending())
+    }));
+    let transfer = async {
+        called.notified().await;
+        leader
+            .transfer(None)
+            .await
+            .expect("another node takes over");
+    };
+    let both = async { tokio::join!(follower.forward(vec![1], DEADLINE * 2), transfer) };
+    let (response, ()) = tokio::time::timeout(DEADLINE, both)
+        .await
+        .expect("the request fails before its deadline");
+    assert_eq!(response, Err(ForwardError::Unanswered));
+}

@@ -6,6 +6,7 @@ use crate::cluster::harness::{
 use fermata_pool::command::{Command, Launch};
 use fermata_pool::outcome::{Outcome, Standing};
 use fermata_replica::{Leadership, ProposeError, Replica, Start};
+use futures_util::FutureExt;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -96,6 +97,26 @@ async fn concurrent_commands_are_batched() {
     }
     let entries = leader.status().last_log.unwrap_or(0) - before.unwrap_or(0);
     assert!(entries < 500, "{entries} entries for 1,000 commands");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn barrier_waits_for_earlier_proposals_and_writes_nothing() {
+    let cluster = Cluster::with_nodes(3).await;
+    let leader = cluster.leader().await;
+    for (prefix, count) in [("small", 1), ("large", 1_200)] {
+        let before = jobs(&leader).len();
+        let batch = (0..count).map(|number| launch(&format!("{prefix}{number}")));
+        // The first poll enqueues the commands, and dropping the future does not withdraw them.
+        drop(leader.propose_all(batch.collect()).now_or_never());
+        leader.confirm_proposals().await.expect("the node leads");
+        assert_eq!(jobs(&leader).len(), before + count);
+    }
+    cluster.wait_for_same_state().await;
+    let before = leader.status().applied;
+    leader.confirm_proposals().await.expect("the node leads");
+    assert_eq!(leader.status().applied, before);
+    let refused = cluster.follower().await.confirm_proposals().await;
+    assert!(matches!(refused, Err(ProposeError::NotLeader { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]

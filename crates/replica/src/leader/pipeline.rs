@@ -1,0 +1,127 @@
+//! The entries in flight, and when another may join them.
+//!
+//! Every entry costs messages and a sync on each node, so commands normally collect until the
+//! previous entry is applied. A further entry is proposed earlier in two cases:
+//!
+//! - A large batch waits. The followers then store it while the leader applies its predecessor.
+//! - The link is slow. Entries are then spread over the round trip, but never closer together than
+//!   the time that the nodes need for one.
+//!
+//! Results are taken in the order of proposal, even if openraft rejects a later entry first.
+
+use super::lease_expiry::Renewals;
+use crate::core::proposal_queue::{Batcher, Pending};
+use crate::format::raft::TypeConfig;
+use openraft::raft::ClientWriteResult;
+use openraft::type_config::alias::OneshotReceiverOf;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+const ENTRIES_IN_FLIGHT_MAX: u32 = 4;
+
+pub(super) type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
+
+pub(super) struct InFlight {
+    pub(super) written: Written,
+    /// The proposers; empty once they have a response.
+    pub(super) waiting: Vec<Pending>,
+    /// Recorded on apply, even if the proposers are gone.
+    pub(super) renewals: Renewals,
+    pub(super) proposed_at: Instant,
+}
+
+pub(super) struct Pipeline {
+    /// Oldest first.
+    entries: VecDeque<InFlight>,
+    depth: u32,
+    /// How long the last entry took from proposal to result.
+    latency: Duration,
+    /// The round trip to a quorum, if the link is slow.
+    pub(super) slow_round_trip: Option<Duration>,
+}
+
+/// When the next entry may be proposed, if commands are waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NextEntry {
+    Now,
+    /// Once the batch is large, or at this time.
+    WhenLarge(Option<Instant>),
+    /// Not before an entry in flight has its result.
+    Later,
+}
+
+impl NextEntry {
+    /// Waits until there is a batch to propose; `None` at shutdown. Cancel safe.
+    pub(super) async fn wait(self, batcher: &mut Batcher) -> Option<()> {
+        match self {
+            NextEntry::Now => {}
+            NextEntry::WhenLarge(None) => batcher.wait_until_large().await,
+            NextEntry::WhenLarge(Some(at)) => tokio::select! {
+                biased;
+                () = batcher.wait_until_large() => {}
+                () = sleep_until(at) => {}
+            },
+            NextEntry::Later => std::future::pending().await,
+        }
+        batcher.ready().await
+    }
+}
+
+impl Pipeline {
+    pub(super) fn new() -> Pipeline {
+        let depth = std::env::var("FERMATA_PIPELINE_DEPTH").ok();
+        let depth = depth.and_then(|it| it.parse().ok());
+        Pipeline {
+            entries: VecDeque::new(),
+            depth: depth.unwrap_or(ENTRIES_IN_FLIGHT_MAX),
+            latency: Duration::ZERO,
+            slow_round_trip: None,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn push(&mut self, entry: InFlight) {
+        self.entries.push_back(entry);
+    }
+
+    pub(super) fn newest(&mut self) -> Option<&mut InFlight> {
+        self.entries.back_mut()
+    }
+
+    pub(super) fn next_entry(&self) -> NextEntry {
+        let Some(newest) = self.entries.back() else {
+            return NextEntry::Now;
+        };
+        if self.entries.len() >= self.depth as usize {
+            return NextEntry::Later;
+        }
+        NextEntry::WhenLarge(self.slow_round_trip.map(|round_trip| {
+            let processing = self.latency.saturating_sub(round_trip);
+            newest.proposed_at + processing.max(round_trip / self.depth)
+        }))
+    }
+
+    /// Removes the oldest entry once it has a result, which is `None` if Raft has stopped. Pending
+    /// forever if there is no entry. Cancel safe.
+    pub(super) async fn finished(&mut self) -> (InFlight, Option<ClientWriteResult<TypeConfig>>) {
+        let result = match self.entries.front_mut() {
+            Some(oldest) => (&mut oldest.written).await.ok(),
+            None => None,
+        };
+        let Some(entry) = self.entries.pop_front() else {
+            return std::future::pending().await;
+        };
+        self.latency = entry.proposed_at.elapsed();
+        (entry, result)
+    }
+
+    /// Takes all proposers. Their entries stay in flight.
+    pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
+        let entries = self.entries.iter_mut();
+        Vec::from_iter(entries.flat_map(|entry| std::mem::take(&mut entry.waiting)))
+    }
+}
