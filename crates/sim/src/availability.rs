@@ -1,8 +1,9 @@
 //! Checks that a cluster on a slow network keeps its leader and serves reads.
 //!
-//! Connection resets and a follower's restart must not cause an election. A killed leader must be
-//! replaced sooner than the election timeout allows. After all nodes restart at new addresses, the
-//! cluster must form again and record them. The safety invariants apply as in every run.
+//! Connection resets and a follower's restart must not cause an election. A silent leader must be
+//! replaced after one election timeout, and a killed one sooner. After all nodes restart at new
+//! addresses, the cluster must form again and record them. The safety invariants apply as in every
+//! run.
 
 use crate::NODES;
 use crate::faults::{crash, kill, links, name};
@@ -24,7 +25,7 @@ const READ_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
-    node: u64,
+    pub(crate) node: u64,
     term: u64,
 }
 
@@ -32,11 +33,11 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
     slow_down(run, round_trip);
     let timers = run.scenario.timers();
     let reconnect = timers.heartbeat() * 2 + CONNECT_DELAY + round_trip * 4;
-    // A follower campaigns after the leader's lease plus one election timeout.
+    // Long enough for openraft's own timeout, which starts after the leader's lease.
     let window = reconnect + timers.election_timeout() * 2;
 
     let leader = wait_for_cluster(run)?;
-    run.start_workload(1, window * 6);
+    run.start_workload(1, window * 7);
     expect_available(run, leader, window, "startup")?;
 
     let follower = (leader.node + run.random.random_range(0..NODES - 1)) % NODES + 1;
@@ -54,18 +55,19 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
     restart(run, follower);
     expect_available(run, leader, window, fault)?;
 
-    note(run, "killing the leader");
+    let fault = note(run, "powering off the leader");
+    crash(&mut run.sim, &run.cluster, leader.node);
+    // The pre-vote, the vote and the first entry take a round trip each, plus jitter.
+    let election = timers.heartbeat() + round_trip * 5;
+    expect_successor(run, leader, timers.election_timeout() + election, fault)?;
+    run.sim.bounce(name(leader.node));
+    let leader = wait_for_cluster(run)?;
+    run.advance(reconnect)?;
+
+    let fault = note(run, "killing the leader");
     kill(&mut run.sim, &run.cluster, leader.node);
-    // An election after a timeout would barely have started by then.
-    run.advance(timers.election_timeout() * 2 - timers.heartbeat())?;
-    let statuses = run.cluster.observer.statuses();
-    if !statuses
-        .iter()
-        .filter_map(leader_of)
-        .any(|next| next.term > leader.term)
-    {
-        return Err("no early election after killing the leader".into());
-    }
+    // An election after the timeout could not have finished by then.
+    expect_successor(run, leader, timers.election_timeout() + round_trip, fault)?;
 
     let fault = note(run, "restarting all nodes at new addresses");
     run.cluster.peers.change_addresses(run.random.random());
@@ -90,7 +92,7 @@ fn slow_down(run: &Run<'_>, round_trip: Duration) {
     run.cluster.peers.set_connect_delay(CONNECT_DELAY);
 }
 
-fn note(run: &mut Run<'_>, fault: &'static str) -> &'static str {
+pub(crate) fn note(run: &mut Run<'_>, fault: &'static str) -> &'static str {
     run.faults += 1;
     let trace = &run.cluster.trace;
     trace.record_at(
@@ -164,6 +166,21 @@ fn expect_available(
         run.step()?;
     }
     expect_leader(run, leader, fault)
+}
+
+fn expect_successor(
+    run: &mut Run<'_>,
+    leader: Leader,
+    within: Duration,
+    fault: &str,
+) -> turmoil::Result {
+    run.advance(within)?;
+    let statuses = run.cluster.observer.statuses();
+    let mut leaders = statuses.iter().filter_map(leader_of);
+    if !leaders.any(|next| next.term > leader.term) {
+        return Err(format!("no new leader within {within:?} of {fault}").into());
+    }
+    Ok(())
 }
 
 fn expect_leader(run: &Run<'_>, leader: Leader, fault: &str) -> turmoil::Result {

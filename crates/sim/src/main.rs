@@ -21,6 +21,7 @@ mod coverage;
 mod disk;
 mod faults;
 mod invariants;
+mod latency;
 mod linearizability;
 mod log;
 mod network;

@@ -18,6 +18,8 @@ pub(crate) enum Scenario {
     Standard,
     /// Availability of the wan profile at a 200 ms round trip.
     Wan,
+    /// Overlapping entries at a 20 ms round trip, and the time to replace a silent leader.
+    Latency,
 }
 
 impl Scenario {
@@ -29,25 +31,30 @@ impl Scenario {
             Scenario::Formation => "formation",
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
+            Scenario::Latency => "latency",
         }
     }
 
     pub(crate) fn timers(self) -> Timers {
         match self {
-            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas | Scenario::Formation => {
-                Timers::FAST
-            }
+            Scenario::Faults
+            | Scenario::StaleLeader
+            | Scenario::Quotas
+            | Scenario::Formation
+            | Scenario::Latency => Timers::FAST,
             Scenario::Standard => Timers::STANDARD,
             Scenario::Wan => Timers::WAN,
         }
     }
 
-    /// The shortest round trip between nodes, in the scenarios that slow the network down.
+    /// The shortest round trip between nodes, in the availability scenarios.
     pub(crate) fn round_trip(self) -> Option<Duration> {
         match self {
-            Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas | Scenario::Formation => {
-                None
-            }
+            Scenario::Faults
+            | Scenario::StaleLeader
+            | Scenario::Quotas
+            | Scenario::Formation
+            | Scenario::Latency => None,
             Scenario::Standard => Some(Duration::from_millis(50)),
             Scenario::Wan => Some(Duration::from_millis(200)),
         }

@@ -1,26 +1,32 @@
-//! Starts an election early when the leader's process has exited.
+//! Starts an election as soon as a follower has lost its leader. openraft would first wait for the
+//! leader lease and then for an election timeout.
 //!
-//! A follower considers the leader dead when the leader's heartbeat connection closes and its peer
-//! port then refuses connections. The follower waives the leader lease, which lets it request and
-//! grant pre-votes at once. Every voter decides from its own observations, so an election needs a
-//! quorum that has lost the leader. All other failures are left to the election timeout.
+//! - **A silent leader** is lost when its lease expires. Time in which the follower was paused, or
+//!   kept the leader waiting for a response, does not count.
+//! - **A dead leader** is lost when its heartbeat connection closes and its peer port then refuses
+//!   connections. The follower waives the lease, which lets it request and grant pre-votes at once.
+//!
+//! Every voter decides from its own observations, so an election needs a quorum that has lost the
+//! leader. If none succeeds within another lease, openraft's randomized timeouts take over.
 //!
 //! Safety does not depend on the leader lease: reads and worker lease renewals wait for a quorum
 //! to acknowledge a later request (S38, S41). A leadership transfer ends the lease in the same way.
 //!
-//! Limitation: after a false alarm, the follower's lease stays waived for the rest of the term, so
-//! it starts pre-votes after one election timeout instead of two.
+//! Limitation: a waived lease stays waived for the rest of the term, so after a false alarm the
+//! follower starts pre-votes slightly earlier.
 
 use crate::core::Core;
 use crate::format::raft::{NodeId, Vote};
 use crate::format::wire::Purpose;
+use crate::model::timers::Timers;
 use crate::peer::connection::PeerError;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use std::io::ErrorKind;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// An exiting process may close its listener last, which resets a probe instead of refusing it.
 const PROBES_MAX: u32 = 5;
@@ -46,7 +52,8 @@ pub(crate) async fn run(core: Arc<Core>) {
             changed = vote_changed => if !changed {
                 return;
             },
-            () = watch_leader(&core, vote), if follows => {}
+            () = watch_connection(&core, vote), if follows => {}
+            () = watch_silence(&core, vote), if follows => {}
         }
     }
 }
@@ -60,16 +67,47 @@ pub(crate) fn is_lease_restored(core: &Core, vote: Vote) -> bool {
         && core.leader_silence() < core.timers.lease()
 }
 
-/// Runs until cancelled.
-async fn watch_leader(core: &Core, vote: Vote) {
+/// Campaigns once whenever the leader falls silent. Runs until cancelled.
+async fn watch_silence(core: &Core, vote: Vote) {
+    let (node, leader) = (core.node, vote.leader_id.voted_for);
+    let silence = || match core.appends_in_progress.load(Ordering::Relaxed) {
+        0 => core.leader_silence(),
+        // The leader sends the next heartbeat only after the response, which waits for the disk.
+        _ => Duration::ZERO,
+    };
+    loop {
+        wait_for_silence(core.timers, silence).await;
+        if core.members().voter_ids().any(|voter| voter == node) {
+            tracing::info!(node, leader, "the leader is silent; starting an election");
+            campaign(core, vote).await;
+        }
+        while silence() >= core.timers.lease() {
+            sleep(core.timers.heartbeat()).await;
+        }
+    }
+}
+
+/// Resolves once the leader has been silent for a lease of this node's running time. After a pause,
+/// the leader's messages may be waiting in the sockets, or the leader may have been paused too.
+async fn wait_for_silence(timers: Timers, silence: impl Fn() -> Duration) {
+    let mut observed = Duration::ZERO;
+    while observed < timers.lease() {
+        let interval = timers.heartbeat().min(timers.lease() - observed);
+        sleep(interval).await;
+        observed = (observed + interval).min(silence());
+    }
+}
+
+/// Campaigns once whenever the leader's process seems to have exited. Runs until cancelled.
+async fn watch_connection(core: &Core, vote: Vote) {
     let (presence, leader) = (&core.network.presence, vote.leader_id.voted_for);
     presence.connected(leader).await;
     loop {
         presence.disconnected(leader).await;
         let replace = async {
             if is_dead(core, leader).await {
-                // After one lease, the election timeout takes over.
-                let _ = timeout(core.timers.lease(), campaign(core, vote)).await;
+                waive_lease(core, vote).await;
+                campaign(core, vote).await;
             }
             presence.connected(leader).await;
         };
@@ -106,8 +144,7 @@ async fn is_refused(core: &Core, leader: NodeId, address: &str) -> bool {
     false
 }
 
-/// Waives the lease of `vote`, then starts pre-votes until the vote changes or Raft stops.
-async fn campaign(core: &Core, vote: Vote) {
+async fn waive_lease(core: &Core, vote: Vote) {
     let leader = vote.leader_id.voted_for;
     tracing::info!(
         node = core.node,
@@ -121,11 +158,17 @@ async fn campaign(core: &Core, vote: Vote) {
     // openraft has no direct way to end a lease. A transfer to any other node does only that, and
     // is ignored if the vote has changed.
     let waiver = TransferLeaderRequest::new(vote, leader, None);
-    if core.raft.handle_transfer_leader(waiver).await.is_err() {
-        return;
-    }
+    // Fails only if Raft has stopped.
+    let _ = core.raft.handle_transfer_leader(waiver).await;
+}
+
+/// Starts pre-votes for one lease, or until the vote changes. openraft ignores them while its lease
+/// of the leader is valid.
+async fn campaign(core: &Core, vote: Vote) {
+    let leader = vote.leader_id.voted_for;
+    let until = Instant::now() + core.timers.lease();
     // Followers notice at the same moment, so they take turns in the order of the pre-vote
-    // tie-break. The first also waits, to let the others waive their leases.
+    // tie-break. The first also waits, so that the others' leases have ended.
     let members = core.members();
     let voters = members.voter_ids();
     let ahead = voters.filter(|&id| id > core.node && id != leader).count();
@@ -135,11 +178,41 @@ async fn campaign(core: &Core, vote: Vote) {
         core.raft
             .with_raft_state(move |state| *state.vote_ref() == vote)
     };
-    while matches!(is_current().await, Ok(true)) && core.raft.trigger().elect(true).await.is_ok() {
+    while Instant::now() < until
+        && matches!(is_current().await, Ok(true))
+        && core.raft.trigger().elect(true).await.is_ok()
+    {
         sleep(core.timers.heartbeat()).await;
     }
 }
 
 fn step(core: &Core) -> Duration {
     core.timers.heartbeat() / STEPS_PER_HEARTBEAT
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::pin::pin;
+
+    const TIMERS: Timers = Timers::FAST;
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_ends_one_lease_after_the_last_contact() {
+        let last_contact = Instant::now() + Duration::from_millis(1_020);
+        wait_for_silence(TIMERS, || last_contact.elapsed()).await;
+        assert_eq!(last_contact.elapsed(), TIMERS.lease());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn own_pause_counts_as_one_heartbeat_of_silence() {
+        let last_contact = Instant::now();
+        let mut silent = pin!(wait_for_silence(TIMERS, || last_contact.elapsed()));
+        assert!(silent.as_mut().now_or_never().is_none());
+        tokio::time::advance(TIMERS.lease() * 10).await;
+        let resumed = Instant::now();
+        silent.await;
+        assert_eq!(resumed.elapsed(), TIMERS.lease() - TIMERS.heartbeat());
+    }
 }

@@ -118,7 +118,8 @@ impl Timers {
         Duration::from_millis(self.heartbeat_ms)
     }
 
-    /// The upper end of the random election timeout. It starts after a leader lease of equal length.
+    /// The silence after which followers replace their leader. Also the upper end of the random
+    /// timeout between further attempts.
     #[must_use]
     pub const fn election_timeout(self) -> Duration {
         Duration::from_millis(self.election_ms)

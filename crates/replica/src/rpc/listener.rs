@@ -17,6 +17,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -185,7 +186,10 @@ async fn dispatch(
                 entries: wire::entries(&entries, tail)?,
                 leader_commit: committed.map(Into::into),
             };
-            let response = core.raft.append_entries(request).await.map_err(stopped)?;
+            core.appends_in_progress.fetch_add(1, Ordering::Relaxed);
+            let response = core.raft.append_entries(request).await;
+            core.appends_in_progress.fetch_sub(1, Ordering::Relaxed);
+            let response = response.map_err(stopped)?;
             if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                 core.record_leader_contact(committed.map_or(0, |id| id.index), asked_after_us);
             }

@@ -52,3 +52,8 @@ fn the_standard_profile_stays_available_at_a_50_ms_round_trip() {
 fn the_wan_profile_stays_available_at_a_200_ms_round_trip() {
     assert_passes("wan", 2);
 }
+
+#[test]
+fn entries_overlap_on_a_slow_link_and_a_silent_leader_costs_one_timeout() {
+    assert_passes("latency", 1);
+}
