@@ -278,11 +278,8 @@ impl AppState {
     pub(crate) fn set_leader_headers(&self, headers: &mut HeaderMap) {
         self.set_applied_header(headers);
         self.set_cluster_header(headers);
-        let members = self.replica.members();
-        let urls = members.iter().map(|member| &*member.client_url);
-        let urls: Vec<_> = urls.filter(|url| !url.is_empty()).collect();
         // Valid URLs are always valid header values.
-        if let Ok(urls) = HeaderValue::try_from(urls.join(", ")) {
+        if let Ok(urls) = HeaderValue::try_from(self.replica.client_urls()) {
             headers.insert(MEMBERS, urls);
         }
     }
