@@ -20,6 +20,7 @@ use super::query_string;
 use crate::batches::with_id;
 use crate::error::{Cause, ClientError};
 use crate::transport::Client;
+use crate::transport::job_watch::Reported;
 use crate::transport::request::{ApiRequest, rounded_seconds, seconds_rounded_up};
 
 /// The maximum duration of one long poll.
@@ -112,9 +113,8 @@ impl Client {
             };
             let rest = async {
                 let mut job = job.clone();
-                // No long poll has ended yet, so there is no need to pause.
                 if is_watched && is_waiting(&job, wait, ends) {
-                    job = self.poll_again(&job, wait, ends).await?;
+                    job = self.watch_launched(&job, wait, ends).await?;
                 }
                 self.wait_on(job, wait, ends).await
             };
@@ -152,12 +152,33 @@ impl Client {
         }
     }
 
+    /// Stands in for the wait of a launch's first slice, whose rejection has a retry delay.
+    async fn watch_launched(
+        &self,
+        job: &Job,
+        wait: Wait,
+        ends: Instant,
+    ) -> Result<Job, ClientError> {
+        let mut now = match self.watch_until(&job.id, wait, ends).await? {
+            Some(Reported {
+                job,
+                retry_after_ms,
+            }) => job.launched().map_err(|mut problem| {
+                problem.retry_after_ms = retry_after_ms;
+                problem
+            })?,
+            None => self.slice(get_job(&job.id), wait, ends).await?,
+        };
+        now.deduplicated = job.deduplicated;
+        Ok(now)
+    }
+
     /// Like a wait with a timeout of `hold`, but stays in the shared watch until the job starts,
     /// which saves reading it again and again.
     pub(crate) async fn poll_start(&self, id: &str, hold: Duration) -> Result<Job, ClientError> {
         let own_poll = self.own_poll();
         if own_poll.is_none()
-            && let Some(job) = self.watch_job(id, Wait::Start).await?
+            && let Some(Reported { job, .. }) = self.watch_job(id, Wait::Start).await?
         {
             return Ok(job);
         }
@@ -170,15 +191,11 @@ impl Client {
     async fn wait_on(&self, mut job: Job, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
         while is_waiting(&job, wait, ends) {
             sleep(PAUSE).await;
-            job = self.poll_again(&job, wait, ends).await?;
+            let deduplicated = job.deduplicated;
+            job = self.poll_job(&job.id, wait, ends).await?;
+            job.deduplicated = deduplicated;
         }
         Ok(job)
-    }
-
-    async fn poll_again(&self, job: &Job, wait: Wait, ends: Instant) -> Result<Job, ClientError> {
-        let mut now = self.poll_job(&job.id, wait, ends).await?;
-        now.deduplicated = job.deduplicated;
-        Ok(now)
     }
 
     /// Waits for one slice, or in the shared watch.
@@ -186,12 +203,21 @@ impl Client {
         let own_poll = self.own_poll();
         if own_poll.is_none()
             && rounded_seconds(left(ends)) > 0
-            && let Ok(watched) = timeout_at(ends, self.watch_job(id, wait)).await
-            && let Some(job) = watched?
+            && let Some(Reported { job, .. }) = self.watch_until(id, wait, ends).await?
         {
             return Ok(job);
         }
         self.slice(get_job(id), wait, ends).await
+    }
+
+    async fn watch_until(
+        &self,
+        id: &str,
+        wait: Wait,
+        ends: Instant,
+    ) -> Result<Option<Reported>, ClientError> {
+        let watched = timeout_at(ends, self.watch_job(id, wait)).await;
+        watched.unwrap_or(Ok(None))
     }
 
     /// Sends one long poll.

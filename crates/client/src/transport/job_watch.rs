@@ -55,16 +55,24 @@ pub(crate) struct OwnPoll<'a> {
     _turn: Option<SemaphorePermit<'a>>,
 }
 
+/// A job that has reached the awaited state.
+#[derive(Clone, Debug)]
+pub(crate) struct Reported {
+    pub(crate) job: Job,
+    /// Set if a limit aborted the job while it waited.
+    pub(crate) retry_after_ms: Option<u64>,
+}
+
 #[derive(Debug)]
 struct Subscription {
     id: String,
     wait: Wait,
     /// Dropping it dismisses the waiter.
-    reply: oneshot::Sender<Result<Job, ClientError>>,
+    reply: oneshot::Sender<Result<Reported, ClientError>>,
 }
 
 struct Waiter {
-    reply: oneshot::Sender<Result<Job, ClientError>>,
+    reply: oneshot::Sender<Result<Reported, ClientError>>,
     since: Instant,
     /// Whether a report may predate this waiter, and the job be queued again by now.
     may_get_stale_report: bool,
@@ -107,6 +115,8 @@ struct Reports<'a> {
     jobs: Vec<Named>,
     unknown: Vec<String>,
     #[serde(default)]
+    retry_after_ms: HashMap<String, u64>,
+    #[serde(default)]
     expired: bool,
 }
 
@@ -134,7 +144,11 @@ impl Client {
     }
 
     /// Waits for a job in the shared watch. Returns `None` if the caller must poll by itself.
-    pub(crate) async fn watch_job(&self, id: &str, wait: Wait) -> Result<Option<Job>, ClientError> {
+    pub(crate) async fn watch_job(
+        &self,
+        id: &str,
+        wait: Wait,
+    ) -> Result<Option<Reported>, ClientError> {
         if id.len() > ID_BYTES_MAX {
             return Ok(None);
         }
@@ -310,20 +324,25 @@ impl Watcher {
             self.jobs.remove(id);
         }
         for json in reports.full_jobs {
-            self.deliver(json);
+            self.deliver(json, &reports.retry_after_ms);
         }
     }
 
-    fn deliver(&mut self, json: &RawValue) {
+    fn deliver(&mut self, json: &RawValue, delays_ms: &HashMap<String, u64>) {
         let Ok(job) = decode::<Job>(json.get().as_bytes()) else {
             return self.support().record_rejection();
         };
         let waiters = self.jobs.remove(&job.id).map(|it| it.waiters);
+        let retry_after_ms = delays_ms.get(&job.id).copied();
+        let reported = Reported {
+            job,
+            retry_after_ms,
+        };
         for waiter in waiters.into_iter().flatten() {
             // The report of a duplicate has the requested id, not that of the job that it joined.
-            if !waiter.may_get_stale_report && !job.deduplicated {
+            if !waiter.may_get_stale_report && !reported.job.deduplicated {
                 // The waiter may be gone.
-                let _ = waiter.reply.send(Ok(job.clone()));
+                let _ = waiter.reply.send(Ok(reported.clone()));
             }
         }
     }

@@ -8,7 +8,7 @@ pub(crate) mod combine;
 mod connect;
 pub(crate) mod denial;
 pub(crate) mod download;
-mod job_watch;
+pub(crate) mod job_watch;
 mod leader_watch;
 mod nodes;
 pub(crate) mod options;

@@ -167,6 +167,22 @@ async fn own_read_settles_unknown_jobs_and_timeouts() {
 }
 
 #[tokio::test]
+async fn watched_launch_that_is_aborted_has_its_retry_delay() {
+    let (mut node, client) = connect().await;
+    let _held = occupy(&mut node, &client).await;
+    let launching = tokio::spawn(client.submit("e").id("a").wait(Wait::Start).send());
+    accept(node.next_request().await, "queued");
+    let mut aborted = job("a", "aborted");
+    aborted["reason"] = "rate_limited".into();
+    let body =
+        json!({"jobs": [], "full_jobs": [aborted], "unknown": [], "retry_after_ms": {"a": 7}});
+    next_watch(&mut node).await.respond(200, &body);
+    let error = join(launching).await.expect_err("a rejection");
+    assert_eq!(error.code(), Some(ErrorCode::RateLimited));
+    assert_eq!(error.retry_after(), Some(Duration::from_millis(7)));
+}
+
+#[tokio::test]
 async fn waiter_fails_after_its_own_deadline() {
     let mut node = FakeNode::start().await;
     let options = ClientOptions {
