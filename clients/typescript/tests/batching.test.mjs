@@ -153,7 +153,7 @@ test("backlog of launches delays no renewal or release", async (t) => {
   await eventually(() => cluster.bodies("/heartbeat").length);
   await permit.release();
   assert.equal(cluster.bodies("/v1/jobs").length, 301);
-  respond([201, {}]);
+  respond(QUEUED);
   await backlog;
 });
 
