@@ -184,6 +184,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/batch": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Send several requests in one
+         * @description Role: submitter or worker.
+         */
+        post: operations["send_batch"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/cancel": {
         parameters: {
             query?: never;
@@ -1220,6 +1240,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/watches/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Wait for many jobs in one long poll
+         * @description Role: viewer.
+         */
+        post: operations["watch_jobs"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/windows": {
         parameters: {
             query?: never;
@@ -1973,6 +2013,33 @@ export interface components {
             /** @description Why the id looks wrong, or the override in the query cannot help, for humans. */
             warnings?: string[];
         };
+        /** @description One `POST` in a batch. */
+        ItemRequest: {
+            /** @description The body, which may be absent if the route allows that. */
+            body?: Record<string, never> | null;
+            /** @description The value of the `Idempotency-Key` header. */
+            idempotency_key?: string | null;
+            /**
+             * @description The percent-encoded path and query of a launch, take, charge, heartbeat, completion or
+             *     cancellation.
+             */
+            path: string;
+            /** @description The value of the `traceparent` header. */
+            traceparent?: string | null;
+        };
+        /** @description The response to one item of a batch. */
+        ItemResponse: {
+            /**
+             * @description The route's response, or a problem. With `Prefer: return=minimal`, a job is a `JobSummary`,
+             *     and the response to a take or charge is `{}`.
+             */
+            body: Record<string, never>;
+            /**
+             * Format: int32
+             * @description The HTTP status.
+             */
+            status: number;
+        };
         /** @description Current jobs, by state. */
         JobCounts: {
             /**
@@ -2051,6 +2118,41 @@ export interface components {
          * @enum {string}
          */
         JobState: "delayed" | "queued" | "starting" | "active" | "complete" | "aborted";
+        /** @description The fields of a job that its launcher or executor acts on. */
+        JobSummary: {
+            /**
+             * Format: int32
+             * @description The number of the current or last attempt; 0 before the first start.
+             */
+            attempt: number;
+            /** @description Whether the active job has been asked to stop (S48, S50). */
+            cancel?: boolean;
+            /**
+             * Format: int32
+             * @description The exit code.
+             */
+            code?: number | null;
+            /** @description The costs given at launch, by unit or window id (S62). */
+            cost?: {
+                [key: string]: number;
+            };
+            /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
+            deduplicated?: boolean;
+            /** @description The executor's description of the result. */
+            description?: string | null;
+            ended_at?: components["schemas"]["Timestamp"] | null;
+            /** @description The id. */
+            id: string;
+            reason?: components["schemas"]["AbortReason"] | null;
+            result?: components["schemas"]["JobResult"] | null;
+            /** @description Its rerun, which may no longer be retained (S100). */
+            retried_as?: string | null;
+            /** @description The job that it reruns (S100). */
+            retry_of?: string | null;
+            start_index?: components["schemas"]["LogPlace"] | null;
+            /** @description The state. */
+            state: components["schemas"]["JobState"];
+        };
         /** @description A job in a response. */
         JobView: {
             active_at?: components["schemas"]["Timestamp"] | null;
@@ -3074,11 +3176,21 @@ export interface components {
          * @enum {string}
          */
         ReadScope: "all" | "own";
+        /** @description The body of `POST /v1/batch`. */
+        Requests: {
+            /** @description 1 to 1,000 requests. */
+            requests: components["schemas"]["ItemRequest"][];
+        };
         /**
          * @description When a job's limits are resolved (S8).
          * @enum {string}
          */
         ResolveLimits: "launch" | "first_start";
+        /** @description The response to `POST /v1/batch`. */
+        Responses: {
+            /** @description One response for each request, in the same order. */
+            responses: components["schemas"]["ItemResponse"][];
+        };
         /** @description The body of `GET` and `PUT /v1/settings/retention` (S98). */
         Retention: {
             /**
@@ -3815,6 +3927,48 @@ export interface components {
          * @enum {string}
          */
         WarningCode: "time_zone_differs" | "tzdb_differs" | "clock_skew" | "format_behind" | "kept_out";
+        /** @description Changes a watch and waits for its jobs. The lists may have 20,000 ids in all. */
+        WatchRequest: {
+            /** @description Jobs to report once they have ended. One that is also watched for its start is reported then. */
+            end?: string[];
+            /** @description Asks for whole jobs in `full_jobs` instead of summaries. */
+            full?: boolean;
+            /** @description Creates the watch if the leader does not know it. */
+            new?: boolean;
+            /**
+             * Format: int64
+             * @description A sequence number, for a client with concurrent requests. A request that arrives after one
+             *     with a higher number removes nothing.
+             */
+            number?: number | null;
+            /** @description Jobs to remove, before the others are added. */
+            remove?: string[];
+            /** @description Jobs to report once they have started or ended. */
+            start?: string[];
+            /**
+             * Format: int64
+             * @description The maximum wait for a report in milliseconds, up to 30,000. The default is 0.
+             */
+            wait_ms?: number;
+        };
+        /** @description What a watch reports. */
+        WatchResponse: {
+            /** @description Whether the leader does not know the watch, and so changed nothing; absent if it does. */
+            expired?: boolean;
+            /** @description With `full`, they are here instead, unless they are no longer retained. */
+            full_jobs?: components["schemas"]["JobView"][];
+            /** @description The jobs that have reached their state, each under the id by which it was watched. */
+            jobs: components["schemas"]["JobSummary"][];
+            /**
+             * @description For reported jobs that a limit aborted, by id: the milliseconds until the same job with a new
+             *     id would not be. Absent where a launch's error would have no `retry_after_ms`.
+             */
+            retry_after_ms?: {
+                [key: string]: number;
+            };
+            /** @description The ids of jobs that do not exist, or that the sender may not see. */
+            unknown: string[];
+        };
         /** @description Explains a job's state, or predicts it in a dry run. */
         WhyView: {
             aborts_at?: components["schemas"]["Timestamp"] | null;
@@ -4466,6 +4620,75 @@ export interface operations {
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
             413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    send_batch: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: {
+                /**
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
+                 * @example return=minimal
+                 */
+                Prefer?: components["parameters"]["Prefer"];
+                /** @description A W3C trace context, which the job's worker receives. */
+                traceparent?: components["parameters"]["traceparent"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "requests": [
+                 *         {
+                 *           "body": {
+                 *             "event": "sync",
+                 *             "id": "sync-44"
+                 *           },
+                 *           "path": "/v1/jobs"
+                 *         },
+                 *         {
+                 *           "body": {
+                 *             "cost": {
+                 *               "tokens": 1200
+                 *             }
+                 *           },
+                 *           "idempotency_key": "a1",
+                 *           "path": "/v1/quotas/openai/take"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["Requests"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    "Preference-Applied": components["headers"]["Preference-Applied"];
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Responses"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];
@@ -7368,6 +7591,56 @@ export interface operations {
             404: components["responses"]["Status404"];
             409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    watch_jobs: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "end": [
+                 *         "sync-43"
+                 *       ],
+                 *       "new": true,
+                 *       "wait_ms": 10000
+                 *     }
+                 */
+                "application/json": components["schemas"]["WatchRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["WatchResponse"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];
