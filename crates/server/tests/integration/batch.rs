@@ -80,16 +80,18 @@ async fn minimal_bodies_are_summaries_of_the_jobs() {
     let rates = json!([{"unit": "tokens", "count": 9, "per_seconds": 3600}]);
     node.put("/v1/quotas/q", json!({"max": 1, "rates": rates}))
         .await;
-    let launch = |id: &str, dedup_key: &str| {
-        let body = json!({"id": id, "quota": "q", "executor": "caller", "confirm": true,
-                          "cost": {"tokens": 2}, "dedup_key": dedup_key});
+    node.put("/v1/events/e", json!({})).await;
+    let costly = json!({"id": "a", "quota": "q", "executor": "caller", "confirm": true,
+                        "cost": {"tokens": 2}});
+    let delayed = |id: &str| {
+        let body = json!({"id": id, "event": "e", "delay_s": 600, "dedup_key": "k"});
         item("jobs", body)
     };
     let failure = json!({"attempt": 1, "code": 3, "description": "no"});
     for (item, id, has_joined) in [
-        (launch("a", "1"), "a", false),
-        (launch("b", "2"), "b", false),
-        (launch("c", "2"), "b", true),
+        (item("jobs", costly), "a", false),
+        (delayed("b"), "b", false),
+        (delayed("c"), "b", true),
         (item("jobs/a/completed", failure), "a", false),
         (item("jobs/b/cancel", Value::Null), "b", false),
     ] {
