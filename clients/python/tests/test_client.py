@@ -126,7 +126,8 @@ def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatc
     node.intercept = lambda *_: httpx2.Response(503, json={"code": "no_leader"})
     with Fermata(fail_open=True, unavailable_timeout=0.05) as fermata:
         quota = fermata.quota("q")
-        quota.take()
+        # Unlike `take`, it leaves no withdrawal to be sent later.
+        quota.try_take()
         node.requests.clear()
         quota.take()
         quota.charge()

@@ -152,19 +152,26 @@ def test_timeout_has_the_cause_and_delay_of_the_server(node, quota):
     assert (caught.value.retry_after, node.bodies("jobs")[0]["queue_timeout_s"]) == (1.5, 30)
 
 
-def test_cancellation_that_overtakes_its_launch_reserves_the_id(node, async_quota):
+@pytest.mark.parametrize("is_applied", [False, True])
+def test_cancellation_during_a_launch_reserves_its_id_or_returns_its_cost(node, async_quota, is_applied):
+    def intercept(request, body):
+        if len(node.requests) == 1:
+            if is_applied:
+                node.respond(request, body)
+            return asyncio.sleep(60)
+
     async def main():
-        node.intercept = lambda *_: len(node.requests) == 1 and asyncio.sleep(60)
         task = asyncio.create_task(async_quota.acquire(cost={"tokens": 9}))
         await until(lambda: node.requests)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
 
+    node.intercept = intercept
     asyncio.run(main())
-    wait_for(lambda: node.bodies("completed"))
+    wait_for(lambda: node.count("complete" if is_applied else "aborted"))
     assert list(node.jobs) == [node.bodies("jobs")[0]["id"]]
-    assert node.bodies("completed")[0]["cost"] == {"requests": 0, "tokens": 0}
+    assert [body["cost"] for body in node.bodies("completed")] == [{"requests": 0, "tokens": 0}] * is_applied
 
 
 def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):

@@ -12,7 +12,7 @@ from . import _costs
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
-from ._options import Options
+from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, log, loop, now, resolve, spawn, wait_until
 from ._watch import Report
 
@@ -364,9 +364,11 @@ class Lease:
         body, patience = launch.body, self.options.lease
         job = await self._post(body["id"], "cancel", None, patience)
         if job is None:
-            # The launch may still be on its way. Repeating it leaves a job to cancel.
+            # The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
+            blocker = {name: body[name] for name in ("id", "quota", "executor", "lease_s")}
+            blocker["delay_s"] = min(2 * self.options.lease, DURATION_MAX_S)
             with contextlib.suppress(QuotaTimeout, ApiError):
-                await self.cluster.sender.send(Call("POST", "/v1/jobs", body, is_batched=True))
+                await self.cluster.sender.send(Call("POST", "/v1/jobs", blocker, is_batched=True))
             job = await self._post(body["id"], "cancel", None, patience)
         if job and job["state"] == "active":
             cost = dict.fromkeys(["requests", *body.get("cost", {})], 0)
