@@ -40,7 +40,7 @@ def test_calls_share_requests_and_keep_their_own_results(each: Each, cluster):
         for n in rounds:
             taken, invalid, denied, forbidden, job, permit = (next(results) for _ in range(6))
             assert taken == {}
-            assert invalid["status"] == 400 and f"unit{n}" in invalid["field"]
+            assert invalid["status"] == 400 and f"unit{n}" in invalid["message"]
             assert not denied["ok"] and denied["retry_after_s"] > 3000
             assert (forbidden["status"], forbidden["code"]) == (403, "forbidden")
             assert job == {"id": f"{event}-{n}", "state": "queued"}
@@ -83,8 +83,10 @@ def test_waiting_or_cancelled_call_delays_no_other(each: Each, cluster):
         errors = [result.get("error") for result in driver.join()]
         assert errors == [None, "Cancelled", "Cancelled", None]
         cluster.wait_for_usage(shared, running=0, queued=0)
-        launches = [call for each in relay.requests for call in each.calls if shared in call.body]
-        assert len(launches) == 4, "the shared request was not abandoned"
+        # A withdrawal may launch a placeholder, which has no `confirm`.
+        bodies = [call.body for request in relay.requests for call in request.calls]
+        launches = [body for body in bodies if shared in body and '"confirm"' in body]
+        assert len(launches) == 4, "the shared request was sent again"
 
 
 def test_many_waiters_share_a_few_sockets(each: Each, cluster, pytestconfig):
