@@ -134,7 +134,7 @@ async fn each_item_keeps_its_headers_and_result() {
             {"status": 201, "body": job("a", "queued")},
             error("unknown_outcome", 503),
             error("rate_limited", 429),
-            error("forbidden", 403),
+            error("invalid_request", 403),
             error("rate_limited", 429),
             error("stale_attempt", 409),
             {"status": 200, "body": job("j", "aborted")},

@@ -31,7 +31,7 @@ async fn concurrent_takes_and_permits_share_requests() {
     };
     let client = Client::connect_with([&cluster.node.url], options).expect("a URL");
     let (mut rate, mut slots) = (Quota::new("rate"), Quota::new("slots"));
-    rate.rates = vec![QuotaRate::new(50, 366 * 86_400)];
+    rate.rates = vec![QuotaRate::new(50, 86_400)];
     slots.max = Some(20);
     for (name, quota) in [("rate", rate), ("slots", slots)] {
         client.put_quota(name, &quota).await.expect("a quota");
