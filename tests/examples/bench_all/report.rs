@@ -72,6 +72,8 @@ impl Report {
                         Target::AtLeast(min) => (format!("≥ {min}"), ratio.median >= *min),
                         Target::AtMost(max) => (format!("≤ {max}"), ratio.median <= *max),
                     };
+                    // A peer that achieved nothing is a failed measurement.
+                    let is_met = is_met && ratio.max.is_finite();
                     cells.extend([target, if is_met { "yes" } else { "no" }.to_owned()]);
                 }
             }
