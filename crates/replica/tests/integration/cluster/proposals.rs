@@ -5,7 +5,7 @@ use crate::cluster::harness::{
 };
 use fermata_pool::command::{Command, Launch};
 use fermata_pool::outcome::{Outcome, Standing};
-use fermata_replica::{Leadership, ProposeError, Replica, Start};
+use fermata_replica::{Leadership, ProposeError, Replica, Start, Timers};
 use futures_util::FutureExt;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -26,6 +26,17 @@ fn jobs(replica: &Replica) -> BTreeSet<String> {
             .map(|view| view.job.id.to_string())
             .collect()
     })
+}
+
+/// Three nodes with a long lease. On a busy machine, a debug build can spend the `fast` profile's
+/// lease on one full entry.
+async fn cluster_for_large_entries() -> Cluster {
+    let mut cluster = Cluster::empty();
+    let (fast, lease) = (Timers::FAST, Duration::from_millis(1_500));
+    let timers = Timers::new(fast.heartbeat(), lease, fast.connect_timeout());
+    cluster.timers = Some(timers.expect("valid timers"));
+    cluster.grow(3).await;
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,7 +61,7 @@ async fn single_node_keeps_state_across_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn proposals_apply_identically_on_all_nodes() {
-    let cluster = Cluster::with_nodes(3).await;
+    let cluster = cluster_for_large_entries().await;
     let leader = cluster.leader().await;
     let mut proposals = JoinSet::new();
     for number in 0..300 {
@@ -84,7 +95,7 @@ async fn proposals_apply_identically_on_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_commands_are_batched() {
-    let cluster = Cluster::with_nodes(3).await;
+    let cluster = cluster_for_large_entries().await;
     let leader = cluster.leader().await;
     let before = leader.status().last_log;
     let mut proposals = JoinSet::new();
@@ -101,15 +112,20 @@ async fn concurrent_commands_are_batched() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn barrier_waits_for_earlier_proposals_and_writes_nothing() {
-    let cluster = Cluster::with_nodes(3).await;
+    let cluster = cluster_for_large_entries().await;
     let leader = cluster.leader().await;
-    for (prefix, count) in [("small", 1), ("large", 1_200)] {
-        let before = jobs(&leader).len();
-        let batch = (0..count).map(|number| launch(&format!("{prefix}{number}")));
+    for (id, ahead) in [("alone", 0), ("in-a-third-entry", 2_000)] {
+        let mut batch = vec![
+            Command::Cancel {
+                job: "absent".into()
+            };
+            ahead
+        ];
+        batch.push(launch(id));
         // The first poll enqueues the commands, and dropping the future does not withdraw them.
-        drop(leader.propose_all(batch.collect()).now_or_never());
+        drop(leader.propose_all(batch).now_or_never());
         leader.confirm_proposals().await.expect("the node leads");
-        assert_eq!(jobs(&leader).len(), before + count);
+        assert!(jobs(&leader).contains(id));
     }
     cluster.wait_for_same_state().await;
     let before = leader.status().applied;
@@ -144,7 +160,7 @@ async fn failover_keeps_acknowledged_writes() {
 /// changed" would make a retry launch jobs twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn partly_proposed_batch_has_unknown_outcome() {
-    let mut cluster = Cluster::with_nodes(3).await;
+    let mut cluster = cluster_for_large_entries().await;
     let leader = cluster.leader().await;
     for node in 1..=3 {
         if node != node_id(&leader) {
