@@ -161,13 +161,8 @@ async fn connection(
         }
     });
     let mut served = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
-    static PLAIN: std::sync::LazyLock<bool> =
-        std::sync::LazyLock::new(|| std::env::var_os("FERMATA_NO_REPOLL").is_some());
     let result = tokio::select! {
-        result = match *PLAIN {
-            true => futures_util::future::Either::Left(served.as_mut()),
-            false => futures_util::future::Either::Right(repolled(served.as_mut())),
-        } => result,
+        result = repolled(served.as_mut()) => result,
         () = closed => {
             served.as_mut().graceful_shutdown();
             served.await
