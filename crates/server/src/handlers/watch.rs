@@ -135,7 +135,7 @@ async fn wait(
         match turn.collect(&app.replica, visibility, &mut reports) {
             Next::Collect => tokio::task::yield_now().await,
             Next::Wait if Instant::now() < until => {
-                slot.hold()?;
+                slot.hold_with_body()?;
                 tokio::select! {
                     () = notified => {}
                     () = sleep_until(until) => {}

@@ -194,6 +194,13 @@ impl AsRef<[u8]> for ReservedBytes {
 impl RequestSlot {
     /// Switches to a long-poll slot and releases the request slot and body capacity.
     pub(crate) fn hold(&self) -> Result<(), ApiError> {
+        self.hold_with_body()?;
+        self.lock().body = None;
+        Ok(())
+    }
+
+    /// Like [`Self::hold`], for a poll whose body stays in memory while it waits.
+    pub(crate) fn hold_with_body(&self) -> Result<(), ApiError> {
         let mut taken = self.lock();
         if taken.is_long_poll {
             return Ok(());
@@ -205,7 +212,7 @@ impl RequestSlot {
         *taken = Permits {
             _slot: take(&self.held)?,
             _connection: self.held_connections.as_ref().map(take).transpose()?,
-            body: None,
+            body: taken.body.take(),
             is_long_poll: true,
         };
         Ok(())
@@ -280,6 +287,17 @@ mod tests {
         assert_eq!((held.len(), capacity.taken()), (29, (0, 29)));
         assert!(hold("b", false).is_some());
         assert!(hold("a", true).is_some());
+    }
+
+    #[test]
+    fn a_poll_that_keeps_its_body_keeps_the_capacity() {
+        let capacity = Capacity::new(&Config::default());
+        let slot = capacity.admit(None, false).unwrap();
+        assert!(slot.add_body(&capacity.body_bytes, 100));
+        slot.hold_with_body().unwrap();
+        assert_eq!(capacity.body_bytes.used(), 100);
+        slot.hold().unwrap();
+        assert_eq!(capacity.body_bytes.used(), 0);
     }
 
     #[tokio::test]

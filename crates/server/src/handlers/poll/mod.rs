@@ -236,7 +236,7 @@ impl AppState {
                 return Ok(updates);
             }
             if !is_held {
-                slot.hold()?;
+                slot.hold_with_body()?;
                 is_held = true;
             }
             let retry_at = if updates.is_empty() {

@@ -232,7 +232,7 @@ impl<H: LeaderHandler> RoutedRequest<'_, H> {
                 .parts
                 .extensions
                 .get::<std::sync::Arc<RequestSlot>>()
-            && let Err(error) = slot.hold()
+            && let Err(error) = slot.hold_with_body()
         {
             return Attempt::Done(error.into_response());
         }
