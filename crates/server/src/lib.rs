@@ -3,7 +3,7 @@
 //! The server makes no decisions about jobs. It converts requests to commands for the replica, and
 //! outcomes to responses. Each module imports only from those listed after it:
 //!
-//! - `listener`, `repoll`, `tls`, `routes`: connections, handshakes and routing.
+//! - `listener`, `tls`, `routes`: connections, handshakes and routing.
 //! - `middleware`: load shedding, long polls, format checks and leader forwarding.
 //! - `handlers`, `stream`, `dashboard`, `telemetry`: the endpoints.
 //! - `start_actions`: HTTP requests that the leader sends before it offers an attempt.
@@ -31,7 +31,6 @@ mod listener;
 mod middleware;
 mod openapi;
 mod protocol;
-mod repoll;
 mod routes;
 mod start_actions;
 mod state;

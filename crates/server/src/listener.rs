@@ -24,7 +24,6 @@ use tokio::time::{sleep, timeout};
 use crate::config::{Options, OverTls};
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
-use crate::repoll::repolled;
 use crate::routes::Router;
 use crate::tls::clients::{ClientAcceptor, Protocol};
 
@@ -162,7 +161,7 @@ async fn connection(
     });
     let mut served = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
     let result = tokio::select! {
-        result = repolled(served.as_mut()) => result,
+        result = served.as_mut() => result,
         () = closed => {
             served.as_mut().graceful_shutdown();
             served.await

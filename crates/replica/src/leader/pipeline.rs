@@ -34,7 +34,6 @@ pub(super) struct InFlight {
 pub(super) struct Pipeline {
     /// Oldest first.
     entries: VecDeque<InFlight>,
-    depth: u32,
     /// How long the last entry took from proposal to result.
     latency: Duration,
     /// The round trip to a quorum, if the link is slow.
@@ -70,11 +69,8 @@ impl NextEntry {
 
 impl Pipeline {
     pub(super) fn new() -> Pipeline {
-        let depth = std::env::var("FERMATA_PIPELINE_DEPTH").ok();
-        let depth = depth.and_then(|it| it.parse().ok());
         Pipeline {
             entries: VecDeque::new(),
-            depth: depth.unwrap_or(ENTRIES_IN_FLIGHT_MAX),
             latency: Duration::ZERO,
             slow_round_trip: None,
         }
@@ -96,12 +92,12 @@ impl Pipeline {
         let Some(newest) = self.entries.back() else {
             return NextEntry::Now;
         };
-        if self.entries.len() >= self.depth as usize {
+        if self.entries.len() >= ENTRIES_IN_FLIGHT_MAX as usize {
             return NextEntry::Later;
         }
         NextEntry::WhenLarge(self.slow_round_trip.map(|round_trip| {
             let processing = self.latency.saturating_sub(round_trip);
-            newest.proposed_at + processing.max(round_trip / self.depth)
+            newest.proposed_at + processing.max(round_trip / ENTRIES_IN_FLIGHT_MAX)
         }))
     }
 
