@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import type { FermataOptions } from "./config";
 import { encodeDefinition, type QuotaDefinition } from "./definition";
 import { encodeLaunch, Job, type SubmitOptions } from "./job";
-import { jobPath, type JobView, quotaPath } from "./protocol";
+import { decodeError, jobPath, type JobView, quotaPath } from "./protocol";
 import { Quota } from "./quota";
 import { Session } from "./session";
 
@@ -32,8 +32,10 @@ export class Fermata {
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     const id = options.id ?? randomUUID();
     const body = JSON.stringify(encodeLaunch(id, event, options));
-    const view = await this.#session.call("submit", [body]);
-    return new Job(this.#session, typeof view === "string" ? { id, state: view } : view);
+    const outcome = await this.#session.launch(body);
+    if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
+    if ("error" in outcome) throw decodeError(outcome.error);
+    return new Job(this.#session, outcome);
   }
 
   /** Reads a job. */

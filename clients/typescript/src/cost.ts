@@ -8,13 +8,16 @@ export function checkCost(cost: Cost): Cost {
   if (typeof cost !== "object" || cost === null) {
     throw new TypeError("invalid cost: expected amounts by unit, such as { tokens: 1200 }");
   }
-  const amounts = Object.entries(cost).map(([unit, amount]) => {
+  // A spread, because assigning a unit named `__proto__` to a new object would drop it.
+  const rounded = { ...cost };
+  for (const unit of Object.keys(rounded)) {
+    const amount = rounded[unit];
     if (typeof amount !== "number" || !(amount >= 0 && amount <= COST_MAX)) {
       throw new RangeError(
         `invalid cost.${unit}: got ${shown(amount)}, expected a number from 0 to 10^12`,
       );
     }
-    return [unit, Math.ceil(amount)] as const;
-  });
-  return Object.fromEntries(amounts);
+    rounded[unit] = Math.ceil(amount);
+  }
+  return rounded;
 }

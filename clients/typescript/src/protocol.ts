@@ -105,18 +105,29 @@ export interface Report {
 export interface Operations {
   /** Sends a request on its own route. */
   request: [[ApiRequest], unknown];
-  /** Returns only the state if the launch says all the rest. */
-  submit: [[body: string], JobView | JobState];
+  submit: [[bodies: string[]], void];
   cancel: [[job: string], JobView];
   wait: [[job: string], JobView];
   charge: [[path: string, body: string], void];
-  /** Returns the denial, if there is one. */
-  tryTake: [[path: string, body: string], ErrorData | undefined];
+  /** Each body stands for its count of calls. */
+  tryTake: [[path: string, bodies: string[], counts: number[]], void];
   take: [[Demand], void];
   /** With a report, it first reports a throttle of the held permit. */
   acquire: [[lease: number, PermitDemand, Report?], Grant];
   /** Returns a warning if the cluster did not accept the whole report. */
   release: [[lease: number, Report], string | undefined];
+}
+
+/** The operations that carry many calls, and what each of those calls gets. */
+export interface Outcomes {
+  /** Only the state, if the launch says all the rest. */
+  submit: JobState | JobView | Failed;
+  /** Nothing after a grant. */
+  tryTake: undefined | Failed;
+}
+
+export interface Failed {
+  error: ErrorData;
 }
 
 export type Call = {
@@ -132,6 +143,8 @@ export type ToWorker =
 export type FromWorker =
   | [type: "result", id: number, value: unknown]
   | [type: "error", id: number, ErrorData]
+  // The outcome of a range of an operation's calls, before its result.
+  | [type: "settled", id: number, from: number, to: number, outcome: unknown]
   | [type: "lost", lease: number, reason: string];
 
 /** An error as plain data, because a structured clone drops its class and fields. */

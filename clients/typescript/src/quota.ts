@@ -3,7 +3,14 @@ import { shown } from "./errors";
 import { type FetchOptions, limitedFetch } from "./fetch";
 import { Permit } from "./permit";
 import { findPreset, type Preset, type PresetName } from "./presets";
-import { type Cost, decodeError, type Demand, quotaPath } from "./protocol";
+import {
+  type Cost,
+  decodeError,
+  type Demand,
+  type ErrorData,
+  type Failed,
+  quotaPath,
+} from "./protocol";
 import type { Session } from "./session";
 import { checkMs, now } from "./time";
 
@@ -77,7 +84,8 @@ export class Quota {
   async take(options: TakeOptions = {}): Promise<void> {
     const demand = this.#demand(options);
     if (!demand.waits) {
-      const denial = await this.#takeNow(demand, options.signal);
+      const failed = await this.#takeNow(demand, options.signal);
+      const denial = failed && this.#denial(failed, options.signal);
       if (denial) throw decodeError(denial);
       return;
     }
@@ -89,7 +97,8 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    const denial = await this.#takeNow(this.#demand(options), options.signal);
+    const failed = await this.#takeNow(this.#demand(options), options.signal);
+    const denial = failed && this.#denial(failed, options.signal);
     return denial ? { ok: false, retryAfterMs: denial.retryAfterMs } : { ok: true };
   }
 
@@ -112,8 +121,17 @@ export class Quota {
 
   #takeNow({ cost, tenant, priority }: Demand, signal: AbortSignal | undefined) {
     const path = (this.#takePath ??= `${quotaPath(this.name)}/take`);
-    const body = JSON.stringify({ cost, tenant, priority });
-    return this.#session.call("tryTake", [path, body], signal).catch(this.#failOpen);
+    const isPlain = cost === undefined && tenant === undefined && priority === undefined;
+    const body = isPlain ? "{}" : JSON.stringify({ cost, tenant, priority });
+    return this.#session.takeNow(path, body, signal);
+  }
+
+  /** A denial is common, so it is returned. Any other error is thrown, unless the take fails open. */
+  #denial({ error }: Failed, signal: AbortSignal | undefined): ErrorData | undefined {
+    if (error.name === "QuotaTimeout" || error.name === "QueueFull") return error;
+    signal?.throwIfAborted();
+    this.#failOpen(decodeError(error));
+    return undefined;
   }
 
   readonly #failOpen = (error: unknown) => this.#session.failOpen(error, this.name);
@@ -135,7 +153,7 @@ export class Quota {
       tenant,
       priority,
       waits: timeoutMs > 0,
-      deadline: now() + timeoutMs,
+      deadline: timeoutMs === Infinity ? Infinity : now() + timeoutMs,
     };
   }
 }

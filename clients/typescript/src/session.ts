@@ -1,3 +1,4 @@
+import { launch, takeNow } from "./bulk";
 import { type FermataOptions, readConnection } from "./config";
 import { Unavailable } from "./errors";
 import type { ApiRequest, Operations } from "./protocol";
@@ -24,6 +25,14 @@ export class Session {
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
     return call(this.#settings, type, args, signal);
+  }
+
+  launch(body: string) {
+    return launch(this.#settings, body);
+  }
+
+  takeNow(path: string, body: string, signal?: AbortSignal) {
+    return takeNow(this.#settings, path, body, signal);
   }
 
   request<T>(request: ApiRequest): Promise<T> {

@@ -22,7 +22,7 @@ export interface Holder {
   report(): Report;
 }
 
-type Reply = Exclude<FromWorker, ["lost", ...unknown[]]>;
+export type Reply = Exclude<FromWorker, ["lost", ...unknown[]]>;
 
 /** The operations that hold a permit or a place in a queue. */
 const GUARDED: ReadonlySet<keyof Operations> = new Set(["take", "acquire", "release"]);
@@ -32,27 +32,27 @@ const pending = new Table<(reply: Reply) => void>();
 /** The numbers under which the worker knows the clients' settings, by their JSON. */
 const clients = new Map<string, number>();
 const outbox: ToWorker[] = [];
+/** The operations in `outbox` that further calls can join, by settings and path. */
+export let unposted = new Map<string, Map<string, unknown>>();
 let worker: Worker | undefined;
 let lastId = 0;
 let guardedCalls = 0;
-const guard = new SignalGuard(releaseAll, () => guardedCalls + holders.size > 0);
+const needsGuard = () => guardedCalls + holders.size > 0;
+const guard = new SignalGuard(releaseAll, needsGuard);
 
 export const nextId = () => ++lastId;
 
-/**
- * Runs one operation on the worker. After an abort, it still waits for the worker's cleanup.
- * `settings` is a `Connection` as JSON.
- */
-export async function call<K extends keyof Operations>(
+/** Starts an operation on the worker. `settings` is a `Connection` as JSON. */
+export function begin<K extends keyof Operations>(
   settings: string,
   type: K,
   args: Operations[K][0],
-  signal?: AbortSignal,
-): Promise<Operations[K][1]> {
+  signal: AbortSignal | undefined,
+  onReply: (reply: Reply) => void,
+): void {
   signal?.throwIfAborted();
   worker ??= start();
   const id = nextId();
-  const unsubscribe = signal && onAbort(signal, () => post(["abort", id]));
   post([type, id, clients.get(settings) ?? connect(settings), ...args] as unknown as Call);
   if (pending.size === 0) {
     // Only a call in progress keeps the process alive.
@@ -60,19 +60,37 @@ export async function call<K extends keyof Operations>(
     // The caller may not await a release, and go on to block the event loop.
     if (type === "release") flush();
   }
+  if (!signal) return pending.set(id, onReply);
+  const unsubscribe = onAbort(signal, () => post(["abort", id]));
+  pending.set(id, (reply) => {
+    if (reply[0] !== "settled") unsubscribe();
+    onReply(reply);
+  });
+}
+
+/** Runs one operation on the worker. After an abort, it still waits for the worker's cleanup. */
+export async function call<K extends keyof Operations>(
+  settings: string,
+  type: K,
+  args: Operations[K][0],
+  signal?: AbortSignal,
+): Promise<Operations[K][1]> {
+  let onReply!: (reply: Reply) => void;
+  const replied = new Promise<Reply>((resolve) => (onReply = resolve));
+  begin(settings, type, args, signal, onReply);
   const isGuarded = GUARDED.has(type);
   if (isGuarded) {
     guardedCalls++;
     guard.arm();
   }
-  const reply = await new Promise<Reply>((resolve) => pending.set(id, resolve));
-  unsubscribe?.();
+  const reply = await replied;
   if (isGuarded) {
     guardedCalls--;
     // A grant stays guarded, since its holder is about to register.
-    if (reply[0] !== "result" || type !== "acquire") await guard.relax();
+    const isGrant = reply[0] === "result" && type === "acquire";
+    if (!isGrant && !needsGuard()) await guard.relax();
   }
-  if (reply[0] === "result") return reply[2];
+  if (reply[0] !== "error") return reply[2];
   signal?.throwIfAborted();
   throw decodeError(reply[2]);
 }
@@ -90,6 +108,7 @@ function post(message: ToWorker): void {
 }
 
 function flush(): void {
+  if (unposted.size > 0) unposted = new Map();
   if (outbox.length > 0) worker?.postMessage(outbox.splice(0));
 }
 
@@ -100,6 +119,7 @@ function start(): Worker {
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
       if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
+      else if (message[0] === "settled") pending.get(message[1])?.(message);
       else pending.take(message[1])?.(message);
     }
     if (pending.size === 0) thread.unref();
@@ -108,6 +128,7 @@ function start(): Worker {
     worker = undefined;
     clients.clear();
     outbox.length = 0;
+    unposted = new Map();
     process.off("exit", releaseAll);
     const message = `fermata's worker thread failed: ${messageOf(cause)}`;
     const error = { name: "FermataError", message };

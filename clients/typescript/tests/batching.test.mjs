@@ -31,6 +31,98 @@ test("concurrent calls share a few requests and keep their own results", async (
   assert.ok(batches(cluster).every(({ body }) => body.requests.length <= 1000));
 });
 
+test("equal takes are one item, and others stay apart", async (t) => {
+  const cluster = await node(t, ({ body }) => body?.tenant === "b" && problem(429, "rate_limited"));
+  const fermata = new Fermata(cluster.url);
+  const kinds = [{}, { cost: { tokens: 1 } }, { cost: { tokens: 2 } }, { tenant: "b" }];
+  const results = await Promise.all([
+    ...times(8, (at) => fermata.quota("q").tryTake(kinds[at % 4])),
+    fermata.quota("q").take({ timeoutMs: 0 }),
+    fermata.quota("q").tryTake({ priority: 1 }),
+    fermata.quota("other").tryTake(),
+  ]);
+  const denied = results.flatMap((result, at) => (result?.ok === false ? [at] : []));
+  assert.deepEqual(denied, [3, 7]);
+  const counted = kinds.map((kind, at) => ({ ...kind, count: at === 0 ? 3 : 2 }));
+  assert.deepEqual(cluster.bodies("/q/take"), [...counted, { priority: 1 }]);
+  assert.deepEqual(cluster.bodies("/other/take"), [{}]);
+});
+
+test("group has at most 1,000 takes", async (t) => {
+  const cluster = await node(t);
+  const quota = new Fermata(cluster.url).quota("q");
+  assert.ok((await Promise.all(times(2001, () => quota.tryTake()))).every(({ ok }) => ok));
+  assert.deepEqual(cluster.bodies("/take"), [{ count: 1000 }, { count: 1000 }, {}]);
+});
+
+test("group is retried with its key, and the rest of a partial grant gets a new one", async (t) => {
+  const answers = [
+    problem(503, "unknown_outcome"),
+    [200, { granted: 2 }],
+    problem(429, "rate_limited", { retry_after_ms: 7 }),
+  ];
+  const cluster = await node(t, () => answers.shift());
+  const quota = new Fermata(cluster.url).quota("q");
+  const [granted, denied] = [{ ok: true }, { ok: false, retryAfterMs: 7 }];
+  const results = await Promise.all(times(5, () => quota.tryTake()));
+  assert.deepEqual(results, [granted, granted, denied, denied, denied]);
+  assert.deepEqual(cluster.bodies("/take"), [{ count: 5 }, { count: 5 }, { count: 3 }]);
+  const [first, repeat, rest] = cluster.requests.map(({ headers }) => headers["idempotency-key"]);
+  assert.equal(repeat, first);
+  assert.notEqual(rest, first);
+});
+
+test("group does not wait for a rate that keeps refilling", async (t) => {
+  const cluster = await node(t, ({ body }) =>
+    body?.count ? [200, { granted: 1 }] : problem(429, "rate_limited"),
+  );
+  const quota = new Fermata(cluster.url).quota("q");
+  const results = await Promise.all(times(50, () => quota.tryTake()));
+  assert.deepEqual(
+    results.map(({ ok }) => ok),
+    times(50, (at) => at < 2),
+  );
+  assert.equal(batches(cluster).length, 3);
+});
+
+test("each take of a group fails, or fails open", async (t) => {
+  let answer;
+  const cluster = await node(t, () => answer);
+  const options = { url: cluster.url, unavailableTimeoutMs: 50 };
+  const group = (client) => times(3, () => client.quota("q").tryTake());
+  const failsWith = (error) =>
+    Promise.all(group(new Fermata(options)).map((take) => assert.rejects(take, error)));
+  answer = problem(404, "unknown_quota");
+  await failsWith({ code: "unknown_quota" });
+  answer = [200, { granted: 4 }];
+  await failsWith({ code: "unexpected_response" });
+  answer = problem(503, "no_leader");
+  await failsWith(Unavailable);
+
+  const open = new Fermata({ ...options, failOpen: true, logger: { warn() {} } });
+  assert.ok((await Promise.all(group(open))).every(({ ok }) => ok));
+  const sent = cluster.bodies("/take").length;
+  assert.ok((await Promise.all(group(open))).every(({ ok }) => ok));
+  assert.equal(cluster.bodies("/take").length, sent);
+  // Ends the probes.
+  answer = undefined;
+  await open.job("j");
+});
+
+test("call that is retried delays no other of its tick", async (t) => {
+  let isFailing = true;
+  const cluster = await node(
+    t,
+    ({ body }) => isFailing && body?.tenant && problem(503, "overloaded"),
+  );
+  const fermata = new Fermata(cluster.url);
+  const calls = (options) => [fermata.submit("sync", options), fermata.quota("q").tryTake(options)];
+  const slow = Promise.all(calls({ tenant: "slow" }));
+  await Promise.all(calls({}));
+  isFailing = false;
+  await slow;
+});
+
 test("item with a server error is retried alone", async (t) => {
   const failures = [problem(503, "overloaded")];
   const cluster = await node(t, ({ body }) => body?.id === "a" && failures.pop());

@@ -69,7 +69,7 @@ export async function node(t, override = () => {}) {
     if (path === "/v1/cluster/leader") return [200, { leader: { term: 1 } }];
     if (body?.throttled) return [200, { state: "queued" }];
     if (/completed|cancel/.test(path)) return [200, { state: "complete", ended_at: "2027" }];
-    return [200, {}];
+    return [200, { granted: body?.count }];
   };
   const server = await serve(t, (request) =>
     request.path === "/v1/batch" ? batch(request, respond) : respond(request),

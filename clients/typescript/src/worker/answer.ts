@@ -17,10 +17,13 @@ export interface Answer {
 export const isFinal = (status: number, body: unknown) =>
   status < 500 ? status !== 421 : FINAL_CODES.includes(pick(body, "code"));
 
+export const isSuccess = ({ status, body }: Answer) =>
+  status < 300 && typeof body === "object" && body !== null;
+
 /** Returns the body of a success, and throws anything else. */
-export function bodyOf<T>({ status, body }: Answer): T {
-  if (status < 300 && typeof body === "object" && body !== null) return body as T;
-  throw decodeError(rejection(status, body));
+export function bodyOf<T>(answer: Answer): T {
+  if (isSuccess(answer)) return answer.body as T;
+  throw decodeError(rejection(answer.status, answer.body));
 }
 
 export function rejection(status: number, body: unknown): ErrorData {

@@ -9,8 +9,8 @@ import { coalesced } from "./tasks";
 /** With several in flight, the client, the leader and the disks work at the same time. */
 const BATCHES_MAX = 2;
 const ITEMS_MAX = 1000;
-/** A smaller batch is not worth splitting. */
-const SPLIT_ITEMS_MIN = 64;
+/** A request costs as much CPU as dozens of items, so a smaller batch is not worth splitting. */
+const SPLIT_ITEMS_MIN = 128;
 /** A character has up to three bytes, so a batch stays under 1 MiB. */
 const BATCH_LENGTH_MAX = 256 * 1024;
 const ITEM_LENGTH_MAX = 64 * 1024;
@@ -68,17 +68,22 @@ export class Batcher {
 
   /** Repeats a request until it gets a final response. */
   send(post: Post, options: PostOptions = {}): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      options.signal?.onAbort(reject);
+      this.add(post, options, resolve, reject);
+    });
+  }
+
+  /** `send` without a promise. After an abort, it may call neither function. */
+  add(post: Post, options: PostOptions, resolve: Item["resolve"], reject: Item["reject"]): void {
     const { path, body = "" } = post;
     if (path.length + body.length > ITEM_LENGTH_MAX || hasLoneSurrogate(body)) {
-      return this.#sendAlone(post, options);
+      return void this.#sendAlone(post, options).then(resolve, reject);
     }
-    return new Promise((resolve, reject) => {
-      const began = options.began ?? now();
-      const retry = undefined;
-      this.#waiting.push({ post, options, began, resolve, reject, retry, isSuspect: false });
-      options.signal?.onAbort(reject);
-      this.#flush();
-    });
+    const began = options.began ?? now();
+    const retry = undefined;
+    this.#waiting.push({ post, options, began, resolve, reject, retry, isSuspect: false });
+    this.#flush();
   }
 
   #sendAlone(post: Post, { delivery, ...options }: PostOptions): Promise<Answer> {

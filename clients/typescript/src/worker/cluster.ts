@@ -151,12 +151,16 @@ export class Cluster {
     if (!this.#connection.failsOpen) return call();
     if (this.#outage) return Promise.reject(this.#outage);
     return call().catch((error) => {
-      if (error instanceof Unavailable) {
-        this.#outage = error;
-        void this.#awaitRecovery();
-      }
+      this.noteOutage(error);
       throw error;
     });
+  }
+
+  /** Records the error of a call that may fail open. */
+  noteOutage(error: unknown): void {
+    if (!this.#connection.failsOpen || !(error instanceof Unavailable)) return;
+    this.#outage = error;
+    void this.#awaitRecovery();
   }
 
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */

@@ -28,10 +28,10 @@ export class Completion {
     };
     try {
       // A confirmed start is not refunded, but it can be settled at 0.
-      const units = ["requests", ...Object.keys(job.cost ?? {})];
-      const actual = outcome === "unused" ? Object.fromEntries(units.map((it) => [it, 0])) : cost;
+      const actual = outcome === "unused" ? zeroCost(job) : cost;
+      if (!actual) return await send();
       return await send(actual).catch(async (error: Error) => {
-        if (!actual || !isCostError(error)) throw error;
+        if (!isCostError(error)) throw error;
         this.warning = error.message;
         const known = knownUnits(actual, await this.cluster.definitions.read(this.quota));
         return send(known).catch(() => send());
@@ -67,4 +67,8 @@ export class Completion {
     const post = { path, body: JSON.stringify(body) };
     return bodyOf(await this.cluster.releases.send(post, { persistMs: this.leaseS * 1000 }));
   }
+}
+
+function zeroCost(job: JobView): Cost {
+  return Object.fromEntries(["requests", ...Object.keys(job.cost ?? {})].map((it) => [it, 0]));
 }

@@ -86,14 +86,19 @@ export class Lease {
   }
 
   /** Returns a warning if the cluster did not accept the whole report. */
-  async release(report: Report): Promise<string | undefined> {
+  release(report: Report): Promise<string | undefined> | undefined {
     const { job, completion } = this.#forget() ?? {};
     if (!job || !completion) return undefined;
     const end = async () => {
-      if (await completion.complete(job, await this.#fitted(report))) await completion.withdraw();
-      return this.#demand.isEstimate ? undefined : completion.warning;
+      try {
+        const fitted = this.#demand.isEstimate ? await this.#fitted(report) : report;
+        if (await completion.complete(job, fitted)) await completion.withdraw();
+        return this.#demand.isEstimate ? undefined : completion.warning;
+      } catch (error) {
+        return messageOf(error);
+      }
     };
-    return briefly(end().catch(messageOf), "the cluster has not responded yet; retrying");
+    return briefly(end(), "the cluster has not responded yet; retrying");
   }
 
   async #fitted(report: Report): Promise<Report> {

@@ -4,11 +4,12 @@ import { FermataError } from "../errors";
 import { encodeError, jobPath } from "../protocol";
 import type { Call, Connection, FromWorker, JobView, Report, ToWorker } from "../protocol";
 import { Table } from "../table";
-import { type Answer, bodyOf } from "./answer";
+import { bodyOf } from "./answer";
+import { submit, tryTake } from "./bulk";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
 import { ABORTED, Signal } from "./signal";
-import { charge, take, tryTake } from "./take";
+import { charge, take } from "./take";
 import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
 
 /** Clients with the same settings share connections and the known leader. */
@@ -24,6 +25,14 @@ function post(message: FromWorker): void {
   outbox.push(message);
   flush();
 }
+
+/** Neighbouring calls with the same outcome share a message. */
+const settler = (id: number) => (from: number, to: number, outcome: unknown) => {
+  const last = outbox.at(-1);
+  if (last?.[0] === "settled" && last[1] === id && last[3] === from && last[4] === outcome)
+    last[3] = to;
+  else post(["settled", id, from, to, outcome]);
+};
 
 parentPort?.on("message", (messages: ToWorker[]) => {
   for (const message of messages) {
@@ -57,7 +66,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     case "request":
       return cluster.send(call[3]).then(bodyOf);
     case "submit":
-      return cluster.calls.send({ path: "/v1/jobs", body: call[3] }).then(launched);
+      return submit(cluster, call[3], settler(call[1]));
     case "cancel":
       return cluster.calls.send({ path: `${jobPath(call[3])}/cancel` }).then(bodyOf);
     case "wait":
@@ -65,7 +74,9 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     case "charge":
       return cluster.unlessDown(() => charge(cluster, call[3], call[4]));
     case "tryTake":
-      return cluster.unlessDown(() => tryTake(cluster, call[3], call[4], signal));
+      return cluster.unlessDown(() =>
+        tryTake(cluster, call[3], call[4], call[5], signal, settler(call[1])),
+      );
     case "take":
       return cluster.unlessDown(() => take(cluster, call[3], signal));
     case "release":
@@ -83,13 +94,6 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       return held ? start() : cluster.unlessDown(start);
     }
   }
-}
-
-/** A new job's state is much cheaper to pass on than the job. */
-function launched(answer: Answer) {
-  const job = bodyOf<JobView>(answer);
-  const hasHistory = job.ended_at ?? job.retry_of ?? job.description ?? job.code;
-  return job.deduplicated || hasHistory !== undefined ? job : job.state;
 }
 
 async function waitForEnd(cluster: Cluster, id: string, signal: Signal): Promise<JobView> {

@@ -1,9 +1,9 @@
 // Takes and charges. Each has an idempotency key, so that a retry is not charged again.
 import { randomUUID } from "node:crypto";
 import { ApiError, FermataError, Unavailable } from "../errors";
-import { type Demand, type ErrorData, type JobView, quotaPath } from "../protocol";
+import { type Demand, type JobView, quotaPath } from "../protocol";
 import { now } from "../time";
-import { type Answer, bodyOf, rejection } from "./answer";
+import { type Answer, bodyOf } from "./answer";
 import type { Delivery, Post } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { laneOf } from "./lanes";
@@ -18,7 +18,7 @@ const ARRIVAL_MS = 1000;
 const KEY_PREFIX = `${randomUUID()}-`;
 let keys = 0;
 
-const keyed = (path: string, body: string): Post => ({
+export const keyed = (path: string, body: string): Post => ({
   path,
   body,
   idempotencyKey: KEY_PREFIX + (keys++).toString(36),
@@ -26,19 +26,6 @@ const keyed = (path: string, body: string): Post => ({
 
 export async function charge(cluster: Cluster, path: string, body: string): Promise<void> {
   bodyOf(await cluster.calls.send(keyed(path, body)));
-}
-
-/** Takes now or never. A denial is common, so it is returned and not thrown. */
-export async function tryTake(
-  cluster: Cluster,
-  path: string,
-  body: string,
-  signal: Signal,
-): Promise<ErrorData | undefined> {
-  const answer = await cluster.calls.send(keyed(path, body), { signal });
-  if (answer.status === 429) return rejection(answer.status, answer.body);
-  bodyOf(answer);
-  return undefined;
 }
 
 /** Waits for a take. Its key lets a retry rejoin it in its queue. */

@@ -41,11 +41,17 @@ export function until<T>(
 
 /** Waits for a cleanup, or returns `late` after `ms` and leaves it running. */
 export function briefly<T>(cleanup: Promise<T>, late: T, ms = CLEANUP_MS): Promise<T> {
-  track(cleanup);
+  onStarted();
   return new Promise((resolve, reject) => {
     const timer = setTimeout(resolve, ms, late);
-    const clear = () => clearTimeout(timer);
-    cleanup.then(resolve, reject).then(clear, clear);
+    const finish =
+      <V>(settle: (value: V) => void) =>
+      (value: V) => {
+        clearTimeout(timer);
+        settle(value);
+        onFinished();
+      };
+    cleanup.then(finish(resolve), finish(reject));
   });
 }
 
