@@ -9,13 +9,14 @@ const USAGE = `Usage: node load.js WORKLOAD URL [OPTION...]
 Repeats one call and prints the result as JSON. It leaves its data behind, so use a scratch server.
 
 Workloads for fermata (http://HOST:PORT):
-  submit   submit(), into a queue
-  take     tryTake() from a fixed window
-  permit   acquire(), then release()
+  submit       submit(), into a queue
+  take         tryTake() from a fixed window
+  take-varied  the same with a different cost for each call in flight
+  permit       acquire(), then release()
 Workloads for Redis (redis://HOST:PORT):
-  add      BullMQ's add(), or addBulk() with --batch
-  consume  rate-limiter-flexible's consume() from a fixed window
-  cycle    BullMQ's add(), until a worker in this process has completed the job
+  add          BullMQ's add(), or addBulk() with --batch
+  consume      rate-limiter-flexible's consume() from a fixed window
+  cycle        BullMQ's add(), until a worker in this process has completed the job
 
 Options:
   --clients N        calls in flight (default 256)

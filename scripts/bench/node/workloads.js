@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url';
 const NAME = `bench-${randomUUID().slice(0, 8)}`;
 // No run reaches these limits.
 const TAKES_PER_HOUR = 1_000_000_000;
+const TOKENS_PER_HOUR = 1_000_000_000_000;
 const JOBS_MAX = 10_000_000;
 const WORKER_CONCURRENCY = 256;
 
@@ -67,6 +68,24 @@ export const workloads = {
     return {
       async call() {
         if (!(await quota.tryTake()).ok) throw new Error('the take was denied');
+      },
+      count: async () => (await stats(url)).rates.acquired,
+    };
+  },
+
+  // The client sends equal takes as one, so here those in flight all have different costs.
+  async 'take-varied'({ url, clients }) {
+    const rate = `tokens=${TOKENS_PER_HOUR}/1h,style=fixed`;
+    const quota = await connectFermata(url).defineQuota(NAME, { rate });
+    const unused = Array.from({ length: clients }, (_, at) => at + 1);
+    return {
+      async call() {
+        const tokens = unused.pop();
+        try {
+          if (!(await quota.tryTake({ cost: { tokens } })).ok) throw new Error('the take was denied');
+        } finally {
+          unused.push(tokens);
+        }
       },
       count: async () => (await stats(url)).rates.acquired,
     };
