@@ -52,6 +52,17 @@ def test_calls_share_requests_and_keep_their_own_results(each: Each, cluster):
         assert len(relay.requests) <= len(calls) / 2
 
 
+def test_equal_takes_get_what_fits_despite_lost_responses(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (driver, relay), quota = case.relayed_driver(), case.quota(tokens=10)
+        relay.lose_first_responses()
+        driver.call("spawn", calls=[{"op": "try_take", "quota": quota, "cost": {"tokens": 3}}] * 8)
+        denied = [result for result in driver.join() if not result["ok"]]
+        assert len(denied) == 5 and all(result["retry_after_s"] > 3000 for result in denied)
+        assert cluster.used(quota) == {"requests": 3, "tokens": 9}
+
+
 def test_waiting_or_cancelled_call_delays_no_other(each: Each, cluster):
     @each
     def _(case: Case):
