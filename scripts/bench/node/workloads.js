@@ -32,6 +32,7 @@ async function request(url, method, path, body) {
 }
 
 const stats = (url) => request(url, 'GET', '/v1/stats');
+const starts = async (url) => (await request(url, 'GET', `/v1/usage/cap:${NAME}`)).total.starts;
 
 function redisOptions({ url, autoPipelining }) {
   const { hostname, port } = new URL(url);
@@ -69,7 +70,7 @@ export const workloads = {
       async call() {
         if (!(await quota.tryTake()).ok) throw new Error('the take was denied');
       },
-      count: async () => (await stats(url)).rates.acquired,
+      count: () => starts(url),
     };
   },
 
@@ -82,12 +83,13 @@ export const workloads = {
       async call() {
         const tokens = unused.pop();
         try {
-          if (!(await quota.tryTake({ cost: { tokens } })).ok) throw new Error('the take was denied');
+          const { ok } = await quota.tryTake({ cost: { tokens } });
+          if (!ok) throw new Error('the take was denied');
         } finally {
           unused.push(tokens);
         }
       },
-      count: async () => (await stats(url)).rates.acquired,
+      count: () => starts(url),
     };
   },
 
