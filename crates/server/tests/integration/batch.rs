@@ -198,3 +198,16 @@ async fn only_the_items_that_need_a_newer_format_fail() {
     assert_eq!(statuses(&responses), json!([409, 201, 409, 409]));
     assert_eq!(responses[0]["body"]["code"], "membership_conflict");
 }
+
+#[tokio::test]
+async fn an_idempotency_key_for_the_whole_batch_is_rejected() {
+    let node = harness::single_node().await;
+    let (headers, body) = (
+        [("idempotency-key", "k")],
+        json!({"requests": [permit("a")]}),
+    );
+    let response = node.json(Method::POST, BATCH, &headers, body).await;
+    assert_eq!(response.status, 400);
+    assert_eq!(response.json()["field"], "idempotency-key");
+    assert!(node.replica.read(|pool| pool.job("a").is_none()));
+}

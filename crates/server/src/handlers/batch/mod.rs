@@ -15,6 +15,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use fermata_api::batch::{REQUESTS_MAX, Requests};
 use fermata_api::decode::parse;
+use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
@@ -46,6 +47,11 @@ pub(crate) async fn batch(
     let principal = &Principal::of_request(request.extensions())?;
     let deadline = Deadline::of_request(request.extensions())?;
     let CallQuery { .. } = extract::query(request.uri())?;
+    if request.headers().contains_key(IDEMPOTENCY_KEY) {
+        let detail = "a batch takes no Idempotency-Key; give each item an idempotency_key";
+        let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
+        return Err(problem.with_field(IDEMPOTENCY_KEY).into());
+    }
     let form = match extract::prefers_minimal(request.headers()) {
         true => Form::Minimal,
         false => Form::Full,
