@@ -54,6 +54,8 @@ pub const BACKOFF_S_MAX: u64 = 86_400;
 pub const LONG_BACKOFF_S_MAX: u64 = 32 * 86_400;
 /// Maximum rates of a quota, and of its per-tenant limits (S78).
 pub const QUOTA_RATES_MAX: usize = 8;
+/// Maximum `count` of a take.
+pub const TAKE_COUNT_MAX: u64 = 1_000;
 /// Maximum `reserve_percent` of a quota (S78).
 pub const RESERVE_PERCENT_MAX: u64 = 99;
 /// Longest window, in seconds (S3).

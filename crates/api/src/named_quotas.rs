@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds::{
-    self, AMOUNT_MAX, COUNT_MAX, QUOTA_RATES_MAX, RESERVE_PERCENT_MAX, WAIT_S_MAX, WINDOW_S_MAX,
+    self, AMOUNT_MAX, COUNT_MAX, QUOTA_RATES_MAX, RESERVE_PERCENT_MAX, TAKE_COUNT_MAX, WAIT_S_MAX,
+    WINDOW_S_MAX,
 };
 use crate::flow::{Flow, PoolStatus};
 use crate::jobs::Priority;
@@ -329,6 +330,14 @@ pub struct QuotaTake {
     /// The priority; 0 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
+    /// Makes this many identical takes, of which as many as fit are granted. Not with a timeout (S114).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, TAKE_COUNT_MAX>"
+    )]
+    #[schema(minimum = 1, maximum = 1000)]
+    pub count: Option<u32>,
 }
 
 /// The query of `POST /v1/quotas/{id}/take`.
@@ -373,6 +382,9 @@ pub struct QuotaReceipt {
     pub quota: String,
     /// The quota's usage when the response was built.
     pub usage: QuotaUsage,
+    /// How many takes were granted, if the request had a `count`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted: Option<u32>,
 }
 
 fn queue_default() -> u64 {

@@ -55,10 +55,10 @@ impl Pool {
         for (name, rate) in it.interned.buckets() {
             let scope = self.scope_of(name);
             taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
-            self.count_start(scope);
+            self.count_start(scope, it);
         }
         self.record_charge(it);
-        self.header.stats.acquired += taken.as_slice().len() as u64;
+        self.header.stats.acquired += taken.as_slice().len() as u64 * u64::from(it.count);
         for ticket in taken.as_slice() {
             let declared = |name: &str| it.interned.rate_at(name);
             self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
@@ -75,7 +75,7 @@ impl Pool {
     ) {
         let (number, pool, interned) = (it.number(), it.pool, &*it.interned);
         let rules = &interned.rules;
-        self.count_start(pool);
+        self.count_start(pool, it);
         let server =
             server.map(|usual| self.server_for_retry(it, context.place()).unwrap_or(usual));
         // Counted first, because the charge rechecks the tenant's gates.

@@ -32,7 +32,7 @@ impl Pool {
         let Some(traffic) = known.traffic.for_event(now) else {
             return;
         };
-        traffic.arrivals.record(now);
+        (0..it.count).for_each(|_| traffic.arrivals.record(now));
         if waiting == 0 {
             traffic.backlog_since = now;
         } else if ahead.is_some_and(|ahead| ahead * OVERTAKING_RATIO < waiting) {
@@ -40,11 +40,11 @@ impl Pool {
         }
     }
 
-    pub(super) fn count_start(&mut self, scope: ScopeNumber) {
+    pub(super) fn count_start(&mut self, scope: ScopeNumber, it: &Applicant) {
         let now = self.now();
         let known = self.index.scopes.get_mut(&scope);
         if let Some(traffic) = known.and_then(|known| known.traffic.for_event(now)) {
-            traffic.starts.record(now);
+            (0..it.count).for_each(|_| traffic.starts.record(now));
         }
     }
 }

@@ -63,6 +63,8 @@ pub enum Attribute {
     RetryOf(JobLink),
     /// The rerun of a job. Only stored jobs have it.
     RetriedAs(JobLink),
+    /// How many identical takes a take stands for. Its stored job has the number granted (S114).
+    Takes(u32),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -113,6 +115,7 @@ impl Attribute {
             Self::DuplicateOf(_) => ("duplicate", FAILED_JOBS, &[]),
             Self::RetryOf(_) => ("retry_of", FAILED_JOBS, &[Launch]),
             Self::RetriedAs(_) => ("retried_as", FAILED_JOBS, &[]),
+            Self::Takes(_) => ("count", NAMED_QUOTAS, &[QuotaUse]),
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
         }
     }

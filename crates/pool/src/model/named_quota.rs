@@ -22,6 +22,8 @@ pub const QUOTAS_MAX: usize = 100_000;
 
 /// Maximum number of rates of a quota, and of its per-tenant limits.
 pub const RATES_MAX: usize = 8;
+/// The most takes that one take can stand for (S114).
+pub const TAKE_COUNT_MAX: u32 = 1_000;
 
 /// The queue length of a quota that sets none.
 pub const QUEUE_DEFAULT: u64 = 10_000;
@@ -307,6 +309,26 @@ impl QuotaUse {
             tenant: self.tenant.clone(),
             drops_inherited_rates: false,
         }
+    }
+
+    /// Checks that this may stand for `count` identical takes (S114).
+    ///
+    /// # Errors
+    /// The count is out of range, or this is a charge, may wait or has no id.
+    pub fn check_count(&self, count: u32) -> Result<(), InvalidField> {
+        within("count", count.into(), 1, TAKE_COUNT_MAX.into())?;
+        if self.is_charge || self.timeout_s > 0 {
+            let allowed = "no value, except on a take without timeout_s";
+            return Err(InvalidField::new("count", count, allowed));
+        }
+        if self.id.is_none() {
+            return Err(InvalidField::new(
+                "id",
+                "no value",
+                "an id, to record the result",
+            ));
+        }
+        Ok(())
     }
 
     /// Validates everything that does not depend on the quota.

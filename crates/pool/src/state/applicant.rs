@@ -30,6 +30,8 @@ pub(crate) struct Applicant {
     pub(crate) quota: Option<Arc<StoredQuota>>,
     /// False if its queue timeout is 0 (S88).
     pub(crate) may_wait: bool,
+    /// How many identical takes it stands for, which multiplies its costs (S114).
+    pub(crate) count: u32,
 }
 
 impl Applicant {
@@ -63,6 +65,11 @@ impl Applicant {
         }
     }
 
+    /// The units that a start takes from a rate of its quota (S81).
+    pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
+        self.options().cost_of_rate(window, unit) * u64::from(self.count)
+    }
+
     /// The units that a start takes from a pool's or bucket's window, unless it is a quota's (S62).
     pub(crate) fn cost_of(&self, window: &str) -> u64 {
         self.options.as_ref().map_or(1, |it| it.cost_of(window))
@@ -94,6 +101,7 @@ impl Pool {
             put_back: false,
             quota: self.quota_at(pool).cloned(),
             may_wait: true,
+            count: 1,
         }
     }
 

@@ -119,7 +119,7 @@ impl Pool {
                     let window = rate.bucket_id(&quota.name, Some(tenant));
                     Need {
                         scope: self.index.scope_names.get(&*window).copied(),
-                        cost: it.options().cost_of_rate(&window, &rate.unit),
+                        cost: it.cost_of_rate(&window, &rate.unit),
                         window: Cow::Owned(window),
                         rate,
                         is_tenants: true,
@@ -281,7 +281,7 @@ impl Applicant {
                     window: Cow::Borrowed(window),
                     scope: Some(*scope),
                     rate,
-                    cost: self.options().cost_of_rate(window, &rate.unit),
+                    cost: self.cost_of_rate(window, &rate.unit),
                     is_tenants: false,
                     quota,
                     priority: self.priority(),

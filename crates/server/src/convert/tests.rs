@@ -184,6 +184,10 @@ fn api_bounds_match_the_pool() {
         fermata_pool::quota::LONG_BACKOFF_S_MAX
     );
     assert_eq!(
+        bounds::TAKE_COUNT_MAX,
+        u64::from(fermata_pool::named_quota::TAKE_COUNT_MAX)
+    );
+    assert_eq!(
         bounds::QUOTA_RATES_MAX,
         fermata_pool::named_quota::RATES_MAX
     );

@@ -58,7 +58,8 @@ pub(super) enum Step {
 pub(super) enum Pending {
     /// Has the id of a launch that may join another job.
     Launch(Option<Box<str>>),
-    UseQuota(Arc<SharedUse>),
+    /// Has the count of a counted take.
+    UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
     TakeRate(Take),
     /// A cancellation of this job, or the completion of this attempt.
@@ -71,7 +72,8 @@ pub(super) enum Reply {
     Launched(JobOutcome, bool),
     Job(Box<str>),
     Attempt(AttemptAnswer),
-    Charged(Arc<SharedUse>),
+    /// Has the number of takes granted, if there was a count (S114).
+    Charged(Arc<SharedUse>, Option<u32>),
     Denied(Arc<SharedUse>, Arc<ProblemDetails>),
     /// The id of a take that waits its turn.
     Waiting(Arc<str>),
@@ -184,7 +186,7 @@ impl<'a> Runner<'a> {
             }
             Reply::Job(id) => json(StatusCode::OK, &app.job(&id, visibility)?),
             Reply::Attempt(answer) => json(StatusCode::OK, &answer),
-            Reply::Charged(it) => app.receipt_response(&it.request),
+            Reply::Charged(it, granted) => app.receipt_response(&it.request, granted),
             Reply::Denied(it, problem) => {
                 app.with_quota_headers(&it.request, response::problem(&problem))
             }
@@ -245,7 +247,7 @@ impl<'a> Runner<'a> {
     fn finish(&mut self, pending: Pending, outcome: Outcome) -> Result<Step, ApiError> {
         match pending {
             Pending::Launch(dedup_id) => self.finish_launch(dedup_id.as_deref(), outcome),
-            Pending::UseQuota(shared) => self.finish_use(shared, outcome),
+            Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome),
             Pending::Withdrawal(shared, id) => self.finish_withdrawal(shared, &id),
             Pending::TakeRate(take) => self.finish_rate_take(take, outcome),
             Pending::End(job, attempt) => self.finish_end(job, attempt, outcome),

@@ -53,9 +53,7 @@ pub(crate) async fn take(
         query.timeout_s.unwrap_or(0),
     );
     let mut take = QuotaRequest::take(&app, &principal, &name, body, key, timeout_s);
-    if key.is_none() && timeout_s > 0 {
-        take.request.id = Some(IdSeed::read(&headers).id(0).into());
-    }
+    take.ensure_id(|| IdSeed::read(&headers).id(0));
     app.run_alone(&principal, deadline, Operation::UseQuota(take))
         .await
 }
@@ -78,6 +76,8 @@ pub(crate) async fn charge(
 /// A parsed take or charge.
 pub(super) struct QuotaRequest {
     pub(super) request: QuotaUse,
+    /// How many identical takes it stands for (S114).
+    count: Option<u32>,
     /// Whether the id comes from an idempotency key.
     is_derived: bool,
     /// Whether that id belongs to the sender's owner (S111).
@@ -97,7 +97,18 @@ impl QuotaRequest {
         let default = principal.restrictions().cap_priority(0);
         request.priority = body.priority.map_or(default, Priority::get);
         request.timeout_s = timeout_s;
-        Self::new(app, request, key)
+        Self {
+            count: body.count,
+            ..Self::new(app, request, key)
+        }
+    }
+
+    /// A take that may wait or has a count is stored, so it needs an id even without a key.
+    pub(super) fn ensure_id(&mut self, generate: impl FnOnce() -> String) {
+        let request = &mut self.request;
+        if request.id.is_none() && (request.timeout_s > 0 || self.count.is_some()) {
+            request.id = Some(generate().into());
+        }
     }
 
     pub(super) fn charge(
@@ -119,6 +130,7 @@ impl QuotaRequest {
         Self {
             is_derived: request.id.is_some(),
             is_scoped: false,
+            count: None,
             request,
         }
     }
@@ -148,6 +160,9 @@ impl Runner<'_> {
             request.tenant = principal.restrictions().default_tenant();
         }
         request.check().map_err(invalid)?;
+        if let Some(count) = it.count {
+            request.check_count(count).map_err(invalid)?;
+        }
         let given = request.id.as_deref().filter(|_| it.is_derived);
         if let Some(scoped) = given.and_then(|id| app.scoped_id(principal, id)) {
             request.id = Some(scoped);
@@ -161,9 +176,9 @@ impl Runner<'_> {
         }
         // Built now, while the state still shows the cause.
         let denial = self.denial(&shared);
-        Ok(match request.id {
-            Some(_) => Step::Verify(it, shared),
-            None => Step::Done(Reply::Denied(shared, denial)),
+        Ok(match it.is_derived {
+            true => Step::Verify(it, shared),
+            false => Step::Done(Reply::Denied(shared, denial)),
         })
     }
 
@@ -191,9 +206,10 @@ impl Runner<'_> {
 
     fn propose_use(&self, it: QuotaRequest, shared: Arc<SharedUse>) -> Step {
         let derived = it.is_scoped.then_some(Attribute::DerivedId);
-        let sender = Vec::from_iter(self.owner.clone().into_iter().chain(derived));
-        let command = Command::UseQuota(Box::new(it.request)).with(sender);
-        Step::Propose(command, Pending::UseQuota(shared))
+        let mut attributes = Vec::from_iter(self.owner.clone().into_iter().chain(derived));
+        attributes.extend(it.count.map(Attribute::Takes));
+        let command = Command::UseQuota(Box::new(it.request)).with(attributes);
+        Step::Propose(command, Pending::UseQuota(shared, it.count))
     }
 
     /// Requires that earlier proposals are applied. The state is not asked again, so that of two
@@ -208,6 +224,7 @@ impl Runner<'_> {
     pub(super) fn finish_use(
         &mut self,
         shared: Arc<SharedUse>,
+        count: Option<u32>,
         outcome: Outcome,
     ) -> Result<Step, ApiError> {
         Ok(match outcome {
@@ -230,7 +247,12 @@ impl Runner<'_> {
                 }
                 return Err(problem.into());
             }
-            _ => Step::Done(Reply::Charged(shared)),
+            Outcome::Job(it) if count.is_some() => {
+                // Only some passed. If the row is evicted already, at least one did.
+                let granted = self.app.replica.read(|pool| pool.takes_granted(&it.job));
+                Step::Done(Reply::Charged(shared, granted.or(Some(1))))
+            }
+            _ => Step::Done(Reply::Charged(shared, count)),
         })
     }
 
@@ -241,7 +263,7 @@ impl Runner<'_> {
         id: &str,
     ) -> Result<Step, ApiError> {
         match self.app.replica.read(|pool| pool.standing(id)) {
-            Some(Standing::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared))),
+            Some(Standing::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared, None))),
             Some(Standing::Aborted { .. }) => Ok(self.deny(shared)),
             _ => Err(ApiError::unknown()),
         }
@@ -284,7 +306,7 @@ impl AppState {
         let is_charged = job.state == JobState::Complete;
         let request = named_quotas::use_of_job(job);
         if is_charged {
-            return self.receipt_response(&request);
+            return self.receipt_response(&request, None);
         }
         let denial = response::problem(&self.deny_use(&request, visibility));
         self.with_quota_headers(&request, denial)
@@ -300,11 +322,14 @@ impl AppState {
         })
     }
 
-    pub(super) fn receipt_response(&self, request: &QuotaUse) -> Response {
-        self.with_quota_headers(request, json(StatusCode::OK, &self.receipt(request)))
+    pub(super) fn receipt_response(&self, request: &QuotaUse, granted: Option<u32>) -> Response {
+        self.with_quota_headers(
+            request,
+            json(StatusCode::OK, &self.receipt(request, granted)),
+        )
     }
 
-    pub(super) fn receipt(&self, request: &QuotaUse) -> QuotaReceipt {
+    pub(super) fn receipt(&self, request: &QuotaUse, granted: Option<u32>) -> QuotaReceipt {
         let at = self.replica.now();
         let usage = self
             .replica
@@ -313,6 +338,7 @@ impl AppState {
         receipt.quota = request.quota.to_string();
         // The quota may have been deleted since, but the take has succeeded.
         receipt.usage = usage.unwrap_or_default();
+        receipt.granted = granted;
         receipt
     }
 

@@ -60,26 +60,29 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let owner = self.authorize_use(request, find_attribute!(attributes, Key))?;
-        let fingerprint = hash_of(&QuotaUse {
-            timeout_s: 0,
-            ..request.clone()
-        });
+        let count = find_attribute!(attributes, Takes).copied();
+        let checked = count.map_or(Ok(()), |count| request.check_count(count));
+        checked.map_err(Refusal::Invalid)?;
+        let fingerprint = fingerprint(request, count);
         let earlier = request.id.as_ref().and_then(|id| self.holder_of_id(id));
         if let Some((number, job)) = earlier.and_then(|it| Some((it, self.jobs.get(&it)?))) {
             if job.fingerprint != fingerprint {
                 return Err(Refusal::IdConflict);
             }
             if !matches!(&job.state, State::Ended(end) if end.result.is_err()) {
-                return Ok(PendingOutcome::repeated(number));
+                return Ok(self.outcome_of_use(PendingOutcome::repeated(number), count));
             }
         }
-        let it = self.applicant_of_use(request)?;
+        let mut it = self.applicant_of_use(request)?;
         self.check_window_room(&it)?;
         let waits = match (!request.is_charge).then(|| self.decide_now(&it, context)) {
             Some(Decision::Abort(_) | Decision::TimeOut(_)) => return Err(Refusal::RateLimited),
             Some(Decision::Queue(_)) => self.check_sender_room(attributes).map(|()| true)?,
             Some(Decision::Start(_)) | None => false,
         };
+        if let Some(count) = count {
+            it.count = self.most_that_pass(&it, count, context);
+        }
         let Some(id) = &request.id else {
             self.charge_use(request, &it, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
@@ -102,8 +105,9 @@ impl Pool {
         if let Some(options) = &it.options {
             self.job_options.insert(number, Arc::clone(options));
         }
-        let timeout = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
-        self.store_job_attributes(number, owner, &timeout);
+        let mut stored = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
+        stored.extend(count.map(|_| Attribute::Takes(it.count)));
+        self.store_job_attributes(number, owner, &stored);
         if waits {
             self.create(number, job, &interned);
             self.add_usage(number);
@@ -112,12 +116,54 @@ impl Pool {
             if !request.is_charge {
                 self.count_arrival(&it, Decision::Start(None));
             }
-            self.count_start(it.pool);
+            self.count_start(it.pool, &it);
             self.charge_use(request, &it, context);
             context.starts += 1;
             self.store_charged(number, job, context);
         }
-        Ok(PendingOutcome::first(number))
+        Ok(self.outcome_of_use(PendingOutcome::first(number), count))
+    }
+
+    /// A counted take that passed in full is `Done`, so that its result does not depend on a row
+    /// that may be evicted at once.
+    fn outcome_of_use(&self, outcome: PendingOutcome, count: Option<u32>) -> PendingOutcome {
+        match outcome {
+            PendingOutcome::Job(job, _) if count.is_some() && self.granted(job) == count => {
+                PendingOutcome::Plain(Outcome::Done)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// How many takes the counted take with this id was granted (S114).
+    #[must_use]
+    pub fn takes_granted(&self, id: &str) -> Option<u32> {
+        self.granted(self.holder_of_id(id)?)
+    }
+
+    fn granted(&self, job: JobNumber) -> Option<u32> {
+        find_attribute!(self.job_attributes(job), Takes).copied()
+    }
+
+    /// The largest number of takes, up to `count`, that pass together. One is known to pass.
+    fn most_that_pass(&self, one: &Applicant, count: u32, context: &ApplyContext) -> u32 {
+        let passes = |count| {
+            let it = Applicant {
+                count,
+                ..one.clone()
+            };
+            self.check_quota_capacities(&it).is_ok()
+                && matches!(self.decide_now(&it, context), Decision::Start(_))
+        };
+        let (mut most, mut too_many, mut next) = (1, count + 1, count);
+        while most + 1 < too_many {
+            match passes(next) {
+                true => most = next,
+                false => too_many = next,
+            }
+            next = most.midpoint(too_many);
+        }
+        most
     }
 
     fn charge_use(&mut self, request: &QuotaUse, it: &Applicant, context: &mut ApplyContext) {
@@ -156,4 +202,13 @@ impl Pool {
             check_count(!is_sliding, self.history.runs.len(), HISTORY_RUNS_MAX)
         })
     }
+}
+
+/// Leaves out the timeout, which a repeat may change (S86).
+fn fingerprint(request: &QuotaUse, count: Option<u32>) -> u64 {
+    let hash = hash_of(&QuotaUse {
+        timeout_s: 0,
+        ..request.clone()
+    });
+    count.map_or(hash, |count| hash_of(&(hash, count)))
 }

@@ -54,7 +54,7 @@ impl Pool {
 
     fn record_start(&mut self, it: &Applicant, wait_us: i64) {
         let start = Activity {
-            starts: 1,
+            starts: it.count.into(),
             wait_us: wait_us.cast_unsigned(),
             ..Activity::default()
         };
@@ -206,7 +206,7 @@ fn quota_units<'a>(
     let (mut units, mut count) = ([("", 0); UNITS_MAX], 0);
     let mut add = |unit: &'a str, window: &str| {
         if count < UNITS_MAX && units[..count].iter().all(|(known, _)| *known != unit) {
-            let estimate = it.options().cost_of_rate(window, unit);
+            let estimate = it.cost_of_rate(window, unit);
             let actual = LaunchOptions::named_cost(actual, window, unit);
             units[count] = (unit, amount(estimate, actual));
             count += 1;

@@ -3,6 +3,7 @@
 
 mod backoffs;
 mod costs;
+mod counted_takes;
 pub(crate) mod harness;
 mod named;
 mod tenants;

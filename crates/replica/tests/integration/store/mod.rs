@@ -14,6 +14,7 @@ mod format_3_jobs;
 mod format_3_keys;
 mod format_3_quotas;
 mod format_3_senders;
+mod format_3_takes;
 mod format_3_usage;
 mod format_3_workers;
 mod fsync;

@@ -125,7 +125,8 @@ impl Parser<'_> {
                     let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
                     return Err(problem.with_field("idempotency_key"));
                 }
-                let take = QuotaRequest::take(app, principal, name, body, key, timeout_s);
+                let mut take = QuotaRequest::take(app, principal, name, body, key, timeout_s);
+                take.ensure_id(|| self.seed.id(place));
                 Operation::UseQuota(take)
             }
             Kind::Charge => {

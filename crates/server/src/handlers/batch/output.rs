@@ -26,8 +26,12 @@ struct Written<'a, T> {
     body: &'a T,
 }
 
-#[derive(Serialize)]
-struct Empty {}
+/// The minimal body of a take or charge.
+#[derive(Default, Serialize)]
+struct Granted {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    granted: Option<u32>,
+}
 
 pub(super) struct Output<'a> {
     app: &'a AppState,
@@ -102,8 +106,9 @@ impl<'a> Output<'a> {
                 .write_job(StatusCode::ACCEPTED, &id)
                 .map_err(|_| ApiError::unknown())?,
             Reply::Attempt(answer) => self.write(ok, &answer),
-            Reply::Charged(_) | Reply::Rate(_, Ok(())) if is_minimal => self.write(ok, &Empty {}),
-            Reply::Charged(it) => self.write(ok, &app.receipt(&it.request)),
+            Reply::Charged(_, granted) if is_minimal => self.write(ok, &Granted { granted }),
+            Reply::Charged(it, granted) => self.write(ok, &app.receipt(&it.request, granted)),
+            Reply::Rate(_, Ok(())) if is_minimal => self.write(ok, &Granted::default()),
             Reply::Denied(_, problem) => self.write_problem(&problem),
             Reply::Rate(take, result) => {
                 let view = app.rate_body(&take, result).0?;

@@ -1,5 +1,6 @@
 //! Named quotas (S78-S88).
 
+mod counted_takes;
 mod definitions;
 mod denials;
 mod fairness;
