@@ -31,6 +31,7 @@ const LONE_DURATION: Duration = Duration::from_secs(1);
 pub(crate) enum Call {
     NodeSubmit,
     NodeTake,
+    NodeVariedTake,
     NodePermit,
     PythonTake,
     BullmqAdd,
@@ -62,7 +63,11 @@ struct Output {
 impl Call {
     pub(crate) fn system(self) -> &'static str {
         match self {
-            Self::NodeSubmit | Self::NodeTake | Self::NodePermit | Self::PythonTake => "fermata",
+            Self::NodeSubmit
+            | Self::NodeTake
+            | Self::NodeVariedTake
+            | Self::NodePermit
+            | Self::PythonTake => "fermata",
             Self::BullmqAdd | Self::BullmqCycle => "BullMQ",
             Self::FlexibleConsume => "rate-limiter-flexible",
             Self::LimitsHit => "limits",
@@ -73,6 +78,7 @@ impl Call {
         match self {
             Self::NodeSubmit => node("submit"),
             Self::NodeTake => node("take"),
+            Self::NodeVariedTake => node("take-varied"),
             Self::NodePermit => node("permit"),
             Self::PythonTake => python("take"),
             Self::BullmqAdd => node("add"),

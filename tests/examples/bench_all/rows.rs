@@ -31,6 +31,7 @@ const PER_SECOND: &[&str] = &["per second"];
 pub(crate) enum Row {
     NodeSubmit,
     NodeTake,
+    NodeVariedTake,
     PythonTake,
     NodePermit,
     Single,
@@ -103,6 +104,12 @@ const NODE_TAKE: Pair = Pair {
     calls: [Call::NodeTake, Call::FlexibleConsume],
     targets: &[AtLeast(1.25)],
     fixed_load: 2_000,
+};
+const NODE_VARIED_TAKE: Pair = Pair {
+    title: "Node.js `tryTake`, each with another cost",
+    calls: [Call::NodeVariedTake, Call::FlexibleConsume],
+    targets: &[],
+    ..NODE_TAKE
 };
 const PYTHON_TAKE: Pair = Pair {
     title: "Python asyncio `try_take`",
@@ -193,6 +200,7 @@ impl Row {
         vec![match self {
             Row::NodeSubmit => NODE_SUBMIT.throughput(),
             Row::NodeTake => NODE_TAKE.throughput(),
+            Row::NodeVariedTake => NODE_VARIED_TAKE.throughput(),
             Row::PythonTake => PYTHON_TAKE.throughput(),
             Row::NodePermit => NODE_PERMIT.throughput(),
             Row::Single => {
