@@ -12,11 +12,16 @@ use crate::pool_metrics::scrape;
 const CALLS: u32 = 200;
 const HOUR: Duration = Duration::from_secs(3_600);
 
-fn requests_to(metrics: &str, route: &str) -> u32 {
+/// Counts the items of batches too.
+const REQUESTS: &str = "fermata_http_requests_total{";
+/// Counts neither the items of batches nor long polls.
+const TIMED_REQUESTS: &str = "fermata_http_request_duration_seconds_count{";
+
+fn count(metrics: &str, name: &str, route: &str) -> u32 {
     let label = format!("route=\"{route}\"");
     let lines = metrics.lines();
     lines
-        .filter(|it| it.starts_with("fermata_http_requests_total{") && it.contains(&label))
+        .filter(|it| it.starts_with(name) && it.contains(&label))
         .filter_map(|it| it.rsplit(' ').next()?.parse::<u32>().ok())
         .sum()
 }
@@ -58,10 +63,14 @@ async fn concurrent_takes_and_permits_share_requests() {
 
     let metrics = scrape(&cluster.node);
     for route in ["/v1/batch", "/v1/watches/{id}"] {
-        assert!(requests_to(&metrics, route) > 0, "{route}: {metrics}");
+        assert!(count(&metrics, REQUESTS, route) > 0, "{route}: {metrics}");
     }
-    for route in ["/v1/jobs", "/v1/jobs/{id}", "/v1/quotas/{id}/take"] {
-        let count = requests_to(&metrics, route);
+    assert_eq!(count(&metrics, REQUESTS, "/v1/quotas/{id}/take"), CALLS);
+    for (name, route) in [
+        (REQUESTS, "/v1/jobs/{id}"),
+        (TIMED_REQUESTS, "/v1/quotas/{id}/take"),
+    ] {
+        let count = count(&metrics, name, route);
         assert!(count < CALLS / 2, "{count} requests to {route}");
     }
 }

@@ -66,8 +66,8 @@ pub(crate) struct PartialSettings {
     /// --profile]
     #[arg(long, env = "FERMATA_HEARTBEAT_MS", value_name = "MS", value_parser = milliseconds)]
     pub(crate) heartbeat_ms: Option<u64>,
-    /// Election timeout, four heartbeats to 10000; a failover takes about twice as long [default:
-    /// from --profile]
+    /// Election timeout, four heartbeats to 10000; a leader that is silent for this long is replaced
+    /// [default: from --profile]
     #[arg(
         long,
         env = "FERMATA_ELECTION_TIMEOUT_MS",
