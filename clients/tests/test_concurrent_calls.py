@@ -9,6 +9,8 @@ from harness.wait import keep_checking, wait_for
 SOCKETS_MAX = 12
 # Each waiter of the synchronous client is a thread.
 THREADS_MAX = 200
+# A process puts the first waiter of this many tenants in the cluster.
+TENANTS_MAX = 5000
 # Leaves a debug build time to renew all waiters.
 CROWD_LEASE_S = 8
 
@@ -104,12 +106,12 @@ def test_many_waiters_share_a_few_sockets(each: Each, cluster, pytestconfig):
     @each
     def _(case: Case):
         count = pytestconfig.getoption("--waiters")
-        count = min(count, THREADS_MAX) if case.kind == "sync" else count
+        count = min(count, THREADS_MAX if case.kind == "sync" else TENANTS_MAX)
         driver, quota = case.driver(), case.quota(max=1, queue=count, requests=count + 1)
         holder = {"id": case.name(), "quota": quota, "executor": "caller", "confirm": True}
         cluster.api("POST", "/v1/jobs", {**holder, "lease_s": LONG_LEASE_S})
         use = {"op": "use", "quota": quota, "lease_s": CROWD_LEASE_S}
-        driver.call("spawn", calls=[{**use, "tenant": f"t{n // 10}"} for n in range(count)])
+        driver.call("spawn", calls=[{**use, "tenant": f"t{n}"} for n in range(count)])
 
         def has_queued(waiters: int) -> bool:
             assert driver.sockets() <= SOCKETS_MAX
