@@ -68,9 +68,9 @@ export class SignalGuard {
       process.off(signal, this.#onSignal);
       process.nextTick(this.#listen);
     } else if (!this.#wasHandled && SIGNALS.includes(signal)) {
-      // First, so that a second Ctrl-C does not wait for the cleanup.
-      this.#disarm();
+      // Still listening, because a wrapper such as npm forwards the signal, so it arrives twice.
       this.#cleanUp();
+      this.#disarm();
       process.kill(process.pid, signal);
     }
   };

@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
 import { Fermata } from "fermata-client";
-import { node } from "./stand-in.mjs";
+import { node, problem } from "./stand-in.mjs";
 
 const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const HOLD = `
@@ -65,6 +65,20 @@ for (const [name, code, expected] of cases) {
     assert.equal(await endOf(t, ["--input-type=module", "--eval", HOLD + code]), expected);
   });
 }
+
+test("second signal does not cut the cleanup short", async (t) => {
+  let isRepeated = false;
+  const cluster = await node(t, ({ path }) => {
+    if (!path.endsWith("/completed") || isRepeated) return undefined;
+    isRepeated = child.kill("SIGINT");
+    return problem(503, "no_leader");
+  });
+  const args = ["--input-type=module", "--eval", HOLD + raise("SIGINT")];
+  const child = spawn(process.execPath, args, { cwd: PACKAGE, env: { FERMATA_URL: cluster.url } });
+  t.after(() => child.kill("SIGKILL"));
+  assert.deepEqual(await once(child, "exit"), [null, "SIGINT"]);
+  assert.equal(cluster.bodies("/completed").length, 2);
+});
 
 test("minified bundle needs no other file", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "fermata-client-"));
