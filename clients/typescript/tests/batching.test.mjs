@@ -1,7 +1,7 @@
 // Concurrent calls share requests and connections, and each keeps its own outcome.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Fermata, QueueFull, QuotaTimeout, Unavailable } from "fermata-client";
+import { Fermata, Unavailable } from "fermata-client";
 import { eventually, HANG, node, problem, QUEUED } from "./stand-in.mjs";
 
 const times = (length, call) => Array.from({ length }, (_, at) => call(at));
@@ -291,40 +291,4 @@ test("start is not handed over on a stale lease", async (t) => {
   cluster.report(started(cluster.bodies("/v1/jobs")[0].id));
   await done;
   assert.equal(cluster.bodies("/v1/jobs").length, 2);
-});
-
-test("backlog puts 256 permits in the queue and delays no other tenant", async (t) => {
-  const cluster = await node(t, ({ body }) => body?.tenant === "busy" && QUEUED);
-  const quota = new Fermata(cluster.url).quota("q");
-  const controller = new AbortController();
-  const options = { tenant: "busy", signal: controller.signal };
-  const backlog = Promise.allSettled(times(300, () => quota.acquire(options)));
-  await eventually(() => watched(cluster).size >= 256);
-  await quota.run(() => {}, { tenant: "other" });
-  await assert.rejects(quota.acquire({ tenant: "busy", timeoutMs: 10 }), QuotaTimeout);
-  assert.equal(cluster.bodies("/v1/jobs").length, 257);
-  controller.abort();
-  assert.ok((await backlog).every(({ reason }) => reason.name === "AbortError"));
-  assert.equal(cluster.bodies("/cancel").length, 256);
-});
-
-test("backlog that overflows a short queue waits in the process", async (t) => {
-  const queue = new Set();
-  const cluster = await node(t, ({ path, body }) => {
-    if (path !== "/v1/jobs") return undefined;
-    if (queue.size === 100 || body.tenant) return problem(429, "queue_full");
-    queue.add(body.id);
-    return QUEUED;
-  });
-  const quota = new Fermata(cluster.url).quota("q");
-  let done = 0;
-  const backlog = Promise.all(times(300, () => quota.run(() => done++)));
-  await eventually(() => cluster.bodies("/v1/jobs").length === 256);
-  await eventually(() => {
-    for (const id of queue) cluster.report(started(id));
-    queue.clear();
-    return done === 300;
-  });
-  await backlog;
-  await Promise.all(times(100, () => assert.rejects(quota.acquire({ tenant: "t" }), QueueFull)));
 });

@@ -9,9 +9,10 @@ import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
 import { Batcher } from "./batcher";
 import { HandshakeError, Http } from "./http";
-import { Lanes } from "./lanes";
+import { Line } from "./line";
 import { Nodes } from "./nodes";
 import type { Schedule } from "./renewal";
+import { Semaphore } from "./semaphore";
 import { Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
 import { Definitions } from "./units";
@@ -24,14 +25,13 @@ export const FAILOVER_MS = RESPONSE_MS + 2000;
 /** A frozen node looks like an idle long poll, so a node with slow requests is probed this often. */
 const PROBE_INTERVAL_MS = 1000;
 const PROBE_TIMEOUT_MS = 1500;
+/** When a response is this late, another node is asked who leads, at most this often. */
+const OVERDUE_MS = 300;
+const SUCCESSOR_WAIT_MS = 1000;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 250;
 /** The connections for requests that cannot be batched. */
 const LONE_REQUESTS_MAX = 64;
-/** The waiters of one quota, tenant and priority that may be in the cluster's shared queue. */
-const QUEUED_MAX = 256;
-/** The same once that many have not fitted. */
-const QUEUED_MAX_NARROW = 64;
 
 /** The pause before the next attempt, after that many failures in a row. */
 export const pauseMs = (failures: number) =>
@@ -56,6 +56,7 @@ interface Attempt {
   url: string;
   sentAt: number;
   signal: Signal;
+  isLongPoll: boolean;
   /** When a probe last found its node working. */
   probedAt?: number;
 }
@@ -88,12 +89,11 @@ export class Cluster {
   readonly releases: Batcher = new Batcher(this);
   /** The renewals in progress, by the length of their lease. */
   readonly schedules = new Map<number, Schedule>();
-  /** The lines in front of the cluster's queues. */
-  readonly lines = new Lanes(QUEUED_MAX, QUEUED_MAX_NARROW);
   readonly definitions: Definitions = new Definitions(this);
   readonly #renewals = new Map<number, Batcher>();
   readonly #watches: Watch[] = [];
-  readonly #lone = new Lanes(LONE_REQUESTS_MAX);
+  readonly #lines = new Map<string, Line>();
+  readonly #lone = new Semaphore(LONE_REQUESTS_MAX);
   readonly #connection: Connection;
   readonly #nodes: Nodes;
   readonly #http: Http;
@@ -103,6 +103,7 @@ export class Cluster {
   readonly #untrusted = new Set<string>();
   #apiKey: string | undefined;
   #isProbing = false;
+  #isSeeking = false;
   #respondedAt = -Infinity;
   /** The failures since a node last responded. */
   #failure: { message: string; firstAt: number; lastAt: number } | undefined;
@@ -124,6 +125,13 @@ export class Cluster {
     return batcher;
   }
 
+  /** The line in front of a quota's queue. */
+  line(quota: string): Line {
+    let line = this.#lines.get(quota);
+    if (!line) this.#lines.set(quota, (line = new Line(() => this.#lines.delete(quota))));
+    return line;
+  }
+
   /** Returns a watch with room for one more job. */
   watch(): Watch {
     let watch = this.#watches.find((it) => it.hasRoom);
@@ -134,7 +142,7 @@ export class Cluster {
   /** Repeats a request on its own route until it gets a final response. */
   send(request: ApiRequest, options: SendOptions = {}): Promise<Answer> {
     const { signal = new Signal(), persistMs, began = now() } = options;
-    return this.#lone.run("", signal, Infinity, async () => {
+    return this.#lone.run(signal, async () => {
       const retry = this.begin(began, persistMs, now());
       for (;;) {
         const outcome = await this.attempt(request, options);
@@ -204,7 +212,12 @@ export class Cluster {
     request: ApiRequest,
     { signal, responseMs = RESPONSE_MS, onSent }: AttemptOptions,
   ): Promise<(Answer & { url: string }) | Failure> {
-    const attempt: Attempt = { url: this.#nodes.current, sentAt: now(), signal: new Signal() };
+    const attempt: Attempt = {
+      url: this.#nodes.current,
+      sentAt: now(),
+      signal: new Signal(),
+      isLongPoll: responseMs > FAILOVER_MS,
+    };
     const { url, sentAt } = attempt;
     const key = this.#apiKey;
     const id = ++this.#lastAttempt;
@@ -212,6 +225,7 @@ export class Cluster {
     signal?.throwIfAborted();
     this.#attempts.set(id, attempt);
     void this.#probeSlowNodes();
+    if (!this.#isSeeking && !attempt.isLongPoll) void this.#seekSuccessor();
     try {
       const response = await this.#exchange(url, request, responseMs, attempt.signal, onSent);
       const { status, body } = response;
@@ -294,6 +308,35 @@ export class Cluster {
       await Promise.all([...new Set(slow.map((it) => it.url))].map((url) => this.#probe(url)));
     }
     this.#isProbing = false;
+  }
+
+  /** The others replace a frozen leader long before a request to it times out. */
+  async #seekSuccessor(): Promise<void> {
+    this.#isSeeking = true;
+    const oldest = () => this.#attempts.values().find((it) => !it.isLongPoll);
+    let askedAt = -Infinity;
+    for (let attempt = oldest(); attempt; attempt = oldest()) {
+      const dueMs = Math.max(attempt.sentAt, askedAt) + OVERDUE_MS - now();
+      if (dueMs > 0) {
+        await sleep(dueMs);
+        continue;
+      }
+      askedAt = now();
+      const { url } = attempt;
+      const other = this.#nodes.other(url);
+      if (!other) continue;
+      const { term } = this.#nodes;
+      const path = `/v1/cluster/leader?after_term=${term}`;
+      const asked = this.#exchange(other, { method: "GET", path }, SUCCESSOR_WAIT_MS);
+      const leader = pick((await asked.catch(() => undefined))?.body, "leader");
+      if (this.#nodes.follow(url, pick(leader, "term"), pick(leader, "url"))) {
+        for (const it of this.#attempts.values()) if (it.url === url) it.signal.abort(TIMED_OUT);
+      } else if (this.#nodes.term > term) {
+        // With the current term, the next request waits for the election.
+        askedAt = -Infinity;
+      }
+    }
+    this.#isSeeking = false;
   }
 
   /** Probes even without calls, so that the first call after an outage is limited again. */

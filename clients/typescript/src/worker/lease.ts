@@ -12,7 +12,7 @@ import { bodyOf, rejection } from "./answer";
 import type { Delivery } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { Completion } from "./completion";
-import { laneOf } from "./lanes";
+import { groupOf } from "./line";
 import { Renewal } from "./renewal";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
@@ -33,6 +33,7 @@ interface Launch extends Delivery {
   /** When to give up, if the cluster should report the timeout before that. */
   explainedBy?: number;
   warning?: string;
+  mayQueue: boolean;
   /** The job as it was granted. */
   job?: JobView;
 }
@@ -50,12 +51,15 @@ export class Lease {
   }
 
   acquire(signal: Signal): Promise<Grant> {
-    const { deadline, waits } = this.#demand;
-    const began = now();
-    const wait = () => this.#wait(signal, began);
-    const inLine = () =>
-      this.#cluster.lines.run(laneOf("permit", this.#demand), signal, deadline, wait);
-    return this.#orWithdraw(signal, waits ? inLine : wait);
+    return this.#orWithdraw(signal, () => this.#enter(signal, now()));
+  }
+
+  /** Waits with a new job. */
+  #enter(signal: Signal, began: number): Promise<Grant> {
+    const { quota, deadline, waits } = this.#demand;
+    if (!waits) return this.#wait(signal, began, false);
+    const wait = (onQueued?: () => void) => this.#wait(signal, began, Boolean(onQueued), onQueued);
+    return this.#cluster.line(quota).run(groupOf("permit", this.#demand), signal, deadline, wait);
   }
 
   /** Reports a throttle, which returns the job to its place in the queue, and waits again. */
@@ -70,9 +74,14 @@ export class Lease {
           const { completion, job } = launch;
           const completed = this.#fitted(report).then((it) => completion.complete(job, it));
           if (!(await briefly(completed, true))) this.#forget();
+          else if (!launch.mayQueue && this.#demand.waits) {
+            // Its queue timeout is 0, so the wait takes a new job.
+            this.#forget();
+            track(completed.then(() => completion.withdraw()));
+          }
         }
         if (now() >= this.#demand.deadline) throw TIMED_OUT;
-        return this.#wait(signal, began);
+        return this.#launch ? this.#wait(signal, began, true) : this.#enter(signal, began);
       });
     } catch (error) {
       const backoffMs = Math.ceil(began + (report.throttledMs ?? 0) - now());
@@ -144,16 +153,21 @@ export class Lease {
     }
   }
 
-  async #wait(signal: Signal, began: number): Promise<Grant> {
+  async #wait(
+    signal: Signal,
+    began: number,
+    mayQueue: boolean,
+    onQueued?: () => void,
+  ): Promise<Grant> {
     const { quota, isEstimate } = this.#demand;
     for (let hasRefitted = false; ;) {
-      const launch = (this.#launch ??= await this.#prepare());
+      const launch = (this.#launch ??= await this.#prepare(mayQueue));
       let job;
       try {
-        job = await this.#poll(launch, signal, began);
+        job = await this.#poll(launch, signal, began, onQueued);
       } catch (error) {
         // The line may try again, which takes a new job.
-        if (error instanceof QueueFull) this.#forget();
+        if (error instanceof (mayQueue ? QueueFull : QuotaTimeout)) this.#forget();
         if (!isEstimate || hasRefitted || !isCostError(error)) throw error;
         hasRefitted = true;
         this.#forget();
@@ -179,7 +193,12 @@ export class Lease {
   }
 
   /** Sends the launch or repeats it, and waits until the job has started or ended. */
-  async #poll(launch: Launch, signal: Signal, began: number): Promise<JobView> {
+  async #poll(
+    launch: Launch,
+    signal: Signal,
+    began: number,
+    onQueued?: () => void,
+  ): Promise<JobView> {
     const { waits } = this.#demand;
     const deadline = (launch.job ? undefined : launch.explainedBy) ?? this.#demand.deadline;
     for (let retryAfterMs: number | undefined; ;) {
@@ -196,6 +215,7 @@ export class Lease {
       const launched = bodyOf<JobView>(answer);
       launch.renewal.renewed(answer.sentAt);
       if (launched.state !== "queued" && launched.state !== "delayed") return launched;
+      onQueued?.();
       const watch = (signal: Signal) => this.#cluster.watch().wait(launch.id, "start", signal);
       const job = await until(deadline, signal, watch);
       // If a limit aborted the job, the repeat gets the error, but without the delay.
@@ -204,14 +224,14 @@ export class Lease {
     }
   }
 
-  async #prepare(): Promise<Launch> {
+  async #prepare(mayQueue: boolean): Promise<Launch> {
     const { quota, cost, tenant, priority, deadline, leaseS, isEstimate } = this.#demand;
     const { definitions } = this.#cluster;
     const definition =
       isEstimate && cost
         ? await definitions.current(quota, cost, (_, it) => fit(this.#demand, it))
         : undefined;
-    const timeoutS = Math.max(0, Math.ceil((deadline - now()) / 1000));
+    const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
     const expiresAt = now() + timeoutS * 1000;
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
     const id = randomUUID();
@@ -224,7 +244,7 @@ export class Lease {
       executor: "caller",
       confirm: true,
       lease_s: leaseS,
-      queue_timeout_s: deadline < Infinity ? timeoutS : undefined,
+      queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
       // No one would run a retry that the job inherits from the cluster's settings.
       limits: [{ type: "retry", amount: 0, duration: 0 }],
     });
@@ -239,6 +259,7 @@ export class Lease {
       completion,
       explainedBy,
       warning,
+      mayQueue,
       wasSent: false,
       batch: undefined,
     };

@@ -12,6 +12,9 @@ const SILENT_COOLDOWN_MS = 5000;
 export class Nodes {
   readonly seeds: readonly string[];
   current: string;
+  /** The latest term that `follow` has seen. */
+  term = 0;
+  #asked = 0;
   #clusterId: string | undefined;
   #isBound = false;
   /** When each known node last failed. */
@@ -29,6 +32,7 @@ export class Nodes {
   /** Lets the next configured node that responds decide which cluster is ours. */
   unbind(): void {
     this.#isBound = false;
+    this.term = 0;
   }
 
   /** The ID that keeps a node of another cluster from applying a request. */
@@ -42,6 +46,23 @@ export class Nodes {
     if (url !== this.current) return;
     const [oldest] = [...this.#failedAt].reduce((best, each) => (each[1] < best[1] ? each : best));
     this.current = oldest;
+  }
+
+  /** Returns each of the nodes other than `url` in turn. */
+  other(url: string): string | undefined {
+    const others = [...this.#failedAt.keys()].filter((it) => it !== url);
+    return others[this.#asked++ % others.length];
+  }
+
+  /** Moves to the leader of a later term, unless that is `url`. Returns whether it did. */
+  follow(url: string, term: unknown, advertised: unknown): boolean {
+    if (typeof term !== "number" || term <= this.term || typeof advertised !== "string")
+      return false;
+    this.term = term;
+    const leader = this.#add(advertised);
+    if (!leader || leader === url) return false;
+    this.current = leader;
+    return true;
   }
 
   /** Records what a response from `url` says about the cluster. */

@@ -1,12 +1,13 @@
 // Takes and charges. Each has an idempotency key, so that a retry is not charged again.
 import { randomUUID } from "node:crypto";
 import { ApiError, FermataError, Unavailable } from "../errors";
+import { pick } from "../json";
 import { type Demand, type JobView, quotaPath } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
 import type { Delivery, Post } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
-import { laneOf } from "./lanes";
+import { groupOf } from "./line";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 
@@ -18,7 +19,7 @@ const ARRIVAL_MS = 1000;
 const KEY_PREFIX = `${randomUUID()}-`;
 let keys = 0;
 
-export const keyed = (path: string, body: string): Post => ({
+export const keyed = (path: string, body: string | undefined): Post => ({
   path,
   body,
   idempotencyKey: KEY_PREFIX + (keys++).toString(36),
@@ -31,20 +32,26 @@ export async function charge(cluster: Cluster, path: string, body: string): Prom
 /** Waits for a take. Its key lets a retry rejoin it in its queue. */
 export async function take(cluster: Cluster, demand: Demand, signal: Signal): Promise<void> {
   const { quota, cost, tenant, priority, deadline } = demand;
-  const post = keyed(`${quotaPath(quota)}/take`, JSON.stringify({ cost, tenant, priority }));
+  let post = keyed(`${quotaPath(quota)}/take`, JSON.stringify({ cost, tenant, priority }));
   const began = now();
   const delivery: Delivery = { wasSent: false };
   let hasEntered = false;
 
-  const wait = async (signal: Signal) => {
+  const wait = async (signal: Signal, onQueued: (() => void) | undefined) => {
     hasEntered = true;
     for (;;) {
       const timeoutS = Math.min(Math.ceil((deadline - now()) / 1000), WAIT_S_MAX);
       if (timeoutS <= 0) throw TIMED_OUT;
-      const path = `${post.path}?timeout_s=${timeoutS}`;
+      const path = onQueued ? `${post.path}?timeout_s=${timeoutS}` : post.path;
       const answer = await cluster.calls.send({ ...post, path }, { signal, began, delivery });
+      if (answer.status === 429 && (!onQueued || pick(answer.body, "code") === "queue_full")) {
+        // It returns to the line with nothing to withdraw.
+        post = keyed(post.path, post.body);
+        delivery.wasSent = false;
+      }
       const { id } = bodyOf<JobView>(answer);
       if (answer.status !== 202) return;
+      onQueued?.();
       const job = await cluster.watch().wait(id, "end", signal);
       if (job?.state === "complete") return;
       if (job?.reason === "cancelled") {
@@ -65,9 +72,9 @@ export async function take(cluster: Cluster, demand: Demand, signal: Signal): Pr
   };
 
   try {
-    const lane = laneOf("take", demand);
+    const group = groupOf("take", demand);
     await until(deadline, signal, (signal) =>
-      cluster.lines.run(lane, signal, Infinity, () => wait(signal)),
+      cluster.line(quota).run(group, signal, Infinity, (onQueued) => wait(signal, onQueued)),
     );
   } catch (error) {
     const mayWait = delivery.wasSent || delivery.batch !== undefined;

@@ -1,0 +1,253 @@
+// Decides which waiters of a quota are in the cluster's queue, which other processes need too.
+import { QueueFull, QuotaTimeout } from "../errors";
+import type { Demand } from "../protocol";
+import type { Signal } from "./signal";
+import { until } from "./tasks";
+
+/** The groups that may have a waiter in the cluster: half of the default queue. */
+const FIRST_MAX = 5000;
+/** The waiters in the cluster besides the first of each group. */
+const FURTHER_MAX = 256;
+/** Below 1, so that a narrowed line leaves the queue room most of the time. */
+const WIDENING_PER_GRANT = 0.25;
+/** Groups with no waiter in the cluster try again in turn, since the others may wait for long. */
+const RETRY_INTERVAL_MS = 250;
+const RETRIES_MAX = 8;
+/** Only the problem's text tells a tenant's full queue from the quota's. */
+const TENANT_LIMIT = " is at per_tenant.queue ";
+
+/** Asks the cluster, and calls `onQueued` if it has to wait. Without that, it must not queue. */
+export type Task<T> = (onQueued: (() => void) | undefined) => Promise<T>;
+
+interface Waiter {
+  place: number;
+  resolve: (mayQueue: boolean) => void;
+  reject: (error: Error) => void;
+}
+
+/** Waiters that the cluster would also serve in order. */
+class Group {
+  /** In the cluster, or on their way. */
+  sent = 0;
+  width = Infinity;
+  /** Whether its first waiter is making an attempt that does not queue. */
+  isTrying = false;
+  /** Waiters that the cluster refused, in order. They go before the others. */
+  readonly returned: Waiter[] = [];
+  readonly waiting = new Set<Waiter>();
+
+  constructor(readonly key: string) {}
+
+  get hasWaiters(): boolean {
+    return this.returned.length + this.waiting.size > 0;
+  }
+
+  add(waiter: Waiter, isReturning: boolean): void {
+    if (!isReturning) return void this.waiting.add(waiter);
+    const next = this.returned.findIndex((it) => it.place > waiter.place);
+    this.returned.splice(next < 0 ? this.returned.length : next, 0, waiter);
+  }
+
+  remove(waiter: Waiter): boolean {
+    if (this.waiting.delete(waiter)) return true;
+    const at = this.returned.indexOf(waiter);
+    if (at >= 0) this.returned.splice(at, 1);
+    return at >= 0;
+  }
+
+  wakeFirst(mayQueue: boolean): void {
+    const [waiter] = this.returned.length > 0 ? this.returned : this.waiting;
+    if (waiter && this.remove(waiter)) waiter.resolve(mayQueue);
+  }
+}
+
+export class Line {
+  readonly #groups = new Map<string, Group>();
+  /** The groups whose turn it is next: those with no waiter in the cluster, then the others. */
+  readonly #absent = new Set<Group>();
+  readonly #present = new Set<Group>();
+  /** Groups with no waiter in the cluster whose tenant's queue is full. */
+  readonly #paused = new Set<Group>();
+  /** Refusals that are final unless a request in flight turns out to be queued. */
+  readonly #undecided = new Map<Waiter, [Group, QueueFull]>();
+  #width = Infinity;
+  #sent = 0;
+  #sentFirst = 0;
+  /** How many waiters the cluster has queued, and how many of them have left. */
+  #queued = 0;
+  #dequeued = 0;
+  #places = 0;
+  #isRetryDue = false;
+
+  constructor(private readonly onEmpty: () => void) {}
+
+  /** Runs `task` in its turn, and again while waiting can help. `deadline` ends only that wait. */
+  async run<T>(key: string, signal: Signal, deadline: number, task: Task<T>): Promise<T> {
+    let group = this.#groups.get(key);
+    if (!group) this.#groups.set(key, (group = new Group(key)));
+    const place = this.#places++;
+    const isFirst = !group.hasWaiters && !group.isTrying;
+    let turn: Promise<boolean> | boolean;
+    if (isFirst && this.#hasRoom(group)) turn = this.#admit(group, true);
+    else if (isFirst && group.sent === 0) turn = this.#admit(group, false);
+    else turn = this.#wait(group, place, signal, deadline);
+    this.#file(group);
+
+    for (;;) {
+      const mayQueue = typeof turn === "boolean" ? turn : await turn;
+      const dequeued = this.#dequeued;
+      let isQueued = false;
+      const onQueued = () => {
+        if (!isQueued) this.#queued++;
+        isQueued = true;
+        if (this.#undecided.size === 0) return;
+        this.#undecided.clear();
+        this.#advance();
+      };
+      let isGranted = false;
+      try {
+        const result = await task(mayQueue ? onQueued : undefined);
+        isGranted = true;
+        return result;
+      } catch (error) {
+        if (!(error instanceof (mayQueue ? QueueFull : QuotaTimeout))) throw error;
+        if (mayQueue) this.#narrow(group, error);
+        // A waiter that has left since may have been the cause.
+        const hasOthers = this.#queued - Number(isQueued) > dequeued;
+        const refusal = mayQueue && !hasOthers ? error : undefined;
+        turn = this.#wait(group, place, signal, deadline, true, refusal);
+      } finally {
+        if (isQueued) this.#dequeued++;
+        this.#leave(group, mayQueue, isGranted);
+      }
+    }
+  }
+
+  #wait(
+    group: Group,
+    place: number,
+    signal: Signal,
+    deadline: number,
+    isReturning = false,
+    refusal?: QueueFull,
+  ): Promise<boolean> {
+    const wait = (signal: Signal) =>
+      new Promise<boolean>((resolve, reject) => {
+        const waiter = { place, resolve, reject };
+        group.add(waiter, isReturning);
+        if (refusal) this.#undecided.set(waiter, [group, refusal]);
+        signal.onAbort((reason) => this.#drop(group, waiter, reason));
+      });
+    return until(deadline, signal, wait);
+  }
+
+  #drop(group: Group, waiter: Waiter, error: Error): void {
+    if (!group.remove(waiter)) return;
+    waiter.reject(error);
+    this.#file(group);
+  }
+
+  /** Keeps half of the other waiters that were sent. The last refusal of a burst decides. */
+  #narrow(group: Group, { message }: QueueFull): void {
+    if (message.includes(TENANT_LIMIT)) group.width = Math.floor(group.sent / 2);
+    else this.#width = Math.max(1, Math.floor(this.#sent / 2));
+  }
+
+  #hasRoom(group: Group): boolean {
+    if (this.#undecided.size > 0 || this.#sent + 1 > this.#width) return false;
+    if (group.sent === 0) return this.#sentFirst < FIRST_MAX;
+    return group.sent + 1 <= group.width && this.#sent - this.#sentFirst < FURTHER_MAX;
+  }
+
+  #admit(group: Group, mayQueue: boolean): boolean {
+    group.isTrying = !mayQueue;
+    if (mayQueue) {
+      this.#sent++;
+      if (group.sent++ === 0) this.#sentFirst++;
+      group.width ||= 1;
+    }
+    return mayQueue;
+  }
+
+  /** Lets a group's first waiter go, and moves the group to the back. */
+  #serve(group: Group, mayQueue: boolean): void {
+    group.wakeFirst(this.#admit(group, mayQueue));
+    this.#absent.delete(group);
+    this.#present.delete(group);
+    this.#paused.delete(group);
+    this.#file(group);
+  }
+
+  #leave(group: Group, mayQueue: boolean, isGranted: boolean): void {
+    if (mayQueue) {
+      this.#sent--;
+      if (--group.sent === 0) this.#sentFirst--;
+      if (isGranted) this.#width += WIDENING_PER_GRANT;
+      if (isGranted) group.width += WIDENING_PER_GRANT;
+    } else {
+      group.isTrying = false;
+      if (isGranted && group.hasWaiters) this.#serve(group, this.#hasRoom(group));
+    }
+    this.#file(group);
+    if (this.#sent === 0) this.#reopen();
+    this.#advance();
+  }
+
+  /** With no waiter in the cluster, there is nothing to wait for. */
+  #reopen(): void {
+    for (const [waiter, [group, refusal]] of this.#undecided) {
+      this.#width = group.width = Infinity;
+      this.#drop(group, waiter, refusal);
+    }
+    this.#undecided.clear();
+    for (const group of this.#paused) {
+      group.width = 1;
+      this.#file(group);
+    }
+  }
+
+  #advance(): void {
+    for (const turns of [this.#absent, this.#present]) {
+      for (const group of turns) {
+        if (!this.#hasRoom(group)) break;
+        this.#serve(group, true);
+      }
+    }
+  }
+
+  /** Puts a group where its state says, or forgets it. */
+  #file(group: Group): void {
+    const { sent, width, isTrying, hasWaiters } = group;
+    const isReady = hasWaiters && !isTrying;
+    include(this.#absent, group, isReady && sent === 0 && width > 0);
+    include(this.#paused, group, isReady && sent === 0 && width === 0);
+    include(this.#present, group, isReady && sent > 0 && sent + 1 <= width);
+    if (isReady && sent === 0) this.#scheduleRetry();
+    if (hasWaiters || isTrying || sent > 0 || this.#groups.get(group.key) !== group) return;
+    this.#groups.delete(group.key);
+    if (this.#groups.size === 0) this.onEmpty();
+  }
+
+  #scheduleRetry(): void {
+    if (!this.#isRetryDue) setTimeout(this.#retryAbsent, RETRY_INTERVAL_MS);
+    this.#isRetryDue = true;
+  }
+
+  readonly #retryAbsent = () => {
+    this.#isRetryDue = false;
+    for (const turns of [this.#paused, this.#absent]) {
+      const groups = this.#undecided.size > 0 ? [] : [...turns].slice(0, RETRIES_MAX);
+      for (const group of groups) this.#serve(group, this.#hasRoom(group));
+    }
+    if (this.#paused.size + this.#absent.size > 0) this.#scheduleRetry();
+  };
+}
+
+function include<T>(set: Set<T>, item: T, isIncluded: boolean): void {
+  if (isIncluded) set.add(item);
+  else set.delete(item);
+}
+
+/** A take needs no slot, so it does not wait behind permits. */
+export const groupOf = (kind: "permit" | "take", { tenant, priority }: Demand) =>
+  JSON.stringify([kind, tenant, priority]);
