@@ -92,7 +92,8 @@ def test_take_without_room_to_wait_raises_queue_full(run):
     program = """
 quota = Fermata().quota(name)
 quota.take()
-threading.Thread(target=lambda: quota.acquire(lease=600), daemon=True).start()
+other = Fermata().quota(name)
+threading.Thread(target=lambda: other.acquire(lease=600), daemon=True).start()
 wait_for_queue(quota, 1)
 try:
     quota.take()

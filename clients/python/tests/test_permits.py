@@ -15,7 +15,6 @@ from fermata_client import (
     Fermata,
     FermataError,
     LeaseLost,
-    QueueFull,
     QuotaTimeout,
     _lease,
     _line,
@@ -175,7 +174,7 @@ def test_cancellation_during_a_launch_reserves_its_id_or_returns_its_cost(node, 
 
 
 def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):
-    monkeypatch.setattr(_line, "GROUP_WAITERS_MAX", 2)
+    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
     node.is_full = True
 
     async def main():
@@ -206,43 +205,3 @@ def test_closing_the_client_stops_a_thread_pool(node):
     fermata.close()
     assert {str(future.exception()) for future in futures} == {"the client was closed"}
     assert (len(node.jobs), node.count("aborted")) == (2, 2)
-
-
-def test_backlog_of_one_tenant_does_not_keep_others_out_of_the_queue(monkeypatch):
-    monkeypatch.setattr(_line, "WIDE", _line.Width(groups=2, further_waiters=1))
-    line = _line.Line()
-    tickets = {name: line.join(name[0]) for name in ("a1", "a2", "a3", "b1", "b2", "c1")}
-    admitted = []
-    for name in ("b1", "b2", "a1", "a2", "a3", "c1"):
-        admitted.append(" ".join(other for other, ticket in tickets.items() if ticket.is_admitted))
-        line.leave(tickets.pop(name))
-    assert admitted == ["a1 a2 b1", "a1 a2 c1", "a1 a2 c1", "a2 a3 c1", "a3 c1", "c1"]
-    assert not (line._admitted or line._further or line._waiting or line._absent or line._present)
-
-
-def test_line_narrows_in_order_if_the_queue_is_too_short(node, async_quota, monkeypatch):
-    def intercept(request, body):
-        if request.url.path == "/v1/jobs" and node.count("queued") >= 3:
-            return httpx2.Response(429, json={"code": "queue_full"})
-
-    async def main():
-        tasks = [asyncio.create_task(async_quota.acquire(cost={"n": n})) for n in range(9)]
-        await until(lambda: node.watches)
-        node.is_full = False
-        for job in list(node.jobs.values()):
-            node.start(job)
-        return await asyncio.gather(*tasks)
-
-    monkeypatch.setattr(_line, "GROUP_WAITERS_MAX", 7)
-    monkeypatch.setattr(_line, "NARROW", _line.Width(groups=1, further_waiters=1))
-    node.is_full, node.intercept = True, intercept
-    tokens = [permit.fencing_token for permit in asyncio.run(main())]
-    assert tokens == sorted(tokens)
-
-
-def test_full_queue_is_reported_to_every_waiter(node, async_quota):
-    async def main():
-        return await asyncio.gather(*(async_quota.take() for _ in range(50)), return_exceptions=True)
-
-    node.intercept = lambda *_: httpx2.Response(429, json={"code": "queue_full"})
-    assert {type(error) for error in asyncio.run(main())} == {QueueFull}

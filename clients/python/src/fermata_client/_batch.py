@@ -109,7 +109,7 @@ class Batcher:
         """Returns None if the batch is malformed or too large."""
         url = self._http.nodes.current
         try:
-            status, body = await self._http.attempt(batch)
+            status, body = await self._http.attempt(batch, is_urgent=True)
         except Failure as failure:
             # With no other node to try, the calls behind it must not each wait out a timeout of their own.
             while failure.is_silent and url == self._http.nodes.current and self._queue:

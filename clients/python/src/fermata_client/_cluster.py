@@ -9,16 +9,18 @@ from typing import Any, TypeVar
 
 from ._call import Json, path
 from ._config import Config
-from ._errors import FermataError, QueueFull, Unavailable
+from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
 from ._line import Line
 from ._renewals import Renewals
-from ._runtime import Blocked, Caller, log, loop, spawn, wait_until
+from ._runtime import Blocked, Caller, log, loop, now, spawn, wait_until
 from ._sender import Sender
 
 T = TypeVar("T")
 
 # How long closing waits for releases. It covers giving up on a frozen leader.
 CLOSE_WAIT_S = 5
+# Only the detail of `queue_full` tells a tenant's limit from the quota's.
+TENANT_FULL = " is at per_tenant.queue "
 
 
 class Cluster:
@@ -118,25 +120,31 @@ class Cluster:
         log.warning("failing open: continuing without quota %r: %s", quota, error)
 
     async def in_turn(
-        self, quota: str, group: Hashable, deadline: float, wait: Callable[[], Awaitable[None]]
+        self, quota: str, group: Hashable, deadline: float, wait: Callable[[bool], Awaitable[None]]
     ) -> None:
-        """Admits waiters in order. One whose deadline has passed goes ahead, to ask the cluster once."""
+        """Admits waiters in order, and tells `wait` whether it may queue.
+
+        One whose deadline has passed goes ahead, to ask the cluster once.
+        """
+        if deadline <= now():
+            return await wait(True)
         line = self._lines.get(quota) or self._lines.setdefault(quota, Line())
-        ticket = line.join(group)
+        ticket, is_granted = line.join(group), False
         try:
-            while True:
-                if not ticket.is_admitted:
-                    ticket.admission = loop().create_future()
-                    await wait_until(ticket.admission, deadline)
+            while not is_granted:
+                if not (ticket.is_admitted or ticket.has_trial):
+                    ticket.wakeup = loop().create_future()
+                    await wait_until(ticket.wakeup, deadline)
+                is_trial, ticket.has_trial = ticket.has_trial and not ticket.is_admitted, False
                 try:
-                    return await wait()
-                except QueueFull:
-                    # The client's own waiters may be what fills the queue.
-                    if not ticket.is_extra:
+                    await wait(not is_trial)
+                    is_granted = True
+                except QuotaTimeout as error:
+                    may_retry = isinstance(error, QueueFull) and now() < deadline
+                    if not (is_trial or (may_retry and line.step_back(ticket, TENANT_FULL in str(error)))):
                         raise
-                    line.step_back(ticket)
         finally:
-            line.leave(ticket)
+            line.leave(ticket, is_granted)
             if line.is_empty():
                 del self._lines[quota]
 

@@ -10,13 +10,18 @@ from ._config import Config
 from ._connections import ConnectError, Connections, RawResponse, Request
 from ._errors import ApiError, FermataError
 from ._nodes import Nodes
-from ._runtime import Timeout, now, spawn
+from ._runtime import Timeout, loop, now, spawn
 
 # A frozen node keeps its connections open, so a node with slow requests is checked. A request that
 # is only a little slow causes no extra traffic.
 CHECK_AFTER_S = 2.0
 CHECK_INTERVAL_S = 1.0
 CHECK_TIMEOUT_S = 2.0
+# An election can be over much sooner, so during a slow batch the other nodes are asked who leads.
+ASK_AFTER_S = 0.3
+ASK_INTERVAL_S = 0.25
+# Short, because the node that is asked may be the frozen one under another name.
+ASK_TIMEOUT_S = 0.5
 
 
 class Http:
@@ -29,25 +34,34 @@ class Http:
         """Why the calls that may fail open do so at once."""
         self._connections = Connections(config.tls)
         self._checks: dict[str, asyncio.Task[int | None]] = {}
+        self._exchanges: dict[asyncio.Task[RawResponse], str] = {}
+        self._question: asyncio.Task[None] | None = None
+        self._witness = 0
 
     def close(self) -> None:
         for check in self._checks.values():
             check.cancel()
         self._checks.clear()
+        if self._question:
+            self._question.cancel()
         self._connections.close()
 
     def note_success(self) -> None:
         self.healthy_at, self.outage = now(), None
 
-    async def attempt(self, call: Call) -> Response:
+    async def attempt(self, call: Call, is_urgent: bool = False) -> Response:
         """Sends a call on its own route. Raises `Failure` if another attempt may succeed."""
         url, key, was_applied = self.nodes.current, self.config.key, call.may_be_applied
         timeout = call.hold + min(call.response_timeout, self.config.unavailable_timeout)
         request = self._request(call, url, timeout)
         call.sent_at, call.may_be_applied = now(), True
         exchange = spawn(self._connections.exchange(request))
+        self._exchanges[exchange] = url
+        timer = loop().call_later(ASK_AFTER_S, self._ask_while_slow, exchange) if is_urgent else None
         try:
             await self._supervise(exchange, url, timeout)
+            if exchange.cancelled():
+                raise Failure(url, "the leader changed", is_silent=True)
             return self._result(url, exchange.result(), key)
         except OSError as error:
             if isinstance(error, ConnectError):
@@ -59,6 +73,9 @@ class Http:
             raise
         finally:
             exchange.cancel()
+            del self._exchanges[exchange]
+            if timer:
+                timer.cancel()
 
     def _request(self, call: Call, url: str, timeout: float) -> Request:
         content = call.content()
@@ -96,22 +113,53 @@ class Http:
 
     async def _check(self, url: str) -> int | None:
         """Returns the leader's term, 0 if the node does not tell, or None if the node is of no use."""
-        request = self._request(Call("GET", "/v1/cluster/leader"), url, CHECK_TIMEOUT_S)
-        exchange = spawn(self._connections.exchange(request))
-        try:
-            timeout = Timeout(CHECK_TIMEOUT_S)
-            while not exchange.done() and timeout.left():
-                await asyncio.wait([exchange], timeout=timeout.left())
-            if not exchange.done() or exchange.exception():
-                return None
-        finally:
-            exchange.cancel()
-        view = _decode(exchange.result()) or {}
+        response = await self._get(url, "/v1/cluster/leader", CHECK_TIMEOUT_S, CHECK_TIMEOUT_S)
+        if response is None:
+            return None
+        view = _decode(response) or {}
         if "is_leader" in view and not view.get("leader"):
             return None
         self.healthy_at = now()
         await asyncio.sleep(CHECK_INTERVAL_S)
         return int(view.get("leader", {}).get("term", 0))
+
+    def _ask_while_slow(self, exchange: asyncio.Task[RawResponse]) -> None:
+        """All slow requests share one question at a time."""
+        if exchange.done() or exchange not in self._exchanges:
+            return
+        if not (others := self.nodes.others(self._exchanges[exchange])):
+            return
+        if self._question is None or self._question.done():
+            self._question = spawn(self._ask(others[self._witness % len(others)], self._exchanges[exchange]))
+        self._question.add_done_callback(
+            lambda it: None if it.cancelled() else self._ask_while_slow(exchange)
+        )
+
+    async def _ask(self, witness: str, slow: str) -> None:
+        """Ends all requests to a slow node if the witness knows of its successor."""
+        began, term = now(), self.nodes.term
+        response = await self._get(
+            witness, f"/v1/cluster/leader?after_term={term}", ASK_INTERVAL_S, ASK_TIMEOUT_S
+        )
+        if response and response.status == 200 and self.nodes.is_ours(witness, response.headers):
+            leader = (_decode(response) or {}).get("leader") or {}
+            if self.nodes.follow(slow, witness, leader.get("term", 0), leader.get("url", "")):
+                for exchange, url in self._exchanges.items():
+                    if url == slow:
+                        exchange.cancel()
+        # A node without news may be the one that is cut off.
+        self._witness += self.nodes.term == term
+        await asyncio.sleep(began + ASK_INTERVAL_S - now())
+
+    async def _get(self, url: str, path: str, hold: float, seconds: float) -> RawResponse | None:
+        exchange = spawn(self._connections.exchange(self._request(Call("GET", path), url, hold)))
+        try:
+            timeout = Timeout(seconds)
+            while not exchange.done() and timeout.left():
+                await asyncio.wait([exchange], timeout=timeout.left())
+            return exchange.result() if exchange.done() and not exchange.exception() else None
+        finally:
+            exchange.cancel()
 
     def _result(self, url: str, response: RawResponse, key: str | None) -> Response:
         status, body = response.status, _decode(response)

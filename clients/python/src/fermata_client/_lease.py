@@ -183,7 +183,7 @@ class Lease:
         elif self._launch:
             self._launch.deadline = self.deadline
 
-    async def _new_launch(self) -> Call:
+    async def _new_launch(self, may_queue: bool) -> Call:
         options, cost = self.options, _costs.checked(self.options.cost)
         if self._is_estimate:
             fit = functools.partial(
@@ -191,6 +191,7 @@ class Lease:
             )
             cost = await _costs.adjusted(self.cluster, options.quota, cost, fit)
         left = self.deadline - now()
+        queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
         body = present(
             id=self.id,
@@ -201,7 +202,7 @@ class Lease:
             executor="caller",
             confirm=True,
             lease_s=options.lease,
-            queue_timeout_s=max(0, math.ceil(left)) if left < math.inf else None,
+            queue_timeout_s=queue_timeout if may_queue else 0,
             # No one would execute an inherited retry.
             limits=[{"type": "retry", "amount": 0, "duration": 0}],
         )
@@ -212,11 +213,11 @@ class Lease:
             call.deadline = self.deadline + (1 if left < math.inf and -left % 1 < 0.25 else 0)
         return call
 
-    async def _wait(self) -> None:
+    async def _wait(self, may_queue: bool) -> None:
         """Returns once the job is active. Whenever its state is in doubt, the launch is repeated."""
         job: Json = {}
         while True:
-            call, job = await self._send_launch(retry_after(job))
+            call, job = await self._send_launch(may_queue, retry_after(job))
             if job.get("cancel") or job["state"] in _FINAL_STATES:
                 if (reason := job.get("reason") or "cancelled") != "lease_expired":
                     detail = f"job {self.id} ended while it waited for quota {self.options.quota!r}: {reason}"
@@ -237,11 +238,11 @@ class Lease:
             if job.get("state") not in _FINAL_STATES:
                 await asyncio.sleep(call.sent_at + RELAUNCH_PAUSE_S - now())
 
-    async def _send_launch(self, reported_delay: float | None) -> tuple[Call, Json]:
+    async def _send_launch(self, may_queue: bool, reported_delay: float | None) -> tuple[Call, Json]:
         """Launches the job, or renews its lease by repeating that."""
         may_refit = self._is_estimate
         while True:
-            call = self._launch = self._launch or await self._new_launch()
+            call = self._launch = self._launch or await self._new_launch(may_queue)
             try:
                 job = await self.cluster.sender.send(call)
             except ApiError as error:

@@ -6,23 +6,20 @@ has a limit of its own, so that one group's backlog cannot keep the others out o
 
 import asyncio
 import itertools
+import math
 from collections import OrderedDict
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import NamedTuple
 
-from ._runtime import resolve
+from ._runtime import loop, resolve
 
-
-class Width(NamedTuple):
-    groups: int
-    further_waiters: int
-
-
-GROUP_WAITERS_MAX = 256
-WIDE = Width(groups=1000, further_waiters=1000)
-# For a quota whose queue has turned out to be too short for that.
-NARROW = Width(groups=200, further_waiters=32)
+# Half of the default queue.
+GROUPS_MAX = 5000
+FURTHER_WAITERS_MAX = 256
+# What a grant adds to a narrowed line. It is small, so that the queue has room most of the time.
+WIDENING = 1 / 8
+# How often one group that a full queue keeps out tries again. The admitted ones may be blocked for hours.
+RETRY_S = 1.0
 
 
 @dataclass(slots=True, eq=False)
@@ -30,84 +27,133 @@ class Ticket:
     group: Hashable
     number: int
     is_admitted: bool = False
-    is_extra: bool = False
-    """Whether a narrow line would not have admitted it."""
-    admission: asyncio.Future[None] | None = None
+    has_trial: bool = False
+    """Whether it may make one attempt that does not queue, although it is not admitted."""
+    is_new: bool = True
+    """Whether it has had neither an admission nor a trial."""
+    wakeup: asyncio.Future[None] | None = None
+
+    def wake(self) -> None:
+        self.is_new = False
+        if self.wakeup:
+            resolve(self.wakeup)
 
 
 class Line:
     def __init__(self) -> None:
-        self._width = WIDE
         self._numbers = itertools.count()
         self._admitted: dict[Hashable, int] = {}
-        self._further = 0
+        self._total = 0
         self._waiting: dict[Hashable, OrderedDict[Ticket, None]] = {}
+        # How many may be admitted since the quota's queue, or a tenant's, was full.
+        self._width = math.inf
+        self._group_widths: dict[Hashable, float] = {}
         # The groups with a ticket to admit in the order of their turns, by whether any is admitted.
         self._absent: OrderedDict[Hashable, None] = OrderedDict()
         self._present: OrderedDict[Hashable, None] = OrderedDict()
+        # The groups with none admitted whose tenant's queue is full.
+        self._paused: OrderedDict[Hashable, None] = OrderedDict()
+        self._timer: asyncio.TimerHandle | None = None
 
     def is_empty(self) -> bool:
-        return not self._admitted
+        return not (self._admitted or self._waiting)
 
     def join(self, group: Hashable) -> Ticket:
         ticket = Ticket(group, next(self._numbers))
-        # A ticket waits only while there is no room for it, so this overtakes none.
-        count = self._admitted.get(group, 0)
-        if count < GROUP_WAITERS_MAX and self._has_room(self._width, is_first=not count):
+        if group not in self._waiting and self._has_room(group not in self._admitted) and self._fits(group):
             self._admit(ticket)
         else:
             self._waiting.setdefault(group, OrderedDict())[ticket] = None
-            self._refile(group)
+            self._advance(group)
         return ticket
 
-    def leave(self, ticket: Ticket) -> None:
+    def leave(self, ticket: Ticket, is_granted: bool) -> None:
+        group = ticket.group
+        if is_granted:
+            self._width += WIDENING
+            if group in self._group_widths:
+                self._group_widths[group] += WIDENING
         if ticket.is_admitted:
-            self._vacate(ticket.group)
+            self._vacate(group)
         else:
-            del self._waiting[ticket.group][ticket]
-        if self._waiting:
-            self._advance(ticket.group)
+            del self._waiting[group][ticket]
+        if self._waiting or self._group_widths:
+            self._advance(group)
+        if self._timer and self.is_empty():
+            self._timer.cancel()
 
-    def step_back(self, ticket: Ticket) -> None:
-        """Narrows the line, and returns an admitted ticket to its place among the waiting ones."""
-        self._width = NARROW
-        waiting = self._waiting.setdefault(ticket.group, OrderedDict())
+    def step_back(self, ticket: Ticket, is_tenant_full: bool) -> bool:
+        """Returns a ticket that found the queue full to its place, unless no other is admitted."""
+        if not ticket.is_admitted or self._total == 1:
+            return False
+        group = ticket.group
+        waiting = self._waiting.setdefault(group, OrderedDict())
         earlier = list(itertools.takewhile(lambda other: other.number < ticket.number, waiting))
         waiting[ticket] = None
         for other in reversed([*earlier, ticket]):
             waiting.move_to_end(other, last=False)
-        ticket.is_admitted = ticket.is_extra = False
-        self._vacate(ticket.group)
-        self._advance(ticket.group)
+        ticket.is_admitted = False
+        self._vacate(group)
+        # The last of several refusals leaves half of what the queue has accepted.
+        if is_tenant_full:
+            self._group_widths[group] = max(1, self._admitted.get(group, 0) // 2)
+            if group not in self._admitted:
+                self._paused[group] = None
+        else:
+            self._width = max(1, self._total // 2)
+        self._timer = self._timer or loop().call_later(RETRY_S, self._retry)
+        self._advance(group)
+        return True
 
-    def _has_room(self, width: Width, is_first: bool) -> bool:
-        return len(self._admitted) < width.groups if is_first else self._further < width.further_waiters
+    def _retry(self) -> None:
+        self._timer = loop().call_later(RETRY_S, self._retry)
+        if self._paused:
+            self._advance(self._paused.popitem(last=False)[0])
+        if self._absent and len(self._admitted) < GROUPS_MAX:
+            self._advance(self._admit_next(self._absent))
+
+    def _has_room(self, is_first: bool) -> bool:
+        if self._total + 1 > self._width:
+            return False
+        groups = len(self._admitted)
+        return groups < GROUPS_MAX if is_first else self._total - groups < FURTHER_WAITERS_MAX
+
+    def _fits(self, group: Hashable) -> bool:
+        return self._admitted.get(group, 0) + 1 <= self._group_widths.get(group, math.inf)
 
     def _admit(self, ticket: Ticket) -> None:
-        count = self._admitted.get(ticket.group, 0)
-        ticket.is_admitted, ticket.is_extra = True, not self._has_room(NARROW, is_first=not count)
-        self._admitted[ticket.group] = count + 1
-        self._further += count > 0
-        if ticket.admission:
-            resolve(ticket.admission)
+        self._admitted[ticket.group] = self._admitted.get(ticket.group, 0) + 1
+        self._total += 1
+        ticket.is_admitted = True
+        ticket.wake()
+
+    def _admit_next(self, turns: OrderedDict[Hashable, None]) -> Hashable:
+        group, _ = turns.popitem(last=False)
+        self._admit(self._waiting[group].popitem(last=False)[0])
+        return group
 
     def _vacate(self, group: Hashable) -> None:
-        if self._admitted[group] == 1:
+        self._total -= 1
+        self._admitted[group] -= 1
+        if not self._admitted[group]:
             del self._admitted[group]
-        else:
-            self._admitted[group] -= 1
-            self._further -= 1
 
-    def _advance(self, group: Hashable) -> None:
+    def _advance(self, changed: Hashable) -> None:
+        group = changed
         while True:
             self._refile(group)
-            if self._absent and self._has_room(self._width, is_first=True):
-                group, _ = self._absent.popitem(last=False)
-            elif self._present and self._has_room(self._width, is_first=False):
-                group, _ = self._present.popitem(last=False)
+            if self._absent and self._has_room(is_first=True):
+                group = self._admit_next(self._absent)
+            elif self._present and self._has_room(is_first=False):
+                group = self._admit_next(self._present)
+            elif self._paused and not self._admitted:
+                group, _ = self._paused.popitem(last=False)
             else:
-                return
-            self._admit(self._waiting[group].popitem(last=False)[0])
+                break
+        # The admitted ones may be blocked by limits that do not apply to this group.
+        if changed in self._absent and (first := next(iter(self._waiting[changed]))).is_new:
+            first.has_trial = True
+            first.wake()
 
     def _refile(self, group: Hashable) -> None:
         is_present = group in self._admitted
@@ -115,7 +161,10 @@ class Line:
         other.pop(group, None)
         if not self._waiting.get(group):
             self._waiting.pop(group, None)
-        if group in self._waiting and self._admitted.get(group, 0) < GROUP_WAITERS_MAX:
+            self._paused.pop(group, None)
+            if not is_present:
+                self._group_widths.pop(group, None)
+        if group in self._waiting and group not in self._paused and self._fits(group):
             turns[group] = None
         else:
             turns.pop(group, None)

@@ -21,6 +21,8 @@ class Nodes:
         self._failed_at = dict.fromkeys(random.sample(seeds, len(seeds)), -math.inf)
         self.current = next(iter(self._failed_at))
         self._members = ""
+        self.term = 0
+        """The latest term that `follow` has seen."""
         self._requires_tls = any(url.startswith("https:") for url in seeds)
 
     def failed(self, url: str, is_silent: bool) -> None:
@@ -45,7 +47,24 @@ class Nodes:
             seeds = [it for it in self._failed_at if it in self.seeds]
             advertised = filter(None, map(self._advertised, members.split(",")[:MEMBERS_MAX]))
             self._failed_at = {it: self._failed_at.get(it, -math.inf) for it in (*seeds, *advertised)}
-        leader = self._advertised(headers.get("fermata-leader", ""))
+        self._prefer(self._advertised(headers.get("fermata-leader", "")))
+
+    def others(self, url: str) -> list[str]:
+        """The other nodes, except those that were just silent."""
+        return [it for it, failed_at in self._failed_at.items() if it != url and failed_at <= now()]
+
+    def follow(self, slow: str, witness: str, term: int, leader: str) -> bool:
+        """Leaves a slow node, and returns true, if another names a different leader in a later term."""
+        known, self.term = self.term, max(self.term, term)
+        # The first term counts as later. At worst, that repeats one slow batch at the leader's own URL.
+        if term <= known or self._advertised(leader) in (None, slow):
+            return False
+        self.failed(slow, is_silent=True)
+        self.current = witness
+        self._prefer(self._advertised(leader))
+        return True
+
+    def _prefer(self, leader: str | None) -> None:
         if leader and self._failed_at.setdefault(leader, -math.inf) < now() - HINT_COOLDOWN_S:
             self.current = leader
 

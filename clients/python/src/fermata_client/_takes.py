@@ -68,17 +68,19 @@ async def try_take(cluster: Cluster, options: Options) -> TakeResult:
 async def take(cluster: Cluster, options: Options) -> None:
     group, deadline = ("take", options.tenant, options.priority), options.deadline()
     try:
-        await cluster.in_turn(options.quota, group, deadline, lambda: _wait(cluster, options, deadline))
+        await cluster.in_turn(
+            options.quota, group, deadline, functools.partial(_wait, cluster, options, deadline)
+        )
     except Unavailable as error:
         cluster.fail_open(options.quota, error)
 
 
-async def _wait(cluster: Cluster, options: Options, deadline: float) -> None:
+async def _wait(cluster: Cluster, options: Options, deadline: float, may_queue: bool) -> None:
     call = _call("take", options)
     url, call.deadline = call.path, math.inf if options.timeout == 0 else deadline
     may_wait = False
     try:
-        while (left := min(deadline - now(), TIMEOUT_MAX_S)) > 0:
+        while may_queue and (left := min(deadline - now(), TIMEOUT_MAX_S)) > 0:
             call.path, ends, may_wait = f"{url}?timeout_s={math.ceil(left)}", now() + left, True
             status, body = await cluster.sender.request(call)
             if status >= 300:
