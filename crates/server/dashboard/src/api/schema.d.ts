@@ -3022,6 +3022,11 @@ export interface components {
         };
         /** @description The response to a successful take or charge. */
         QuotaReceipt: {
+            /**
+             * Format: int32
+             * @description How many takes were granted, if the request had a `count`.
+             */
+            granted?: number | null;
             /** @description The quota's name. */
             quota: string;
             /** @description The quota's usage when the response was built. */
@@ -3033,6 +3038,11 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /**
+             * Format: int32
+             * @description Makes this many identical takes, of which as many as fit are granted. Not with a timeout (S114).
+             */
+            count?: number | null;
             priority?: components["schemas"]["Priority"] | null;
             /** @description The tenant. */
             tenant?: string | null;
