@@ -9,9 +9,7 @@ from conftest import until
 from fermata_client import QueueFull, QuotaTimeout, _line
 
 FULL = httpx2.Response(429, json={"code": "queue_full", "detail": "the queue of quota:q is full"})
-TENANT_FULL = httpx2.Response(
-    429, json={"code": "queue_full", "detail": 'tenant "a" is at per_tenant.queue 2 of quota "q"'}
-)
+TENANT_FULL = httpx2.Response(429, json={"code": "queue_full", "field": "tenant"})
 
 
 def is_use(request):

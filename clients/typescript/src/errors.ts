@@ -20,6 +20,13 @@ export class QuotaTimeout extends FermataError {
 /** The quota's queue had no room for the request. */
 export class QueueFull extends QuotaTimeout {
   override name = "QueueFull";
+  /** Whether the tenant has reached `per_tenant.queue`, so that others may still find room. */
+  readonly isTenantLimit: boolean;
+
+  constructor(message: string, retryAfterMs?: number, isTenantLimit = false) {
+    super(message, retryAfterMs);
+    this.isTenantLimit = isTenantLimit;
+  }
 }
 
 /** No leader responded in time. */

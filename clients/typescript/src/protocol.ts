@@ -148,7 +148,7 @@ export type FromWorker =
   | [type: "lost", lease: number, reason: string];
 
 /** An error as plain data, because a structured clone drops its class and fields. */
-export type ErrorData = Pick<Error, "name" | "message"> & Partial<ApiError & QuotaTimeout>;
+export type ErrorData = Pick<Error, "name" | "message"> & Partial<ApiError & QueueFull>;
 
 export function encodeError(error: unknown): ErrorData {
   const fields = error instanceof FermataError ? error : {};
@@ -163,7 +163,7 @@ export function decodeError(data: ErrorData): FermataError {
     case "QuotaTimeout":
       return new QuotaTimeout(message, retryAfterMs);
     case "QueueFull":
-      return new QueueFull(message, retryAfterMs);
+      return new QueueFull(message, retryAfterMs, data.isTenantLimit);
     case "Unavailable":
       return new Unavailable(message);
     case "LeaseLost":

@@ -6,9 +6,7 @@ import { eventually, node, problem, QUEUED } from "./stand-in.mjs";
 
 const times = (length, call) => Array.from({ length }, (_, at) => call(at));
 const FULL = problem(429, "queue_full");
-const TENANT_FULL = problem(429, "queue_full", {
-  detail: 'tenant "a" is at per_tenant.queue 10 of quota "q"',
-});
+const TENANT_FULL = problem(429, "queue_full", { field: "tenant" });
 
 /** A quota that grants only the tenant "free" at once. `refuse` may keep a permit from queueing. */
 async function blocked(t, refuse = () => {}) {
@@ -77,10 +75,16 @@ test("burst that overflows a short queue waits in order, and leaves room", async
   await eventually(() => order.length === 6);
   await settled();
   assert.deepEqual([queue.size, cluster.bodies("/v1/jobs").length], [14, 101]);
+  // One at a time, because two batches in flight can arrive in either order.
+  for (let count = 7; count <= 30; count++) {
+    await eventually(() => queue.size > 0);
+    grant(1);
+    await eventually(() => order.length === count);
+    await settled();
+  }
+  assert.deepEqual(order, times(30, Number));
   await eventually(() => grant(5) ?? order.length === 100);
   await burst;
-  // Later, a call may pass one whose refusal is on its way.
-  assert.deepEqual(order.slice(0, 30), times(30, Number));
 });
 
 test("full queue of one tenant does not narrow the line of the others", async (t) => {

@@ -88,5 +88,9 @@ def retry_after(body: Json) -> float | None:
 def error_of(status: int, problem: Json) -> FermataError:
     if status != 429:
         return ApiError(status, problem)
-    kind = QueueFull if problem.get("code") == "queue_full" else QuotaTimeout
-    return kind(problem.get("detail", ""), retry_after(problem))
+    detail = problem.get("detail", "")
+    if problem.get("code") != "queue_full":
+        return QuotaTimeout(detail, retry_after(problem))
+    error = QueueFull(detail, retry_after(problem))
+    error.is_tenant_limit = problem.get("field") == "tenant"
+    return error

@@ -19,8 +19,6 @@ T = TypeVar("T")
 
 # How long closing waits for releases. It covers giving up on a frozen leader.
 CLOSE_WAIT_S = 5
-# Only the detail of `queue_full` tells a tenant's limit from the quota's.
-TENANT_FULL = " is at per_tenant.queue "
 
 
 class Cluster:
@@ -140,8 +138,11 @@ class Cluster:
                     await wait(not is_trial)
                     is_granted = True
                 except QuotaTimeout as error:
-                    may_retry = isinstance(error, QueueFull) and now() < deadline
-                    if not (is_trial or (may_retry and line.step_back(ticket, TENANT_FULL in str(error)))):
+                    if is_trial:
+                        continue
+                    if not isinstance(error, QueueFull) or now() >= deadline:
+                        raise
+                    if not line.step_back(ticket, error.is_tenant_limit):
                         raise
         finally:
             line.leave(ticket, is_granted)

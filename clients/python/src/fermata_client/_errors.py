@@ -18,6 +18,9 @@ class QuotaTimeout(FermataError):
 class QueueFull(QuotaTimeout):
     """The quota's queue had no room to wait."""
 
+    is_tenant_limit: bool = False
+    """Whether the tenant has reached `per_tenant.queue`, so that others may still find room."""
+
 
 class Unavailable(FermataError):
     """No leader responded in time. The request may have taken effect."""

@@ -38,5 +38,6 @@ export function rejection(status: number, body: unknown): ErrorData {
   }
   // A delay of 0 says nothing.
   const retryAfterMs = Number(problem.retry_after_ms) || undefined;
-  return { name: code === "queue_full" ? "QueueFull" : "QuotaTimeout", message, retryAfterMs };
+  if (code !== "queue_full") return { name: "QuotaTimeout", message, retryAfterMs };
+  return { name: "QueueFull", message, retryAfterMs, isTenantLimit: problem.field === "tenant" };
 }

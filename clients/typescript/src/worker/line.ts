@@ -13,8 +13,6 @@ const WIDENING_PER_GRANT = 0.25;
 /** Groups with no waiter in the cluster try again in turn, since the others may wait for long. */
 const RETRY_INTERVAL_MS = 250;
 const RETRIES_MAX = 8;
-/** Only the problem's text tells a tenant's full queue from the quota's. */
-const TENANT_LIMIT = " is at per_tenant.queue ";
 
 /** Asks the cluster, and calls `onQueued` if it has to wait. Without that, it must not queue. */
 export type Task<T> = (onQueued: (() => void) | undefined) => Promise<T>;
@@ -111,11 +109,11 @@ export class Line {
         return result;
       } catch (error) {
         if (!(error instanceof (mayQueue ? QueueFull : QuotaTimeout))) throw error;
-        if (mayQueue) this.#narrow(group, error);
+        const full = mayQueue && error instanceof QueueFull ? error : undefined;
+        if (full) this.#narrow(group, full);
         // A waiter that has left since may have been the cause.
         const hasOthers = this.#queued - Number(isQueued) > dequeued;
-        const refusal = mayQueue && !hasOthers ? error : undefined;
-        turn = this.#wait(group, place, signal, deadline, true, refusal);
+        turn = this.#wait(group, place, signal, deadline, true, hasOthers ? undefined : full);
       } finally {
         if (isQueued) this.#dequeued++;
         this.#leave(group, mayQueue, isGranted);
@@ -148,8 +146,8 @@ export class Line {
   }
 
   /** Keeps half of the other waiters that were sent. The last refusal of a burst decides. */
-  #narrow(group: Group, { message }: QueueFull): void {
-    if (message.includes(TENANT_LIMIT)) group.width = Math.floor(group.sent / 2);
+  #narrow(group: Group, { isTenantLimit }: QueueFull): void {
+    if (isTenantLimit) group.width = Math.floor(group.sent / 2);
     else this.#width = Math.max(1, Math.floor(this.#sent / 2));
   }
 

@@ -4,6 +4,12 @@ use fermata_pool::Pool;
 
 use crate::convert::visibility::Visibility;
 
+pub(crate) struct Cause {
+    pub(crate) detail: String,
+    /// The problem's `field`. It tells clients that the queue may have room for other tenants.
+    pub(crate) field: Option<String>,
+}
+
 /// Names the limit that was reached and, in a quota, the tenant that has queued the most, if it is
 /// visible.
 pub(crate) fn cause(
@@ -11,12 +17,14 @@ pub(crate) fn cause(
     name: &str,
     tenant: Option<&str>,
     visibility: &Visibility,
-) -> String {
+) -> Cause {
     let of_tenant = tenant.and_then(|tenant| tenant_limit(pool, name, tenant));
-    of_tenant.unwrap_or_else(|| {
+    let field = of_tenant.is_some().then(|| "tenant".to_owned());
+    let detail = of_tenant.unwrap_or_else(|| {
         let largest = largest_backlog(pool, name, visibility).unwrap_or_default();
         format!("the queue of {name} is full{largest}")
-    })
+    });
+    Cause { detail, field }
 }
 
 fn tenant_limit(pool: &Pool, name: &str, tenant: &str) -> Option<String> {

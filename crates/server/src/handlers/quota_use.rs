@@ -350,10 +350,12 @@ impl AppState {
             let has_queue = pool.quota_of_pool(&name)?.queue > 0;
             has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
         });
-        match cause {
-            Some(cause) => self.denial(request, ErrorCode::QueueFull, &cause),
-            None => self.deny_use(request, visibility),
-        }
+        let Some(cause) = cause else {
+            return self.deny_use(request, visibility);
+        };
+        let mut problem = self.denial(request, ErrorCode::QueueFull, &cause.detail);
+        problem.field = cause.field;
+        problem
     }
 
     fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {

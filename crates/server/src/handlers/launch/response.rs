@@ -214,7 +214,14 @@ impl AppState {
         {
             problem.detail = format!("{}; {cause}", problem.detail);
         }
-        problem.detail.extend(self.blocking_limit(&job, visibility));
+        if let (Some(AbortReason::QueueFull), Some(name)) = (job.reason, &job.pool) {
+            let cause = self
+                .replica
+                .read(|pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility));
+            problem.detail = format!("{}; {}", problem.detail, cause.detail);
+            problem.field = cause.field;
+        }
+        problem.detail.extend(self.blocking_limit(&job));
         problem.detail.extend(self.overridden(&job.id));
         problem.retry_after_ms = self.replica.read(|pool| {
             // Use the last replicated timestamp, not the local clock: it is never ahead of the
@@ -242,17 +249,13 @@ impl AppState {
         })
     }
 
-    /// Describes the non-rate limit that rejected the job.
-    fn blocking_limit(&self, job: &Job, visibility: &Visibility) -> Option<String> {
+    /// Describes the lack of a slot or server that rejected the job.
+    fn blocking_limit(&self, job: &Job) -> Option<String> {
         let pool = job.pool.as_deref()?;
         match job.reason? {
             AbortReason::ConcurrencyLimited => self
                 .blocking_tenant_max(job)
                 .or_else(|| Some(format!("; {pool} has no free slot"))),
-            AbortReason::QueueFull => self.replica.read(|state| {
-                let cause = full_queue::cause(state, pool, job.tenant.as_deref(), visibility);
-                Some(format!("; {cause}"))
-            }),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let targets = pool.job(&job.id)?.terms.targets.join(", ");
                 let of = match targets.is_empty() {

@@ -33,8 +33,8 @@ async fn exhausted(queue: u64, per_tenant: Value, tenants: &[&str]) -> Node {
     node
 }
 
-/// Asserts that a launch, a batch and a waiting take are rejected with this cause.
-async fn assert_no_room(node: &Node, tenant: &str, cause: &str) {
+/// Asserts that a launch, a batch and a waiting take are rejected with this cause and `field`.
+async fn assert_no_room(node: &Node, tenant: &str, cause: &str, field: Option<&str>) {
     let launched = node.post("/v1/jobs", job(tenant, 1)).await.json();
     let batch = json!({"jobs": [job(tenant, 1)]});
     let item = ok(node.post("/v1/jobs", batch).await)["results"][0]["problem"].take();
@@ -43,6 +43,7 @@ async fn assert_no_room(node: &Node, tenant: &str, cause: &str) {
         assert_fields(&problem, &json!({"status": 429, "code": "queue_full"}));
         let detail = problem["detail"].as_str().expect("a detail");
         assert!(detail.ends_with(cause), "{detail}");
+        assert_eq!(problem["field"].as_str(), field, "{detail}");
     }
 }
 
@@ -51,7 +52,7 @@ async fn a_full_queue_names_the_tenant_that_fills_it() {
     let node = exhausted(4, json!({}), &["a", "b", "b", "b"]).await;
     let cause = "the queue of cap:llm is full, and tenant \"b\" has 3 of the 4 queued; \
                  set per_tenant.queue to leave room for other tenants";
-    assert_no_room(&node, "c", cause).await;
+    assert_no_room(&node, "c", cause, None).await;
 
     // This take does not ask for a place in the queue.
     let denied = node.post("/v1/quotas/llm/take", take("c", 1)).await;
@@ -62,11 +63,11 @@ async fn a_full_queue_names_the_tenant_that_fills_it() {
 async fn a_tenant_queue_limit_leaves_room_for_others() {
     let node = exhausted(3, json!({"queue": 2}), &["a", "a"]).await;
     let own = "tenant \"a\" is at per_tenant.queue 2 of quota \"llm\"";
-    assert_no_room(&node, "a", own).await;
+    assert_no_room(&node, "a", own, Some("tenant")).await;
     assert_eq!(state_after_launch(&node, "b", 1).await, "queued");
     let shared = "tenant \"a\" has 2 of the 3 queued; \
                   lower per_tenant.queue to leave room for other tenants";
-    assert_no_room(&node, "c", shared).await;
+    assert_no_room(&node, "c", shared, None).await;
 }
 
 #[tokio::test]
