@@ -77,6 +77,8 @@ pub(crate) struct Core {
     pub(crate) queue: Queue,
     pub(crate) transfers: mpsc::Sender<TransferRequest>,
     pub(crate) read_index: ReadIndexQueue,
+    /// Like `read_index`, with rounds that also wait for the earlier proposals.
+    pub(crate) barriers: ReadIndexQueue,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Why the cluster rejected or removed this node, if it did.
     pub(crate) kept_out: OnceLock<String>,
@@ -132,6 +134,7 @@ pub(crate) struct Parts {
     pub(crate) queue: Queue,
     pub(crate) transfers: mpsc::Sender<TransferRequest>,
     pub(crate) read_index: ReadIndexQueue,
+    pub(crate) barriers: ReadIndexQueue,
 }
 
 impl Core {
@@ -159,6 +162,7 @@ impl Core {
             queue: parts.queue,
             transfers: parts.transfers,
             read_index: parts.read_index,
+            barriers: parts.barriers,
             leadership: watch::Sender::new(Leadership::Unknown),
             kept_out: OnceLock::new(),
             leases: Mutex::new(None),

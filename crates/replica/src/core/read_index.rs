@@ -4,7 +4,9 @@
 //! share the next one, so any number of reads and renewals costs one round trip at a time.
 
 use crate::model::request_error::ProposeError;
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 
 /// Maximum callers waiting for a round.
 const WAITING_MAX: usize = 65_536;
@@ -39,14 +41,23 @@ pub(crate) struct ReadIndexRounds {
 }
 
 impl ReadIndexRounds {
-    /// Runs rounds back to back while there are waiters.
-    pub(crate) async fn run(mut self, round: impl AsyncFn() -> Result<(), ProposeError>) {
+    /// Runs rounds while there are waiters. After a round that several shared, the next one starts
+    /// no earlier than `interval` after it did, so a lone caller is never delayed.
+    pub(crate) async fn run(
+        mut self,
+        interval: Duration,
+        round: impl AsyncFn() -> Result<(), ProposeError>,
+    ) {
         let mut waiters = Vec::new();
         while self.waiting.recv_many(&mut waiters, WAITING_MAX).await > 0 {
+            let (is_shared, next_at) = (waiters.len() > 1, Instant::now() + interval);
             let confirmed = round().await;
             for waiter in waiters.drain(..) {
                 // The receiver may have been dropped.
                 let _ = waiter.send(confirmed.clone());
+            }
+            if is_shared && Instant::now() < next_at {
+                sleep_until(next_at).await;
             }
         }
     }
@@ -57,9 +68,7 @@ mod tests {
     use super::*;
     use std::cell::RefCell;
     use std::rc::Rc;
-    use std::time::Duration;
     use tokio::task::LocalSet;
-    use tokio::time::{Instant, sleep_until};
 
     const ROUND: Duration = Duration::from_millis(7);
 
@@ -74,7 +83,7 @@ mod tests {
             let (read_index, rounds) = ReadIndexQueue::new();
             let round_count = Rc::new(RefCell::new(0));
             let counted = Rc::clone(&round_count);
-            tokio::task::spawn_local(rounds.run(async move || {
+            tokio::task::spawn_local(rounds.run(Duration::ZERO, async move || {
                 *counted.borrow_mut() += 1;
                 advance(ROUND).await;
                 Ok(())
@@ -94,6 +103,26 @@ mod tests {
             assert_eq!(first, ROUND);
             assert_eq!((second, third), (ROUND * 2 - later, ROUND * 2 - later));
             assert_eq!(*round_count.borrow(), 2, "the later reads share a round");
+        };
+        LocalSet::new().run_until(all).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_shared_round_delays_the_next() {
+        let all = async {
+            let (read_index, rounds) = ReadIndexQueue::new();
+            tokio::task::spawn_local(rounds.run(ROUND * 3, async || {
+                advance(ROUND).await;
+                Ok(())
+            }));
+            let read = async || {
+                let arrived_at = Instant::now();
+                assert_eq!(read_index.confirm().await, Ok(()));
+                arrived_at.elapsed()
+            };
+            assert_eq!([read().await, read().await], [ROUND, ROUND]);
+            assert_eq!(tokio::join!(read(), read()), (ROUND, ROUND));
+            assert_eq!([read().await, read().await], [ROUND * 3, ROUND]);
         };
         LocalSet::new().run_until(all).await;
     }

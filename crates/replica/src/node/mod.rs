@@ -1,7 +1,6 @@
 //! Node startup and the public [`Replica`](replica::Replica) handle.
 
 pub(crate) mod backup;
-mod barrier;
 mod calendars;
 mod monitoring;
 mod open;

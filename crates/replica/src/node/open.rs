@@ -214,6 +214,7 @@ struct Tasks {
     batcher: Batcher,
     transfer_requests: mpsc::Receiver<TransferRequest>,
     rounds: ReadIndexRounds,
+    barrier_rounds: ReadIndexRounds,
 }
 
 async fn assemble(
@@ -249,6 +250,7 @@ async fn assemble(
     let (queue, batcher) = Queue::new();
     let (transfers, transfer_requests) = mpsc::channel(TRANSFER_REQUESTS_MAX);
     let (read_index, rounds) = ReadIndexQueue::new();
+    let (barriers, barrier_rounds) = ReadIndexQueue::new();
     let core = Core::new(Parts {
         cluster,
         own,
@@ -267,11 +269,13 @@ async fn assemble(
         queue,
         transfers,
         read_index,
+        barriers,
     });
     let tasks = Tasks {
         batcher,
         transfer_requests,
         rounds,
+        barrier_rounds,
     };
     Ok((Arc::new(core), tasks))
 }
@@ -281,9 +285,11 @@ impl Tasks {
     fn spawn(self, core: &Arc<Core>, listener: Box<dyn Accept>, peers: Vec<String>, data: PathBuf) {
         tokio::spawn(listener::listen(Arc::clone(core), listener));
         tokio::spawn(Driver::new(Arc::clone(core), self.batcher, self.transfer_requests).run());
-        let leader = Arc::clone(core);
-        let round = async move || read_index::round(&leader).await;
-        tokio::spawn(self.rounds.run(round));
+        tokio::spawn(read_index::serve_reads(Arc::clone(core), self.rounds));
+        tokio::spawn(read_index::serve_barriers(
+            Arc::clone(core),
+            self.barrier_rounds,
+        ));
         tokio::spawn(update_members(Arc::clone(core)));
         tokio::spawn(failover::run(Arc::clone(core)));
         tokio::spawn(divergence::watch(Arc::clone(core)));

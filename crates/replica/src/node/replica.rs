@@ -215,6 +215,18 @@ impl Replica {
         self.ensure_leader()
     }
 
+    /// Like [`Replica::confirm`], and also waits until every command that was proposed on this node
+    /// before the call has been applied or never can be. Writes no entry. Concurrent calls can take
+    /// a few milliseconds longer.
+    ///
+    /// # Errors
+    /// This node is not the leader, has no quorum or is overloaded.
+    pub async fn confirm_proposals(&self) -> Result<(), ProposeError> {
+        self.ensure_leader()?;
+        self.inner.core.barriers.confirm().await?;
+        self.ensure_leader()
+    }
+
     /// Reads the local pool. Keep the closure short: it blocks applying entries.
     pub fn read<R>(&self, read: impl FnOnce(&Pool) -> R) -> R {
         self.inner.core.state.read(read)

@@ -39,11 +39,12 @@ async fn assert_no_room(node: &Node, tenant: &str, cause: &str, field: Option<&s
     let batch = json!({"jobs": [job(tenant, 1)]});
     let item = ok(node.post("/v1/jobs", batch).await)["results"][0]["problem"].take();
     let taken = node.post(WAITING_TAKE, take(tenant, 1)).await.json();
-    for problem in [launched, item, taken] {
+    for (problem, prefix) in [(launched, ""), (item, "jobs[0]."), (taken, "")] {
         assert_fields(&problem, &json!({"status": 429, "code": "queue_full"}));
         let detail = problem["detail"].as_str().expect("a detail");
         assert!(detail.ends_with(cause), "{detail}");
-        assert_eq!(problem["field"].as_str(), field, "{detail}");
+        let field = field.map(|name| format!("{prefix}{name}"));
+        assert_eq!(problem["field"], json!(field), "{detail}");
     }
 }
 
