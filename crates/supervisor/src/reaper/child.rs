@@ -208,14 +208,18 @@ impl Supervised {
                     self.send(Signal::KILL);
                     termination.must_kill = true;
                 }
-                signal = signals.passed.next() => match self.forward(signal) {
-                    Delivery::Forwarded if is_termination(signal) => {
-                        termination.is_terminating = true;
-                        termination.pending = Some(PendingSignal::after(DESCENDANT_SIGNAL_DELAY, signal));
+                signal = signals.passed.next() => {
+                    // Read the tick first: the command may start its cleanup before `forward` returns.
+                    let pending = PendingSignal::after(DESCENDANT_SIGNAL_DELAY, signal);
+                    match self.forward(signal) {
+                        Delivery::Forwarded if is_termination(signal) => {
+                            termination.is_terminating = true;
+                            termination.pending = Some(pending);
+                        }
+                        Delivery::Forwarded => {}
+                        Delivery::Terminal => termination.is_interrupted = true,
                     }
-                    Delivery::Forwarded => {}
-                    Delivery::Terminal => termination.is_interrupted = true,
-                },
+                }
                 pending = termination.pending_due() => {
                     self.signal_descendants(pending);
                     termination.pending = None;
