@@ -115,7 +115,7 @@ impl Group {
                 "all Python and TypeScript client tests (python3, npm, redis-server)",
             ),
             Self::Integrations => ("integrations", "deployment, monitoring and OpenAPI checks"),
-            Self::Seeds => ("seeds", "300 more simulation seeds"),
+            Self::Seeds => ("seeds", "400 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
             Self::Upgrade => ("upgrade", "upgrades from both releases (git history)"),
             Self::Semver => (

@@ -55,6 +55,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// At idle priority a test may have to wait for all the others.
 const BACKGROUND_TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const GROUP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// The seeds and the planted faults can each take an hour on two cores.
+const LONG_GROUP_TIMEOUT: Duration = Duration::from_secs(4 * 60 * 60);
 
 /// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
 /// Under `cargo test`, an exclusive end-to-end test relies on `Slot::exclusive` instead.
@@ -176,12 +178,16 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         Group::Upgrade | Group::Semver | Group::Faults => Load::Exclusive,
         _ => Load::Background,
     };
+    let timeout = match group {
+        Group::Faults => LONG_GROUP_TIMEOUT,
+        _ => GROUP_TIMEOUT,
+    };
     Ok(vec![Job {
         name: group.name().to_owned(),
         command,
         kind,
         load,
-        timeout: GROUP_TIMEOUT,
+        timeout,
     }])
 }
 
@@ -248,7 +254,7 @@ fn seed_jobs(root: &Path) -> Vec<Job> {
             command,
             kind: Kind::Check,
             load: Load::Background,
-            timeout: GROUP_TIMEOUT,
+            timeout: LONG_GROUP_TIMEOUT,
         }
     });
     jobs.into()
