@@ -57,9 +57,9 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
 
     let fault = note(run, "powering off the leader");
     crash(&mut run.sim, &run.cluster, leader.node);
-    // The pre-vote, the vote and the first entry take a round trip each, plus jitter.
-    let election = timers.heartbeat() + round_trip * 5;
-    expect_successor(run, leader, timers.election_timeout() + election, fault)?;
+    // The pre-vote, the vote and the first message take two and a half round trips, plus jitter.
+    let election = timers.election_timeout() + timers.heartbeat() + round_trip * 5;
+    expect_successor(run, leader, election, round_trip, fault)?;
     run.sim.bounce(name(leader.node));
     let leader = wait_for_cluster(run)?;
     run.advance(reconnect)?;
@@ -67,7 +67,8 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
     let fault = note(run, "killing the leader");
     kill(&mut run.sim, &run.cluster, leader.node);
     // An election after the timeout could not have finished by then.
-    expect_successor(run, leader, timers.election_timeout() + round_trip, fault)?;
+    let election = timers.election_timeout() + round_trip;
+    expect_successor(run, leader, election, round_trip, fault)?;
 
     let fault = note(run, "restarting all nodes at new addresses");
     run.cluster.peers.change_addresses(run.random.random());
@@ -168,17 +169,31 @@ fn expect_available(
     expect_leader(run, leader, fault)
 }
 
+/// A successor must be elected `within` this time, and then commit an entry.
 fn expect_successor(
     run: &mut Run<'_>,
     leader: Leader,
     within: Duration,
+    round_trip: Duration,
     fault: &str,
 ) -> turmoil::Result {
-    run.advance(within)?;
+    let deadline = run.sim.elapsed() + within;
+    while run.cluster.observer.elected_term() <= leader.term {
+        if run.sim.elapsed() >= deadline {
+            return Err(format!("no new leader within {within:?} of {fault}").into());
+        }
+        run.step()?;
+    }
+    // openraft first bisects the log for the end of each follower's copy.
+    let statuses = run.cluster.observer.statuses();
+    let entries = statuses.iter().filter_map(|it| it.last_log).max();
+    let search = round_trip * entries.unwrap_or(1).max(1).ilog2();
+    let search = search + search * JITTER_PERCENT / 100;
+    run.advance(search)?;
     let statuses = run.cluster.observer.statuses();
     let mut leaders = statuses.iter().filter_map(leader_of);
     if !leaders.any(|next| next.term > leader.term) {
-        return Err(format!("no new leader within {within:?} of {fault}").into());
+        return Err(format!("no commit within {search:?} of the election after {fault}").into());
     }
     Ok(())
 }

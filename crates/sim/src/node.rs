@@ -119,6 +119,7 @@ impl Node {
             }
         };
         tokio::spawn(watch(replica.clone(), self.clone()));
+        tokio::spawn(watch_elections(replica.clone(), self.observer.clone()));
         tokio::spawn(protocol::serve(replica.clone(), self.network.clone()));
         if self.scenario.checks_health() {
             tokio::spawn(check_health(replica.clone(), self.observer.clone()));
@@ -136,6 +137,17 @@ async fn check_health(replica: Replica, observer: Observer) {
         let health = replica.health().await;
         observer.health(&replica.status(), health, &isolated);
         tokio::time::sleep(HEALTH_INTERVAL).await;
+    }
+}
+
+/// Reports a new leader as soon as the node knows it, which is before its first entry commits.
+async fn watch_elections(replica: Replica, observer: Observer) {
+    let mut leadership = replica.leadership();
+    while leadership.changed().await.is_ok() {
+        let status = replica.status();
+        if status.leader.is_some() {
+            observer.elected(status.term);
+        }
     }
 }
 

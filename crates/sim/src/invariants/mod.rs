@@ -59,6 +59,7 @@ pub(crate) struct Observations {
     /// A timestamp from before the rise to format 3, once that has happened.
     backfills_since_us: Option<i64>,
     statuses: BTreeMap<u64, Status>,
+    elected_term: u64,
     isolated: honest_health::Isolated,
     /// Health checks, and those that found the node ready.
     health_checks: u64,
@@ -168,6 +169,16 @@ impl Observer {
     /// Each node's status when it last applied an entry. A new leader always commits one.
     pub(crate) fn statuses(&self) -> Vec<Status> {
         self.lock().statuses.values().cloned().collect()
+    }
+
+    pub(crate) fn elected(&self, term: u64) {
+        let mut observed = self.lock();
+        observed.elected_term = observed.elected_term.max(term);
+    }
+
+    /// The latest term whose leader a node has known.
+    pub(crate) fn elected_term(&self) -> u64 {
+        self.lock().elected_term
     }
 
     /// The leader of the latest observed term.

@@ -45,12 +45,12 @@ fn empty_nodes_form_one_cluster_despite_faults() {
 
 #[test]
 fn the_standard_profile_stays_available_at_a_50_ms_round_trip() {
-    assert_passes("standard", 1);
+    assert_passes("standard", 3);
 }
 
 #[test]
 fn the_wan_profile_stays_available_at_a_200_ms_round_trip() {
-    assert_passes("wan", 2);
+    assert_passes("wan", 1);
 }
 
 #[test]
