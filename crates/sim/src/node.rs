@@ -119,7 +119,9 @@ impl Node {
             }
         };
         tokio::spawn(watch(replica.clone(), self.clone()));
-        tokio::spawn(watch_elections(replica.clone(), self.observer.clone()));
+        if self.scenario.round_trip().is_some() {
+            tokio::spawn(watch_elections(replica.clone(), self.observer.clone()));
+        }
         tokio::spawn(protocol::serve(replica.clone(), self.network.clone()));
         if self.scenario.checks_health() {
             tokio::spawn(check_health(replica.clone(), self.observer.clone()));

@@ -176,7 +176,7 @@ impl Observer {
         observed.elected_term = observed.elected_term.max(term);
     }
 
-    /// The latest term whose leader a node has known.
+    /// The latest term whose leader a node has known. Only the availability scenarios record it.
     pub(crate) fn elected_term(&self) -> u64 {
         self.lock().elected_term
     }
