@@ -184,7 +184,7 @@ fn expect_successor(
         }
         run.step()?;
     }
-    // openraft first bisects the log for the end of each follower's copy.
+    // openraft first finds each follower's match index by binary search.
     let statuses = run.cluster.observer.statuses();
     let entries = statuses.iter().filter_map(|it| it.last_log).max();
     let search = round_trip * entries.unwrap_or(1).max(1).ilog2();

@@ -41,8 +41,8 @@ pub(crate) struct ReadIndexRounds {
 }
 
 impl ReadIndexRounds {
-    /// Runs rounds while there are waiters. After a round that several shared, the next one starts
-    /// no earlier than `interval` after it did, so a lone caller is never delayed.
+    /// Runs rounds while there are waiters. A round with several waiters starts at least `interval`
+    /// before the next one. A round with one waiter adds no delay.
     pub(crate) async fn run(
         mut self,
         interval: Duration,
