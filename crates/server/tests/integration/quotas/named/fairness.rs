@@ -33,13 +33,21 @@ async fn exhausted(queue: u64, per_tenant: Value, tenants: &[&str]) -> Node {
     node
 }
 
-/// Asserts that a launch, a batch and a waiting take are rejected with this cause and `field`.
+/// Asserts that a launch, in any form, and a waiting take are rejected with this cause and `field`.
 async fn assert_no_room(node: &Node, tenant: &str, cause: &str, field: Option<&str>) {
     let launched = node.post("/v1/jobs", job(tenant, 1)).await.json();
     let batch = json!({"jobs": [job(tenant, 1)]});
     let item = ok(node.post("/v1/jobs", batch).await)["results"][0]["problem"].take();
+    let requests = json!({"requests": [{"path": "/v1/jobs", "body": job(tenant, 1)}]});
+    let combined = ok(node.post("/v1/batch", requests).await)["responses"][0]["body"].take();
     let taken = node.post(WAITING_TAKE, take(tenant, 1)).await.json();
-    for (problem, prefix) in [(launched, ""), (item, "jobs[0]."), (taken, "")] {
+    let problems = [
+        (launched, ""),
+        (item, "jobs[0]."),
+        (combined, ""),
+        (taken, ""),
+    ];
+    for (problem, prefix) in problems {
         assert_fields(&problem, &json!({"status": 429, "code": "queue_full"}));
         let detail = problem["detail"].as_str().expect("a detail");
         assert!(detail.ends_with(cause), "{detail}");
