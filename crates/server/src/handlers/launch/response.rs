@@ -17,7 +17,7 @@ use serde::{Serialize, Serializer};
 use super::in_batch;
 use crate::convert::visibility::Visibility;
 use crate::convert::{rates, summary, to_api};
-use crate::handlers::full_queue;
+use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::rate_headers::{self, Rate};
 use crate::protocol::response::{self, json, large_json};
 use crate::state::AppState;
@@ -214,14 +214,10 @@ impl AppState {
         {
             problem.detail = format!("{}; {cause}", problem.detail);
         }
-        if let (Some(AbortReason::QueueFull), Some(name)) = (job.reason, &job.pool) {
-            let cause = self
-                .replica
-                .read(|pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility));
+        if let Some(cause) = self.blocking_limit(&job, visibility) {
             problem.detail = format!("{}; {}", problem.detail, cause.detail);
             problem.field = cause.field;
         }
-        problem.detail.extend(self.blocking_limit(&job));
         problem.detail.extend(self.overridden(&job.id));
         problem.retry_after_ms = self.replica.read(|pool| {
             // Use the last replicated timestamp, not the local clock: it is never ahead of the
@@ -249,13 +245,18 @@ impl AppState {
         })
     }
 
-    /// Describes the lack of a slot or server that rejected the job.
-    fn blocking_limit(&self, job: &Job) -> Option<String> {
-        let pool = job.pool.as_deref()?;
-        match job.reason? {
+    /// Describes the lack of a slot, server or place in the queue that rejected the job.
+    fn blocking_limit(&self, job: &Job, visibility: &Visibility) -> Option<Cause> {
+        let name = job.pool.as_deref()?;
+        let detail = match job.reason? {
+            AbortReason::QueueFull => {
+                let cause =
+                    |pool: &Pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility);
+                return Some(self.replica.read(cause));
+            }
             AbortReason::ConcurrencyLimited => self
                 .blocking_tenant_max(job)
-                .or_else(|| Some(format!("; {pool} has no free slot"))),
+                .unwrap_or_else(|| format!("{name} has no free slot")),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let targets = pool.job(&job.id)?.terms.targets.join(", ");
                 let of = match targets.is_empty() {
@@ -263,11 +264,15 @@ impl AppState {
                     false => format!(" matching {targets}"),
                 };
                 Some(format!(
-                    "; no server{of} is online and enabled with enough free capacity"
+                    "no server{of} is online and enabled with enough free capacity"
                 ))
-            }),
-            _ => None,
-        }
+            })?,
+            _ => return None,
+        };
+        Some(Cause {
+            detail,
+            field: None,
+        })
     }
 
     /// Describes the tenant's own `max`, if the tenant has reached it (S84).
@@ -275,9 +280,8 @@ impl AppState {
         let (quota, tenant) = (job.quota.as_deref()?, job.tenant.as_deref()?);
         let slots = |pool: &Pool| pool.tenant_slots(job.pool.as_deref()?, tenant);
         let (running, max) = self.replica.read(slots)?;
-        (running >= max).then(|| {
-            format!("; tenant \"{tenant}\" is at per_tenant.max {max} of quota \"{quota}\"")
-        })
+        (running >= max)
+            .then(|| format!("tenant \"{tenant}\" is at per_tenant.max {max} of quota \"{quota}\""))
     }
 
     /// Describes the pool's override, if any, since an operator may have blocked the pool.
