@@ -174,13 +174,10 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         }
     };
     command.current_dir(root);
-    let load = match group {
-        Group::Upgrade | Group::Semver | Group::Faults => Load::Exclusive,
-        _ => Load::Background,
-    };
-    let timeout = match group {
-        Group::Faults => LONG_GROUP_TIMEOUT,
-        _ => GROUP_TIMEOUT,
+    let (load, timeout) = match group {
+        Group::Faults => (Load::Exclusive, LONG_GROUP_TIMEOUT),
+        Group::Upgrade | Group::Semver => (Load::Exclusive, GROUP_TIMEOUT),
+        _ => (Load::Background, GROUP_TIMEOUT),
     };
     Ok(vec![Job {
         name: group.name().to_owned(),
