@@ -55,11 +55,11 @@ pub(crate) fn of_dry_run(
     seen: (Instant, Calendar<'_>),
 ) -> Explanation {
     let launch = job.launch;
-    let twin = pool.duplicate_of(job);
+    let original = pool.duplicate_of(job);
     let repeated = || pool.holder_of_id(&launch.id).map(|_| &*launch.id);
-    if let Some(known) = twin.or_else(repeated).and_then(|id| pool.job(id)) {
+    if let Some(known) = original.or_else(repeated).and_then(|id| pool.job(id)) {
         let mut view = of_job(pool, &known, why, seen);
-        view.deduplicated = twin.is_some();
+        view.deduplicated = original.is_some();
         return view;
     }
     let event = launch

@@ -18,7 +18,7 @@ use crate::state::AppState;
 
 impl AppState {
     /// Fails if the launch names an invisible event or workflow job.
-    pub(super) async fn hide_from_launch(
+    pub(super) async fn reject_hidden_in_launch(
         &self,
         visibility: &Visibility,
         confirmation: &mut Confirmation,
@@ -34,8 +34,8 @@ impl AppState {
         refusal.map_or(Ok(()), |it| Err(rejections::refusal(it).into()))
     }
 
-    /// Like [`Self::hide_from_launch`]. As with a missing event, only those items fail.
-    pub(super) async fn hide_from_batch(
+    /// Like [`Self::reject_hidden_in_launch`]. As with a missing event, only those items fail.
+    pub(super) async fn reject_hidden_in_batch(
         &self,
         visibility: &Visibility,
         deadline: Deadline,

@@ -82,7 +82,8 @@ pub(crate) async fn one(
     };
     let mut job = job.map_err(explain)?;
     app.restrict(&principal, [&mut job]);
-    app.hide_from_launch(visibility, confirmation, &job).await?;
+    app.reject_hidden_in_launch(visibility, confirmation, &job)
+        .await?;
     app.authorize_launch(&principal, confirmation, &job).await?;
     let sender = app.owning_key(&principal).map(Attribute::Key);
     let command = job.into_command(sender.as_slice());

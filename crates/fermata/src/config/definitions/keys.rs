@@ -101,11 +101,11 @@ impl Keys {
             return Some("is empty, so the limit is not shared".to_owned());
         }
         let spellings = self.0.get(&(field, appearance(key)))?;
-        let twin = spellings
+        let lookalike = spellings
             .iter()
             .find(|((_, other), _)| !other.is_empty() && *other != key);
         let quoted = key.escape_default();
-        match twin {
+        match lookalike {
             Some(((_, other), user)) => Some(format!(
                 "\"{quoted}\" looks like \"{}\" of {user}, but they share no limit",
                 other.escape_default()
@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn only_invisible_differences_are_ignored() {
         let key = "caf\u{e9} eu";
-        for (twin, is_suspect_alone) in [
+        for (lookalike, is_suspect_alone) in [
             (" caf\u{e9} eu", true),
             ("caf\u{e9}  eu", true),
             ("caf\u{e9}\u{a0}eu", true),
@@ -172,8 +172,12 @@ mod tests {
             ("CAF\u{c9} EU", false),
             ("\u{ff43}af\u{e9} eu", false),
         ] {
-            assert_eq!(appearance(twin), appearance(key), "{twin:?}");
-            assert_eq!(has_invisible_part(twin), is_suspect_alone, "{twin:?}");
+            assert_eq!(appearance(lookalike), appearance(key), "{lookalike:?}");
+            assert_eq!(
+                has_invisible_part(lookalike),
+                is_suspect_alone,
+                "{lookalike:?}"
+            );
         }
         for other in ["cafe eu", "caf\u{e9}eu", "caf\u{e9}-eu", "\u{2764}\u{fe0f}"] {
             assert_ne!(appearance(other), appearance(key), "{other:?}");

@@ -76,7 +76,7 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
             let key = key.map(|key| app.canonical_key(key, items.len()));
             let mut checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
             app.restrict(&principal, checked.iter_mut().flatten());
-            app.hide_from_batch(visibility, deadline, &mut checked)
+            app.reject_hidden_in_batch(visibility, deadline, &mut checked)
                 .await?;
             app.authorize_batch(&principal, deadline, &checked).await?;
             if is_dry {

@@ -68,7 +68,7 @@ impl Runner<'_> {
             app.scope_job(principal, job);
         }
         app.restrict(principal, [&mut *job]);
-        app.hide_from_launch(&self.visibility, &mut self.confirmation, job)
+        app.reject_hidden_in_launch(&self.visibility, &mut self.confirmation, job)
             .await?;
         app.authorize_launch(principal, &mut self.confirmation, job)
             .await
