@@ -82,7 +82,7 @@ pub(crate) fn check(run: &mut Run<'_>, round_trip: Duration) -> turmoil::Result 
 
 fn slow_down(run: &Run<'_>, round_trip: Duration) {
     let latency = round_trip / 2;
-    let latency_max = latency + latency * JITTER_PERCENT / 100;
+    let latency_max = with_jitter(latency);
     for node in 1..=NODES {
         links(node, |one, other| {
             run.sim.set_link_latency(one, other, latency);
@@ -169,6 +169,11 @@ fn expect_available(
     expect_leader(run, leader, fault)
 }
 
+/// The longest that a network delay can take.
+fn with_jitter(delay: Duration) -> Duration {
+    delay + delay * JITTER_PERCENT / 100
+}
+
 /// A successor must be elected `within` this time, and then commit an entry.
 fn expect_successor(
     run: &mut Run<'_>,
@@ -187,8 +192,7 @@ fn expect_successor(
     // openraft first finds each follower's match index by binary search.
     let statuses = run.cluster.observer.statuses();
     let entries = statuses.iter().filter_map(|it| it.last_log).max();
-    let search = round_trip * entries.unwrap_or(1).max(1).ilog2();
-    let search = search + search * JITTER_PERCENT / 100;
+    let search = with_jitter(round_trip * entries.unwrap_or(1).max(1).ilog2());
     run.advance(search)?;
     let statuses = run.cluster.observer.statuses();
     let mut leaders = statuses.iter().filter_map(leader_of);

@@ -33,7 +33,7 @@ async fn exhausted(queue: u64, per_tenant: Value, tenants: &[&str]) -> Node {
     node
 }
 
-/// Asserts that a launch, in any form, and a waiting take are rejected with this cause and `field`.
+/// Asserts that single and batched launches and a waiting take fail with this cause and `field`.
 async fn assert_no_room(node: &Node, tenant: &str, cause: &str, field: Option<&str>) {
     let launched = node.post("/v1/jobs", job(tenant, 1)).await.json();
     let batch = json!({"jobs": [job(tenant, 1)]});
