@@ -1,5 +1,6 @@
 //! The load that runs throughout the upgrade: recorded launches for released workers, and released
-//! `exec` commands, and permits with costs if the release has them. None of them may fail.
+//! `exec` commands, and permits with costs and a named quota if the release has them. None of them
+//! may fail.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use fermata_e2e::{
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
+use crate::named_quotas;
 use crate::quotas::{self, TENANTS};
 use crate::release::Release;
 use crate::version::Version::Released;
@@ -69,6 +71,9 @@ impl Load {
         for _ in 0..EXEC_LOOPS {
             let lock = cluster.directory().join("exec.lock");
             tasks.spawn(run_execs(cluster.urls(), lock, Arc::clone(&progress)));
+        }
+        if Release::under_test().has_named_quotas() {
+            named_quotas::define(cluster).await;
         }
         if Release::under_test().has_quotas() {
             quotas::define_event(cluster).await;
@@ -145,6 +150,11 @@ impl Load {
             quotas::assert_charged_for(&cluster.client(), jobs).await;
             println!("{jobs} jobs with costs were each charged once");
         }
+        if Release::under_test().has_named_quotas() {
+            let rounds = self.progress.metered_jobs.load(Relaxed);
+            named_quotas::assert_charged_for(cluster, rounds).await;
+            println!("{rounds} permits, takes and charges of a named quota each counted once");
+        }
     }
 }
 
@@ -165,6 +175,10 @@ async fn run_metered_jobs(client: Client, tenant: &str, progress: Arc<Progress>)
     while !progress.stopping.load(Relaxed) {
         interval.tick().await;
         quotas::run_job(&client, tenant).await;
+        if Release::under_test().has_named_quotas() {
+            // Boxed to keep this task's future small.
+            Box::pin(named_quotas::run_round(&client, tenant)).await;
+        }
         progress.metered_jobs.fetch_add(1, Relaxed);
     }
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::expect_used, reason = "a test fails by panicking")]
 
 mod load;
+mod named_quotas;
 mod nodes;
 mod quotas;
 mod release;
@@ -19,7 +20,7 @@ use serde_json::json;
 
 use load::Load;
 use nodes::NODES;
-use release::{CURRENT_FORMAT, Release};
+use release::Release;
 use version::Version::{Current, Released};
 
 #[tokio::main]
@@ -41,14 +42,19 @@ async fn main() {
 
     upgrade_nodes(&mut cluster, &mut load).await;
     roll_back_one_node(&mut cluster, &mut load).await;
-    raise_format(&mut cluster, &mut load).await;
+    let newest = nodes::newest_format(&cluster, 3).await;
+    if newest == *format {
+        roll_back_after_finishing(&mut cluster, &mut load).await;
+    } else {
+        raise_format(&mut cluster, &mut load, newest).await;
+    }
 
     println!("step: check the history and the final digests");
     load.finish(&cluster).await;
     cluster.assert_same_state().await;
 
     println!("step: upgrade a second cluster without --hold-format");
-    upgrade_automatically().await;
+    upgrade_automatically(newest).await;
     println!("upgrade test from {version} passed");
 }
 
@@ -102,18 +108,32 @@ async fn roll_back_one_node(cluster: &mut Cluster, load: &mut Load) {
     nodes::wait_for_format(cluster, release.format).await;
 }
 
-async fn raise_format(cluster: &mut Cluster, load: &mut Load) {
+/// Without a newer format, `cluster upgrade` changes nothing, so the release can still read all that
+/// the current binary writes.
+async fn roll_back_after_finishing(cluster: &mut Cluster, load: &mut Load) {
+    println!("step: finish the upgrade, which has no format to raise");
+    let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
+    upgrade.expect("the cluster already has the newest format");
+    requests::check_leader(cluster, load, 2).await;
+    assert_audit_has_values(cluster, 3).await;
+    roll_back_one_node(cluster, load).await;
+    requests::check_leader(cluster, load, 3).await;
+}
+
+async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
     let release = Release::under_test();
+    let [log_error, snapshot_error] = [release.newer_log_error, release.newer_snapshot_error]
+        .map(|error| error.replace("FORMAT", &newest.to_string()));
     println!("step: raise the format");
     let before_rise = nodes::applied(cluster, 3).await;
     let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
     upgrade.expect("every node supports the current format");
-    nodes::wait_for_format(cluster, CURRENT_FORMAT).await;
+    nodes::wait_for_format(cluster, newest).await;
     let after_rise = nodes::applied(cluster, 3).await;
     requests::check_leader(cluster, load, 2).await;
 
     println!("step: the released binary refuses a log in the current format");
-    let snapshot = nodes::assert_rollback_refused(cluster, 3, release.newer_log_error).await;
+    let snapshot = nodes::assert_rollback_refused(cluster, 3, &log_error).await;
     assert!(
         snapshot <= before_rise,
         "the snapshot must be in the old format"
@@ -122,7 +142,7 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load) {
 
     println!("step: the released binary refuses a snapshot in the current format");
     snapshots::compact_logs(cluster, &[3]).await;
-    let snapshot = nodes::assert_rollback_refused(cluster, 3, release.newer_snapshot_error).await;
+    let snapshot = nodes::assert_rollback_refused(cluster, 3, &snapshot_error).await;
     assert!(
         snapshot >= after_rise,
         "the snapshot must be in the current format"
@@ -131,7 +151,7 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load) {
     requests::check_leader(cluster, load, 3).await;
 }
 
-async fn upgrade_automatically() {
+async fn upgrade_automatically(newest: u32) {
     let keys = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = nodes::start_released(&retries::key_flags(keys.path())).await;
     nodes::wait_for_format(&cluster, Release::under_test().format).await;
@@ -143,21 +163,28 @@ async fn upgrade_automatically() {
         nodes::start(&mut cluster, id, Current, &[]).await;
         launch.repeat(&cluster).await;
     }
-    nodes::wait_for_format(&cluster, CURRENT_FORMAT).await;
+    nodes::wait_for_format(&cluster, newest).await;
     launch.repeat(&cluster).await;
     retries::rerun_failed_job(&cluster).await;
     cluster.assert_same_state().await;
 }
 
+/// `leader` runs the current binary. If that has no newer format, there is nothing to block.
 async fn assert_upgrade_blocked(cluster: &Cluster, leader: u64, blockers: &[u64]) {
+    let release = Release::under_test();
     let (upgrade, values) = nodes::with_leader(cluster, leader, async || {
         let urls = [cluster.node(leader).url()];
         let upgrade = Current.run(&urls, &["cluster", "upgrade"]).await;
         (upgrade, Current.run(&urls, &["audit", "--values"]).await)
     })
     .await;
-    let mut blocked = vec![upgrade];
-    if Release::under_test().has_audit_values() {
+    let mut blocked = Vec::new();
+    if nodes::newest_format(cluster, leader).await == release.format {
+        upgrade.expect("the cluster already has the newest format");
+    } else {
+        blocked.push(upgrade);
+    }
+    if release.has_audit_values() {
         values.expect("the release's format has audit values");
     } else {
         blocked.push(values);

@@ -92,6 +92,15 @@ pub(crate) async fn applied(cluster: &Cluster, id: u64) -> u64 {
     .await
 }
 
+/// The newest format that the node's binary supports.
+pub(crate) async fn newest_format(cluster: &Cluster, id: u64) -> u32 {
+    wait_for(&format!("node {id} responds"), DEADLINE, async || {
+        let view = cluster.view(id).await?;
+        view.nodes.iter().find(|node| node.id == id)?.format_max
+    })
+    .await
+}
+
 pub(crate) async fn wait_for_format(cluster: &Cluster, format: u32) {
     for id in NODES {
         let what = format!("node {id} is on format {format}");

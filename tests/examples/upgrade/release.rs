@@ -1,34 +1,38 @@
 //! The release that the test upgrades from, and how it differs from the others.
 
-/// The format of a fully upgraded cluster.
-pub(crate) const CURRENT_FORMAT: u32 = 3;
-
 pub(crate) struct Release {
     pub(crate) version: &'static str,
     /// The newest format that it supports.
     pub(crate) format: u32,
     /// The flags of a node that is rolled back. Release 0.1.0 rejects `--hold-format`.
     pub(crate) rollback_flags: &'static [&'static str],
-    /// Part of its error about a log in [`CURRENT_FORMAT`].
+    /// Part of its error about a log in a newer format. `FORMAT` stands for the number.
     pub(crate) newer_log_error: &'static str,
-    /// Part of its error about a snapshot in [`CURRENT_FORMAT`].
+    /// Part of its error about a snapshot in a newer format, likewise.
     pub(crate) newer_snapshot_error: &'static str,
 }
 
-static RELEASES: [Release; 2] = [
+static RELEASES: [Release; 3] = [
     Release {
         version: "0.1.0",
         format: 1,
         rollback_flags: &[],
-        newer_log_error: "has the format 3",
+        newer_log_error: "has the format FORMAT",
         newer_snapshot_error: "written by a newer one",
     },
     Release {
         version: "0.2.0",
         format: 2,
         rollback_flags: &["--hold-format"],
-        newer_log_error: "has format 3",
-        newer_snapshot_error: "has format 3",
+        newer_log_error: "has format FORMAT",
+        newer_snapshot_error: "has format FORMAT",
+    },
+    Release {
+        version: "0.3.0",
+        format: 3,
+        rollback_flags: &["--hold-format"],
+        newer_log_error: "has format FORMAT",
+        newer_snapshot_error: "has format FORMAT",
     },
 ];
 
@@ -43,6 +47,10 @@ impl Release {
     /// Costs, tenants, large counts and `inherit_rates`.
     pub(crate) fn has_quotas(&self) -> bool {
         self.format >= 2
+    }
+
+    pub(crate) fn has_named_quotas(&self) -> bool {
+        self.format >= 3
     }
 
     pub(crate) fn has_api_keys(&self) -> bool {
