@@ -1,0 +1,1 @@
+"""Builds the release packages. The wheel's build hook in deploy/pypi shares this code."""
