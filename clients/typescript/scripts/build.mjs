@@ -2,7 +2,7 @@
 //
 // Node.js loads index.js for both `import` and `require`, so that each class exists once.
 // Bundlers get index.mjs, because they cannot always convert `require` to an ES module.
-import { copyFileSync, rmSync } from "node:fs";
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { buildSync } from "esbuild";
 
 const common = { bundle: true, platform: "node", target: "node20" };
@@ -13,4 +13,18 @@ const library = { ...common, define, entryPoints: ["src/index.ts"] };
 rmSync("dist", { recursive: true, force: true });
 buildSync({ ...library, format: "cjs", outfile: "dist/index.js" });
 buildSync({ ...library, format: "esm", outfile: "dist/index.mjs" });
+
+const script = readFileSync("../python/src/fermata_pytest/node.sh", "utf8");
+const testing = {
+  ...common,
+  // Without its comments, which would fill the output of `ps`.
+  define: { NODE_SCRIPT: JSON.stringify(script.replace(/^ *(#.*)?\n/gm, "")) },
+  entryPoints: ["src/testing.ts"],
+  external: ["./index.js"],
+};
+buildSync({ ...testing, format: "cjs", outfile: "dist/testing.js" });
+const esmDefine = { ...testing.define, __filename: "import.meta.url" };
+const [esm] = buildSync({ ...testing, format: "esm", define: esmDefine, write: false }).outputFiles;
+writeFileSync("dist/testing.mjs", esm.text.replace('"./index.js"', '"./index.mjs"'));
+
 copyFileSync("../../LICENSE", "dist/LICENSE");

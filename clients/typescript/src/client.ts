@@ -25,6 +25,7 @@ export class Fermata {
     const quota = this.quota(name);
     const body = JSON.stringify(encodeDefinition(definition));
     await this.#session.request({ method: "PUT", path: quotaPath(name), body });
+    this.#session.remember(name, definition);
     return quota;
   }
 

@@ -23,9 +23,9 @@ export interface FermataOptions {
 }
 
 /** @internal */
-export function readConnection(options: FermataOptions): Connection {
+export function readConnection(options: FermataOptions, env: NodeJS.ProcessEnv): Connection {
   // An empty variable counts as unset.
-  const variable = (name: string) => process.env[`FERMATA_${name}`] || undefined;
+  const variable = (name: string) => env[`FERMATA_${name}`] || undefined;
   const keyFile = options.apiKeyFile ?? (options.apiKey ? undefined : variable("API_KEY_FILE"));
   const key = options.apiKey || variable("API_KEY");
   const apiKey = keyFile ? readKey(keyFile) : key && checkKey(key, "API key");

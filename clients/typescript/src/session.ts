@@ -1,7 +1,9 @@
 import { launch, takeNow } from "./bulk";
 import { type FermataOptions, readConnection } from "./config";
+import type { QuotaDefinition } from "./definition";
 import { Unavailable } from "./errors";
 import type { ApiRequest, Operations } from "./protocol";
+import { type Route, routing } from "./routing";
 import { call } from "./thread";
 import { now } from "./time";
 
@@ -11,16 +13,50 @@ const WARNING_KEYS_MAX = 1000;
 /** What a client shares with its quotas, permits and jobs. */
 export class Session {
   // Private, so that logging a client does not print its key.
-  readonly #settings: string;
+  readonly #ownSettings: string;
+  readonly #isRoutable: boolean;
+  #routed: { route: Route; settings: string } | undefined;
   readonly #failsOpen: boolean;
   readonly #options: FermataOptions;
   readonly #mutedUntil = new Map<string, number>();
 
   constructor(options: FermataOptions) {
-    const connection = readConnection(options);
-    this.#settings = JSON.stringify(connection);
-    this.#failsOpen = connection.failsOpen;
     this.#options = options;
+    this.#failsOpen = options.failOpen === true;
+    this.#isRoutable = options.url == null;
+    const tests = routing();
+    const route = this.#route ?? tests?.routes.find(({ url }) => url === options.url);
+    const env = tests ? { ...tests.hidden, ...process.env } : process.env;
+    this.#ownSettings = route
+      ? this.#settingsFor(route)
+      : JSON.stringify(readConnection(options, env));
+  }
+
+  /** The test node that this client uses instead of its own cluster. */
+  get #route(): Route | undefined {
+    return this.#isRoutable ? routing()?.routes.at(-1) : undefined;
+  }
+
+  get #settings(): string {
+    const route = this.#route;
+    if (!route) return this.#ownSettings;
+    if (this.#routed?.route !== route) this.#routed = { route, settings: this.#settingsFor(route) };
+    return this.#routed.settings;
+  }
+
+  /** Keeps the caller's options, but no credentials and nothing from the environment. */
+  #settingsFor({ url, id }: Route): string {
+    const { unavailableTimeoutMs, failOpen } = this.#options;
+    const connection = readConnection({ url, unavailableTimeoutMs, failOpen }, {});
+    // Equal settings share what they know of a cluster, such as its ID.
+    return JSON.stringify({ ...connection, testNode: id });
+  }
+
+  /** Keeps a quota for later test nodes, since a module defines it only once. */
+  remember(quota: string, definition: QuotaDefinition): void {
+    const definitions = this.#route && routing()?.definitions;
+    if (!definitions || definitions.has(quota)) return;
+    definitions.set(quota, JSON.parse(JSON.stringify(definition)) as QuotaDefinition);
   }
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {

@@ -9,7 +9,9 @@ import { node, serve } from "./stand-in.mjs";
 const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
 
 test("page shows exactly the files in examples/", () => {
-  const blocks = read("../../../docs/typescript.md").matchAll(/^```(?:js|ts)\n(.*?)^```/gms);
+  // clients/tests/test_testing.py runs the examples of the last section.
+  const [page] = read("../../../docs/typescript.md").split("## Test your code");
+  const blocks = page.matchAll(/^```(?:js|ts)\n(.*?)^```/gms);
   const names = readdirSync(new URL("../examples", import.meta.url));
   assert.deepEqual(
     [...blocks].map(([, code]) => code).sort(),

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from . import _job
+from . import _job, _testing
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
@@ -60,10 +61,22 @@ class _Client:
         `unavailable_timeout` is how many seconds a request looks for a leader. After that, permits,
         takes and charges raise `Unavailable`, or with `fail_open` log a warning and go on unlimited.
         """
-        self._cluster = Cluster(Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout))
+        environment: Mapping[str, str] = os.environ
+        if router := _testing.router():
+            if url is not None:
+                environment = router.variables(url)
+            elif router.is_routing():
+                # The test node needs no credentials, so their files need not exist.
+                api_key = api_key_file = ca_cert = None
+                environment = {"FERMATA_URL": _testing.NO_NODE_URL}
+        config = Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout, environment)
+        self._cluster = Cluster(config, is_routable=url is None)
 
     async def _define(self, name: str, definition: Definition) -> None:
-        await self._cluster.sender.send(Call("PUT", path("quotas", name), _limits(definition)))
+        body = _limits(definition)
+        await self._cluster.send(Call("PUT", path("quotas", name), body))
+        if self._cluster.test_node and (router := _testing.router()):
+            router.remember(name, body)
 
     async def _read_job(self, id: str) -> Json:
         return await self._cluster.sender.send(Call("GET", path("jobs", id)))
@@ -131,3 +144,17 @@ class AsyncFermata(_Client):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+
+def node_client(url: str) -> Fermata:
+    """A client of a test node, which ignores the environment."""
+    client = Fermata.__new__(Fermata)
+    client._cluster = Cluster(Config(url, None, None, None, False, None, {}), is_routable=False)
+    return client
+
+
+def define_quotas(url: str, bodies: Mapping[str, Json]) -> None:
+    """Repeats earlier definitions on a new test node."""
+    with node_client(url) as client:
+        for name, body in list(bodies.items()):
+            client._cluster.run(client._cluster.send(Call("PUT", path("quotas", name), body)))

@@ -7,7 +7,8 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
-from ._call import Json, path
+from . import _testing
+from ._call import Call, Json, path
 from ._config import Config
 from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
 from ._line import Line
@@ -22,8 +23,10 @@ CLOSE_WAIT_S = 5
 
 
 class Cluster:
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, is_routable: bool) -> None:
         self.config = config
+        self._is_routable = is_routable
+        self.test_node: tuple[int, str] | None = None
         self.is_closed = False
         self.reset()
         _clusters.add(self)
@@ -44,6 +47,8 @@ class Cluster:
 
     def run(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Blocks for an operation. An exception such as KeyboardInterrupt cancels it."""
+        if self._is_routable and not is_close:
+            self._route(operation)
         caller = Blocked()
         try:
             loop().post(self._start, operation, caller, is_close)
@@ -55,6 +60,8 @@ class Cluster:
 
     async def arun(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Awaits an operation from another event loop. Cancelling the caller cancels it."""
+        if self._is_routable and not is_close:
+            self._route(operation)
         source = asyncio.get_running_loop()
         caller: asyncio.Future[T] = source.create_future()
         loop().post_from(source, self._start, operation, caller, is_close)
@@ -63,6 +70,32 @@ class Cluster:
         except asyncio.CancelledError:
             loop().post(self._cancel, caller)
             raise
+
+    async def send(self, call: Call) -> Json:
+        """Chooses the sender only once it runs, which is after `_route`."""
+        return await self.sender.send(call)
+
+    def _route(self, operation: Coroutine[Any, Any, object]) -> None:
+        """Under pytest, moves this client to the current test node before the operation starts."""
+        if router := _testing.router():
+            try:
+                node = router.route()
+            except BaseException:
+                operation.close()
+                raise
+            if node and node != self.test_node:
+                loop().post(self._move, node)
+
+    def _move(self, node: tuple[int, str]) -> None:
+        if node == self.test_node:
+            return
+        if self._finalizer:
+            self._finalizer.detach()
+        self.sender.close()
+        self.test_node, self.config = node, self.config.for_test_node(node[1])
+        self.sender, self._finalizer = Sender(self.config), None
+        self.definitions.clear()
+        self.mismatched.clear()
 
     def _start(self, operation: Coroutine[Any, Any, T], caller: Caller, is_close: bool) -> None:
         if self._finalizer is None:
@@ -168,6 +201,13 @@ class Cluster:
 
 
 _clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()
+
+
+def leave_test_node() -> None:
+    """Ends the waits and permits that a test left, while its node can still respond."""
+    for cluster in list(_clusters):
+        if cluster.test_node:
+            cluster.run(cluster.close(), is_close=True)
 
 
 def _disconnect(sender: Sender, pid: int) -> None:

@@ -5,7 +5,7 @@ import functools
 import ipaddress
 import os
 import ssl
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -26,32 +26,41 @@ class Config:
         ca_cert: FilePath | None,
         fail_open: bool,
         unavailable_timeout: float | None,
+        environment: Mapping[str, str],
     ) -> None:
+        def variable(name: str) -> str | None:
+            return environment.get(f"FERMATA_{name}") or None
+
+        self._given_timeout = unavailable_timeout
         if api_key is None:
-            api_key_file = api_key_file or _variable("API_KEY_FILE")
-            api_key = _variable("API_KEY")
+            api_key_file = api_key_file or variable("API_KEY_FILE")
+            api_key = variable("API_KEY")
         self._key_file = Path(api_key_file) if api_key_file else None
         self.key = _read_key(self._key_file) if self._key_file else api_key and _checked_key(api_key)
 
-        ca_cert = ca_cert or _variable("CA_CERT")
+        ca_cert = ca_cert or variable("CA_CERT")
         try:
             self.tls = ssl.create_default_context(cafile=ca_cert) if ca_cert else _system_trust()
         except OSError as error:
             raise ValueError(f"ca_cert: cannot load {ca_cert}: {error}") from error
 
         if url is None:
-            url = _variable("URL") or URL_DEFAULT
+            url = variable("URL") or URL_DEFAULT
         urls = url.split(",") if isinstance(url, str) else url
         self.urls = [complete_url(it.strip(), bool(self.key), bool(ca_cert)) for it in urls]
         if not self.urls:
             raise ValueError("url: expected at least one URL")
 
         if unavailable_timeout is None:
-            unavailable_timeout = parse_duration(_variable("DEADLINE_S") or "10", "FERMATA_DEADLINE_S")
+            unavailable_timeout = parse_duration(variable("DEADLINE_S") or "10", "FERMATA_DEADLINE_S")
         if not unavailable_timeout > 0:
             raise ValueError(f"unavailable_timeout: expected more than 0 seconds, got {unavailable_timeout}")
         self.unavailable_timeout = unavailable_timeout
         self.fail_open = fail_open
+
+    def for_test_node(self, url: str) -> "Config":
+        """Keeps the caller's options, but no credentials and nothing from the environment."""
+        return Config(url, None, None, None, self.fail_open, self._given_timeout, {})
 
     def reread_key(self) -> None:
         # A pipe cannot be read again, and a file may be in the middle of a rotation.
@@ -64,10 +73,6 @@ class Config:
 def _system_trust() -> ssl.SSLContext:
     """Cached, because loading the system's roots takes tens of milliseconds."""
     return ssl.create_default_context()
-
-
-def _variable(name: str) -> str | None:
-    return os.environ.get(f"FERMATA_{name}") or None
 
 
 def _read_key(file: Path) -> str:

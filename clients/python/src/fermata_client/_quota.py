@@ -61,7 +61,7 @@ class Quota(_Quota):
 
     def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return self._cluster.run(self._cluster.sender.send(Call("GET", self._path)))
+        return self._cluster.run(self._cluster.send(Call("GET", self._path)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -102,7 +102,7 @@ class AsyncQuota(_Quota):
 
     async def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return await self._cluster.arun(self._cluster.sender.send(Call("GET", self._path)))
+        return await self._cluster.arun(self._cluster.send(Call("GET", self._path)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
