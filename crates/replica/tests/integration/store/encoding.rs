@@ -1,7 +1,8 @@
 //! Released encodings stay readable.
 //!
 //! `tests/fixtures/v1/*.hex` hold the bytes of version 1, and are never edited. A failure here
-//! means that a type change altered the encoding and needs a new version.
+//! means that a type change altered the encoding and needs a new version. `frozen_fixtures.rs`
+//! rejects edits to the fixtures of every released format.
 
 use super::snapshots::{apply, build, digest, launch_entry};
 use super::{entries, entry, id, membership, open, run, wal_file};

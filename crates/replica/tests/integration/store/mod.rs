@@ -17,6 +17,7 @@ mod format_3_senders;
 mod format_3_takes;
 mod format_3_usage;
 mod format_3_workers;
+mod frozen_fixtures;
 mod fsync;
 mod full_disk;
 mod inspection;
@@ -24,6 +25,7 @@ mod log;
 mod partial_snapshot;
 mod release_0_1;
 mod release_0_2;
+mod release_0_3;
 mod released_data;
 mod snapshots;
 

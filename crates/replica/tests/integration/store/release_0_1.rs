@@ -1,18 +1,15 @@
 //! A data directory written by release 0.1.0 opens with the same state and encodes to the same
 //! bytes. `tests/fixtures/release-0.1.0/README.md` describes the fixture.
 
+use super::open;
 use super::released_data::{
-    assert_inspection, copy_release, reencode_log, reencode_snapshot, variants,
+    apply_and_restart, assert_inspection, copy_release, reencode_log, reencode_snapshot, variants,
 };
-use super::snapshots::{apply, build, digest, start};
-use super::{append, id, open, run};
+use super::snapshots::start;
 use fermata_pool::Pool;
-use fermata_pool::command::{Command, Entry};
+use fermata_pool::command::Command;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Standing;
-use fermata_replica::raft::{LogEntry, Payload, Proposal};
-use openraft::entry::RaftEntry;
-use openraft::storage::RaftLogStorage;
 
 const VERSION: &str = "0.1.0";
 // From `inspect.json`, the released binary's report.
@@ -130,34 +127,16 @@ fn inspection_agrees_with_the_released_binary() {
 #[test]
 fn the_state_survives_a_rise_to_format_2_a_snapshot_and_a_restart() {
     let directory = copy_release(VERSION);
-    let mut store = open(directory.path());
-    start(&mut store);
-    let entry = store.machine.shared().read(|pool| Entry {
-        claim: pool.claim(),
-        stamp: pool.stamp(),
-        commands: vec![
-            Command::RaiseFormat { to: 2 },
-            // Adds a format 2 audit record to those of format 1.
-            Command::DeleteOverride {
-                scope: "cap:binary".into(),
-            },
-        ],
-    });
-    let last = id(entry.claim.0, RELEASED_APPLIED + 1);
-    let entry = LogEntry::new(last, Payload::Normal(Proposal::new(entry).unwrap()));
-    append(&mut store.log, vec![entry.clone()]);
-    run(store.log.save_committed(Some(last))).unwrap();
-    apply(&mut store.machine, vec![entry]);
-    let raised = digest(&store.machine);
-    build(&mut store.machine);
-    run(store.log.purge(last)).unwrap();
-    run(store.log.flush()).unwrap();
-    drop(store);
-
-    let mut store = open(directory.path());
-    start(&mut store);
+    let commands = vec![
+        Command::RaiseFormat { to: 2 },
+        // Adds a format 2 audit record to those of format 1.
+        Command::DeleteOverride {
+            scope: "cap:binary".into(),
+        },
+    ];
+    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, commands);
     store.machine.shared().read(|pool| {
-        assert_eq!((pool.format(), pool.digest()), (2, raised));
+        assert_eq!(pool.format(), 2);
         assert_eq!(pool.override_of("cap:binary"), None);
         assert_scenario(pool, "log");
     });

@@ -1,19 +1,16 @@
 //! A data directory written by release 0.2.0 opens with the same state and encodes to the same
 //! bytes. `tests/fixtures/release-0.2.0/README.md` describes the fixture.
 
-use super::released_data::{assert_inspection, copy_release, reencode_log, reencode_snapshot};
-use super::snapshots::{apply, build, digest, start};
-use super::{append, id, run};
+use super::released_data::{
+    apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
+    reencode_snapshot,
+};
+use super::snapshots::start;
 use fermata_pool::Pool;
-use fermata_pool::command::{Command, Entry};
+use fermata_pool::command::Command;
 use fermata_pool::outcome::Standing;
 use fermata_pool::trace::TraceContext;
-use fermata_replica::raft::{LogEntry, Payload, Proposal};
-use fermata_replica::store::{Owner, Store};
-use openraft::entry::RaftEntry;
-use openraft::storage::RaftLogStorage;
 use std::ops::Range;
-use std::path::Path;
 
 const VERSION: &str = "0.2.0";
 // From `inspect.json`, the released binary's report.
@@ -29,13 +26,6 @@ const TRACE: TraceContext = TraceContext {
     span_id: [2; 8],
     flags: 1,
 };
-
-/// The released binary chose the cluster id at random.
-fn open(directory: &Path) -> Store {
-    let identity = Store::identity(directory).unwrap().unwrap();
-    let (cluster, node) = (identity.cluster, identity.node);
-    Store::open(directory, Owner { cluster, node }).unwrap()
-}
 
 /// Checks what one run of the generator's scenario left in the state.
 fn assert_scenario(pool: &Pool, prefix: &str) {
@@ -78,14 +68,14 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
 #[test]
 fn snapshot_has_every_format_2_row_and_encodes_to_the_same_bytes() {
     let directory = copy_release(VERSION);
-    let rows = reencode_snapshot(&mut open(directory.path()));
+    let rows = reencode_snapshot(&mut open_release(directory.path()));
     assert!(rows.is_superset(&ROW_KINDS.collect()), "{rows:?}");
 }
 
 #[test]
 fn log_has_every_format_2_command_and_encodes_to_the_same_bytes() {
     let directory = copy_release(VERSION);
-    let commands = reencode_log(&mut open(directory.path()));
+    let commands = reencode_log(&mut open_release(directory.path()));
     assert!(
         commands.is_superset(&COMMAND_KINDS.collect()),
         "{commands:?}"
@@ -95,7 +85,7 @@ fn log_has_every_format_2_command_and_encodes_to_the_same_bytes() {
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
     let directory = copy_release(VERSION);
-    let mut store = open(directory.path());
+    let mut store = open_release(directory.path());
     let state = store.machine.shared();
     state.read(|pool| {
         assert_scenario(pool, "snapshot");
@@ -119,28 +109,10 @@ fn inspection_agrees_with_the_released_binary() {
 #[test]
 fn state_survives_a_rise_to_format_3_a_snapshot_and_a_restart() {
     let directory = copy_release(VERSION);
-    let mut store = open(directory.path());
-    start(&mut store);
-    let entry = store.machine.shared().read(|pool| Entry {
-        claim: pool.claim(),
-        stamp: pool.stamp(),
-        commands: vec![Command::RaiseFormat { to: 3 }],
-    });
-    let last = id(entry.claim.0, RELEASED_APPLIED + 1);
-    let entry = LogEntry::new(last, Payload::Normal(Proposal::new(entry).unwrap()));
-    append(&mut store.log, vec![entry.clone()]);
-    run(store.log.save_committed(Some(last))).unwrap();
-    apply(&mut store.machine, vec![entry]);
-    let raised = digest(&store.machine);
-    build(&mut store.machine);
-    run(store.log.purge(last)).unwrap();
-    run(store.log.flush()).unwrap();
-    drop(store);
-
-    let mut store = open(directory.path());
-    start(&mut store);
+    let raise = vec![Command::RaiseFormat { to: 3 }];
+    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, raise);
     store.machine.shared().read(|pool| {
-        assert_eq!((pool.format(), pool.digest()), (3, raised));
+        assert_eq!(pool.format(), 3);
         assert_scenario(pool, "snapshot");
         assert_scenario(pool, "log");
     });

@@ -1,14 +1,15 @@
 //! Checks that apply to the data directory of every release.
 
-use super::snapshots::build;
-use super::{copy_directory, entries, run};
-use fermata_pool::command::Command;
+use super::snapshots::{apply, build, digest, start};
+use super::{append, copy_directory, entries, id, run};
+use fermata_pool::command::{Command, Entry};
 use fermata_pool::snapshot::Row;
 use fermata_replica::format::encode_entry;
 use fermata_replica::format::snapshot::{RowReader, encode_row};
-use fermata_replica::raft::Payload;
-use fermata_replica::store::{Store, inspect};
-use openraft::storage::RaftStateMachine;
+use fermata_replica::raft::{LogEntry, Payload, Proposal};
+use fermata_replica::store::{Owner, Store, inspect};
+use openraft::entry::RaftEntry;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use std::collections::BTreeSet;
 use std::path::Path;
 use tempfile::TempDir;
@@ -20,6 +21,13 @@ pub(super) fn copy_release(version: &str) -> TempDir {
     let directory = TempDir::new().unwrap();
     copy_directory(&fixture, directory.path());
     directory
+}
+
+/// Opens a copy under its own identity, since a released binary chooses the cluster id at random.
+pub(super) fn open_release(directory: &Path) -> Store {
+    let identity = Store::identity(directory).unwrap().unwrap();
+    let (cluster, node) = (identity.cluster, identity.node);
+    Store::open(directory, Owner { cluster, node }).unwrap()
 }
 
 /// The distinct variant indexes of some enum values.
@@ -60,7 +68,7 @@ pub(super) fn reencode_snapshot(store: &mut Store) -> BTreeSet<u32> {
 }
 
 /// Asserts that every entry encodes to the released bytes. Returns the variant indexes of the
-/// commands after the snapshot.
+/// commands after the snapshot, including wrapped ones.
 pub(super) fn reencode_log(store: &mut Store) -> BTreeSet<u32> {
     let (snapshot, _) = run(store.machine.applied_state()).unwrap();
     let mut commands = Vec::new();
@@ -76,11 +84,14 @@ pub(super) fn reencode_log(store: &mut Store) -> BTreeSet<u32> {
         if Some(stored.log_id) <= snapshot {
             continue;
         }
-        for command in entry.commands {
-            if let Command::By { command, .. } = &command {
-                commands.push(Command::clone(command));
+        for mut command in entry.commands {
+            commands.push(command.clone());
+            while let Command::By { command: inner, .. } | Command::With { command: inner, .. } =
+                command
+            {
+                command = *inner;
+                commands.push(command.clone());
             }
-            commands.push(command);
         }
     }
     variants(commands)
@@ -95,4 +106,35 @@ pub(super) fn assert_inspection(directory: &Path, applied: u64, digest: u64) {
     assert_eq!(found.state.applied, found.log.last);
     assert_eq!(found.state.applied.unwrap().index, applied);
     assert_eq!(found.state.digest, digest);
+}
+
+/// Applies commands after the released log, which ends at `applied`, and replaces the log with a
+/// snapshot. Asserts that a restart reaches the same digest, and returns the restarted store.
+pub(super) fn apply_and_restart(directory: &Path, applied: u64, commands: Vec<Command>) -> Store {
+    let mut store = open_release(directory);
+    start(&mut store);
+    let (claim, stamp) = store
+        .machine
+        .shared()
+        .read(|pool| (pool.claim(), pool.stamp()));
+    let entry = Entry {
+        claim,
+        stamp,
+        commands,
+    };
+    let last = id(claim.0, applied + 1);
+    let entry = LogEntry::new(last, Payload::Normal(Proposal::new(entry).unwrap()));
+    append(&mut store.log, vec![entry.clone()]);
+    run(store.log.save_committed(Some(last))).unwrap();
+    apply(&mut store.machine, vec![entry]);
+    let before = digest(&store.machine);
+    build(&mut store.machine);
+    run(store.log.purge(last)).unwrap();
+    run(store.log.flush()).unwrap();
+    drop(store);
+
+    let mut store = open_release(directory);
+    start(&mut store);
+    assert_eq!(digest(&store.machine), before);
+    store
 }

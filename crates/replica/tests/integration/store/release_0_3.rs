@@ -1,0 +1,165 @@
+//! A data directory written by release 0.3.0 opens with the same state and encodes to the same
+//! bytes. `tests/fixtures/release-0.3.0/README.md` describes the fixture.
+
+use super::released_data::{
+    apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
+    reencode_snapshot,
+};
+use super::snapshots::start;
+use fermata_pool::Pool;
+use fermata_pool::attribute::{Attribute, find_attribute};
+use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::outcome::Standing;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+const VERSION: &str = "0.3.0";
+// From `inspect.json`, the released binary's report.
+const RELEASED_DIGEST: u64 = 0x9fac_57df_9b3b_2aff;
+const RELEASED_APPLIED: u64 = 101;
+
+// The variant indexes that format 3 adds.
+const ROW_KINDS: Range<u32> = 28..47;
+const COMMAND_KINDS: Range<u32> = 43..51;
+/// No request causes this command, so only a hex fixture has it.
+const SET_CALENDAR: u32 = 46;
+
+/// Checks what one run of the generator's scenario left in the state.
+fn assert_scenario(pool: &Pool, prefix: &str) {
+    assert_quotas(pool, prefix);
+    assert_jobs(pool, prefix);
+    assert_keys(pool, prefix);
+    pool.check_invariants().unwrap();
+}
+
+fn assert_quotas(pool: &Pool, prefix: &str) {
+    // The time of the last entry, so that no window or backoff has ended since.
+    let now = pool.stamp().at;
+    let scope = format!("cap:{prefix}");
+
+    let quota = pool.quota(prefix).unwrap().definition;
+    assert_eq!((quota.max, quota.per_tenant.max), (Some(2), Some(1)));
+    assert!(pool.quota(&format!("{prefix}-deleted")).is_none());
+    // A day, a week and a month in UTC, and a day in Tokyo.
+    assert_eq!(pool.calendars().count(), 4);
+
+    let usage = pool.quota_usage(prefix, None, now).unwrap();
+    assert_eq!((usage.running, usage.queued), (1, 5));
+    // Tokens in the month and the week, and requests. The fourth rate is a bucket that refills.
+    let used: Vec<u64> = usage.rates.iter().map(|rate| rate.used).collect();
+    assert_eq!(used[..3], [2_298, 2_298, 9]);
+    for (tenant, tokens) in [("acme", 68), ("bolt", 130), ("core", 2_100)] {
+        let usage = pool.quota_usage(prefix, Some(tenant), now).unwrap();
+        assert_eq!(usage.rates[0].used, tokens, "{tenant}");
+    }
+    let history = pool.usage_totals(&scope).unwrap();
+    assert!(history.units().any(|total| total == ("tokens", 2_298)));
+
+    // The throttle asked for a day, and its key allows two hours.
+    let throttled_until = pool.backoff_until(&scope, now).unwrap();
+    assert!(throttled_until <= now.plus_s(7_200));
+    let key = format!("{prefix}-isolated");
+    assert_eq!(pool.backoff_key(&scope), Some(key.as_str()));
+    let paused_until = pool.backoff_until(&format!("{scope}-local"), now).unwrap();
+    assert!(paused_until > now.plus_s(20 * 86_400));
+    assert_eq!(pool.override_of(&scope).unwrap().amount, Some(1));
+    let large = pool.override_count(&format!("rate:{prefix}-large"));
+    assert_eq!(large, Some(400_000_000_000));
+}
+
+fn assert_jobs(pool: &Pool, prefix: &str) {
+    let id = |name: &str| format!("{prefix}-{name}");
+    let standing = |name: &str| pool.standing(&id(name)).unwrap();
+    let number = |name: &str| pool.job(&id(name)).unwrap().number;
+
+    assert_eq!(standing("settled"), Standing::Complete { code: 0 });
+    assert!(matches!(standing("held"), Standing::Active { .. }));
+    assert!(matches!(standing("interrupted"), Standing::Starting { .. }));
+    assert!(matches!(standing("cancelled"), Standing::Aborted { .. }));
+    for name in ["throttled", "acme", "bolt", "core", "first", "heavy"] {
+        assert_eq!(standing(name), Standing::Queued, "{name}");
+    }
+    assert_eq!(pool.throttles(number("throttled")), 1);
+    assert!(pool.queue_deadline(number("acme")).is_some());
+    assert!(pool.trace_context(&id("held")).is_some());
+
+    let event = pool.event_attributes(prefix);
+    assert!(event.contains(&Attribute::QueueTimeout(86_400)));
+    let first = pool.job_attributes(number("first"));
+    assert!(first.contains(&Attribute::DedupKey("account-17".into())));
+
+    assert_eq!(standing("failed"), Standing::Complete { code: 1 });
+    let failed = pool.job_attributes(number("failed"));
+    let rerun = find_attribute!(failed, RetriedAs).unwrap();
+    assert_eq!(pool.standing(&rerun.id), Some(Standing::Queued));
+    let attributes = pool.job_attributes(rerun.number);
+    let original = find_attribute!(attributes, RetryOf).unwrap();
+    assert_eq!(original.number, number("failed"));
+}
+
+fn assert_keys(pool: &Pool, prefix: &str) {
+    let id = |name: &str| format!("{prefix}-{name}");
+
+    let isolated = &pool.key(&id("isolated")).unwrap().key;
+    let restrictions = pool.restrictions(isolated).unwrap();
+    assert!(restrictions.reads_own);
+    assert_eq!(restrictions.unfinished_max, Some(20));
+    assert!(pool.owns_job(isolated, pool.job(&id("held")).unwrap().number));
+
+    assert_eq!(pool.server_owner(prefix), Some(&*id("worker")));
+    assert!(pool.admin_groups(prefix).is_none());
+    let groups = pool.admin_groups(&id("configured"));
+    assert_eq!(groups, Some(&[Box::from("reserved")][..]));
+}
+
+#[test]
+fn snapshot_has_every_format_3_row_and_encodes_to_the_same_bytes() {
+    let directory = copy_release(VERSION);
+    let rows = reencode_snapshot(&mut open_release(directory.path()));
+    assert!(rows.is_superset(&ROW_KINDS.collect()), "{rows:?}");
+}
+
+#[test]
+fn log_has_the_format_3_commands_and_encodes_to_the_same_bytes() {
+    let directory = copy_release(VERSION);
+    let commands = reencode_log(&mut open_release(directory.path()));
+    let expected: BTreeSet<u32> = COMMAND_KINDS.filter(|kind| *kind != SET_CALENDAR).collect();
+    assert!(commands.is_superset(&expected), "{commands:?}");
+}
+
+#[test]
+fn replay_reaches_the_released_state_and_digest() {
+    let directory = copy_release(VERSION);
+    let mut store = open_release(directory.path());
+    let state = store.machine.shared();
+    state.read(|pool| {
+        assert_scenario(pool, "snapshot");
+        assert_eq!(pool.failed_retention_s(), Some(100_000));
+    });
+    start(&mut store);
+    state.read(|pool| {
+        assert_scenario(pool, "snapshot");
+        assert_scenario(pool, "log");
+        assert_eq!(pool.failed_retention_s(), Some(200_000));
+        assert_eq!((pool.format(), pool.digest()), (3, RELEASED_DIGEST));
+    });
+}
+
+#[test]
+fn inspection_agrees_with_the_released_binary() {
+    let directory = copy_release(VERSION);
+    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+}
+
+#[test]
+fn state_survives_a_rise_to_the_latest_format_a_snapshot_and_a_restart() {
+    let directory = copy_release(VERSION);
+    let raise = vec![Command::RaiseFormat { to: FORMAT_LATEST }];
+    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, raise);
+    store.machine.shared().read(|pool| {
+        assert_eq!(pool.format(), FORMAT_LATEST);
+        assert_scenario(pool, "snapshot");
+        assert_scenario(pool, "log");
+    });
+}
