@@ -95,6 +95,11 @@ def build(arguments: argparse.Namespace, work: Path) -> None:
     staging = work / "packages"
     staging.mkdir()
 
+    # The clients come first, so that their failure cannot waste a long compilation.
+    for name, build_client in CLIENT_PACKAGES.items():
+        if name in selected:
+            print(f"== {name}", file=sys.stderr)
+            build_client(staging)
     if with_binary := [name for name in SERVER_PACKAGES if name in selected]:
         stripped = work / "fermata"
         binary.stage(find_or_build_binary(arguments), stripped)
@@ -103,10 +108,6 @@ def build(arguments: argparse.Namespace, work: Path) -> None:
         for name in with_binary:
             print(f"== {name}", file=sys.stderr)
             SERVER_PACKAGES[name](contents, staging)
-    for name, build_client in CLIENT_PACKAGES.items():
-        if name in selected:
-            print(f"== {name}", file=sys.stderr)
-            build_client(staging)
 
     packages = sorted(staging.iterdir())
     output.replace(arguments.output, packages)

@@ -19,6 +19,8 @@ def typescript(output: Path) -> None:
         copy = Path(root) / "clients/typescript"
         generated = shutil.ignore_patterns("node_modules", "dist", "*.tgz")
         shutil.copytree(ROOT / "clients/typescript", copy, ignore=generated)
+        # The build also reads the license, and a script that it shares with the Python client.
+        shutil.copytree(ROOT / "clients/python/src", Path(root) / "clients/python/src")
         shutil.copy(ROOT / "LICENSE", root)
         quiet = ["--no-audit", "--no-fund", "--loglevel=error"]
         run("npm", "ci", "--include=dev", "--ignore-scripts", "--prefer-offline", *quiet, cwd=copy)
