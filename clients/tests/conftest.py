@@ -1,16 +1,12 @@
-import os
-import shutil
 import signal
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
 pytest.register_assert_rewrite("harness")
 
-from harness.cluster import Cluster  # noqa: E402
-from harness.installed import Installed  # noqa: E402
+from harness.cluster import Cluster, running_cluster  # noqa: E402
+from harness.installed import RELEASES, Installed, Released  # noqa: E402
 from harness.scenario import KINDS, Case, Each, run_all  # noqa: E402
 from harness.vendor import Vendor  # noqa: E402
 
@@ -18,6 +14,9 @@ from harness.vendor import Vendor  # noqa: E402
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--driver", action="append", choices=KINDS, help="run only these drivers")
     parser.addoption("--waiters", type=int, default=500, help="permits that wait in one process")
+    parser.addoption(
+        "--released", choices=RELEASES, help="run every scenario with this release's packages"
+    )
 
 
 def pytest_configure() -> None:
@@ -27,17 +26,23 @@ def pytest_configure() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if not config.getoption("--released"):
+        return
+
+    # The other tests are about the working tree's packages, or repeat a scenario.
+    def is_scenario(item: pytest.Item) -> bool:
+        fixtures = getattr(item, "fixturenames", ())
+        return "commands" in fixtures and "released" not in fixtures
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_scenario(item)])
+    items[:] = filter(is_scenario, items)
+
+
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    binary = shutil.which(os.environ.get("FERMATA_BIN", ""))
-    if not binary:
-        pytest.exit("FERMATA_BIN must name a fermata binary; scripts/check-clients builds one", 2)
-    cluster = Cluster(str(Path(binary).resolve()), tmp_path_factory.mktemp("cluster"))
-    try:
-        cluster.start()
+    with running_cluster(tmp_path_factory.mktemp("cluster")) as cluster:
         yield cluster
-    finally:
-        cluster.stop()
 
 
 @pytest.fixture(scope="session")
@@ -53,13 +58,13 @@ def vendor() -> Iterator[Vendor]:
 
 
 @pytest.fixture(scope="session")
-def commands(request: pytest.FixtureRequest, installed: Installed) -> dict[str, list[str]]:
+def commands(
+    request: pytest.FixtureRequest, installed: Installed, tmp_path_factory: pytest.TempPathFactory
+) -> dict[str, list[str]]:
     """The command line of each selected kind of driver."""
-    kinds = request.config.getoption("--driver") or KINDS
-    languages = {"node_dir" if kind == "typescript" else "python" for kind in kinds}
-    with ThreadPoolExecutor() as builds:
-        list(builds.map(lambda name: getattr(installed, name), languages))
-    return {kind: installed.driver_command(kind) for kind in kinds}
+    if version := request.config.getoption("--released"):
+        installed = Released(tmp_path_factory.mktemp("released"), version, with_dependencies=True)
+    return installed.driver_commands(request.config.getoption("--driver") or KINDS)
 
 
 @pytest.fixture

@@ -1,7 +1,9 @@
 """Three real nodes with API keys and TLS, on ports that the system chooses."""
 
 import json
+import os
 import secrets
+import shutil
 import signal
 import ssl
 import subprocess
@@ -12,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 
 from .wait import TIMEOUT_S, wait_for
 
@@ -146,3 +149,16 @@ class Cluster:
             return health.returncode == 0 and "3 of 3" in health.stdout
 
         wait_for(is_healthy, "three healthy voters")
+
+
+@contextmanager
+def running_cluster(directory: Path) -> Iterator[Cluster]:
+    binary = shutil.which(os.environ.get("FERMATA_BIN", ""))
+    if not binary:
+        pytest.exit("FERMATA_BIN must name a fermata binary; scripts/check-clients builds one", 2)
+    cluster = Cluster(str(Path(binary).resolve()), directory)
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.stop()

@@ -5,11 +5,17 @@ import subprocess
 import sys
 import sysconfig
 import venv
+from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 CLIENTS = TESTS.parent
+RELEASED = TESTS / "released"
+RELEASES = ["0.3.0"]
+
+PIP = [sys.executable, "-m", "pip"]
+NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"]
 
 
 def run(*command: str | Path, cwd: Path) -> str:
@@ -28,17 +34,10 @@ class Installed:
     def python(self) -> Path:
         """An interpreter that has the wheel, and also sees the test dependencies."""
         here = self.directory
-        pip = [sys.executable, "-m", "pip"]
-        run(*pip, "wheel", "--no-deps", CLIENTS / "python", cwd=here)
-        (wheel,) = here.glob("*.whl")
         venv.create(here / "venv", symlinks=True)
         python = here / "venv/bin/python"
-        pins = ["--constraint", str(TESTS / "requirements.txt")]
-        run(*pip, "--python", python, "install", *pins, wheel, cwd=here)
-        # Before the test dependencies are visible, so that an undeclared dependency fails.
-        module = run(python, "-c", "import fermata_client as m; print(m.__file__)", cwd=here)
-        site_packages = Path(module.strip()).parent.parent
-        assert site_packages.is_relative_to(here), f"the package is imported from {module}"
+        self._install_wheel(python)
+        (site_packages,) = here.glob("venv/lib/python*/site-packages")
         (site_packages / "tests.pth").write_text(sysconfig.get_path("purelib"))
         return python
 
@@ -46,14 +45,71 @@ class Installed:
     def node_dir(self) -> Path:
         """A project whose `node_modules` has the packed tarball and the vendors' SDKs."""
         here = self.directory
-        run("npm", "pack", "--pack-destination", here, cwd=CLIENTS / "typescript")
-        (tarball,) = here.glob("*.tgz")
-        for name in ("package.json", "package-lock.json"):
-            shutil.copy(TESTS / name, here)
-        run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", tarball, cwd=here)
+        self._create_project()
+        run(*NPM_INSTALL, self._tarball(), cwd=here)
         return here
 
     def driver_command(self, kind: str) -> list[str]:
         if kind == "typescript":
             return ["node", str(self.node_dir / "driver.mjs")]
         return [str(self.python), str(self.directory / "driver.py"), kind]
+
+    def driver_commands(self, kinds: list[str]) -> dict[str, list[str]]:
+        """The command line of each kind of driver. Installs the languages at the same time."""
+        languages = {"node_dir" if kind == "typescript" else "python" for kind in kinds}
+        with ThreadPoolExecutor() as builds:
+            list(builds.map(lambda name: getattr(self, name), languages))
+        return {kind: self.driver_command(kind) for kind in kinds}
+
+    def _install_wheel(self, python: Path) -> None:
+        here = self.directory
+        pins = ["--constraint", str(TESTS / "requirements.txt")]
+        run(*PIP, "--python", python, "install", *pins, self._wheel(), cwd=here)
+        # Before the test dependencies are visible, so that an undeclared dependency fails.
+        module = run(python, "-c", "import fermata_client as m; print(m.__file__)", cwd=here)
+        assert Path(module.strip()).is_relative_to(here), f"the package is imported from {module}"
+
+    def _wheel(self) -> Path:
+        run(*PIP, "wheel", "--no-deps", CLIENTS / "python", cwd=self.directory)
+        (wheel,) = self.directory.glob("*.whl")
+        return wheel
+
+    def _tarball(self) -> Path:
+        run("npm", "pack", "--pack-destination", self.directory, cwd=CLIENTS / "typescript")
+        (tarball,) = self.directory.glob("*.tgz")
+        return tarball
+
+    def _create_project(self) -> None:
+        for name in ("package.json", "package-lock.json"):
+            shutil.copy(TESTS / name, self.directory)
+
+
+class Released(Installed):
+    """The packages of a release, from `released/`.
+
+    Without `with_dependencies`, nothing is downloaded: the wheel uses the test dependencies, and
+    the Node.js project lacks the vendors' SDKs.
+    """
+
+    def __init__(self, directory: Path, version: str, with_dependencies: bool) -> None:
+        super().__init__(directory)
+        self.version = version
+        self._with_dependencies = with_dependencies
+
+    def _install_wheel(self, python: Path) -> None:
+        if self._with_dependencies:
+            super()._install_wheel(python)
+        else:
+            run(*PIP, "--python", python, "install", "--no-deps", self._wheel(), cwd=self.directory)
+
+    def _wheel(self) -> Path:
+        return RELEASED / self.version / f"fermata_client-{self.version}-py3-none-any.whl"
+
+    def _tarball(self) -> Path:
+        return RELEASED / self.version / f"fermata-client-{self.version}.tgz"
+
+    def _create_project(self) -> None:
+        if self._with_dependencies:
+            super()._create_project()
+        else:
+            (self.directory / "package.json").write_text('{"private": true}')
