@@ -182,12 +182,14 @@ def test_pytest_isolates_tests_and_keeps_imported_quotas(project, options):
         app.sync()
         app.sync()
 
-    def test_child(fermata):
-        quota = fermata.define_quota("child", rate="1/1h")
+    def test_child_without_the_fixture():
         assert not {"FERMATA_API_KEY", "FERMATA_CA_CERT"} & set(os.environ)
-        code = "from fermata_client import Fermata; Fermata().quota('child').take()"
+        code = "from fermata_client import Fermata; assert Fermata().quota('mail').try_take()"
         subprocess.run([sys.executable, "-c", code], check=True)
-        assert not quota.try_take()
+
+    def test_child(fermata):
+        test_child_without_the_fixture()
+        assert not fermata.quota("mail").try_take()
 
     def test_explicit_url(fermata):
         Fermata(os.environ["OWN_URL"], ca_cert=__import__("certifi").where()).quota("q").get()
@@ -195,7 +197,7 @@ def test_pytest_isolates_tests_and_keeps_imported_quotas(project, options):
     project.env["FERMATA_CA_CERT"] = "missing.pem"
     project.write({"app.py": APP, "conftest.py": "import app", "test_app.py": tests})
     project.write({"late.py": "import app\nquota = app.client.define_quota('late', rate='1/1h')"})
-    assert "6 passed" in project.run(project.pytest(*options))
+    assert "7 passed" in project.run(project.pytest(*options))
     assert project.requests == ["Bearer secret"]
 
 

@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 routers: list[Router] = []
 """The client uses the last. There are several if a test runs pytest in its own process."""
 
-_ROUTER = pytest.StashKey[Router]()
-
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini(
@@ -40,12 +38,12 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     # A plugin that a conftest.py names misses the earlier hook.
-    if _ROUTER not in config.stash:
+    if not config.pluginmanager.has_plugin("fermata-hooks"):
         _install(config)
 
 
 def _install(config: pytest.Config) -> None:
-    router = config.stash[_ROUTER] = Router(config)
+    router = Router(config)
     routers.append(router)
     config.add_cleanup(lambda: routers.remove(router))
     config.add_cleanup(router.close)
@@ -53,19 +51,22 @@ def _install(config: pytest.Config) -> None:
     # A later plugin's fixture wins, so ours would hide that of a plugin which is already loaded.
     scan = Scan(config)
     if not any(scan.usage(read(file)).overrides for file in scan.plugin_files()):
-        config.pluginmanager.register(_Fixtures(), "fermata-fixtures")
+        config.pluginmanager.register(_Fixtures(router), "fermata-fixtures")
     if router.is_on:
         router.prepare()
 
 
 class _Fixtures:
+    def __init__(self, router: Router) -> None:
+        self._router = router
+
     @pytest.fixture
     def fermata(self, request: pytest.FixtureRequest) -> Iterator[Fermata]:
         """A client of a private fermata node, which is new for each test."""
         from fermata_client import FermataError
         from fermata_client._client import node_client
 
-        router = request.config.stash[_ROUTER]
+        router = self._router
         if router.has_missed_requests:
             pytest.fail(
                 "a fermata client sent a request at import, before this run was known to use the `fermata` "
@@ -103,10 +104,8 @@ class _Hooks:
         # Workers start their own nodes, and must inherit the developer's environment.
         self._router.close()
 
-    def pytest_runtest_setup(self) -> None:
-        self._router.is_in_test = True
-        if self._router.is_on:
-            self._router.prepare()
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        self._router.begin_test(_uses_fixture(item))
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, object, None]:

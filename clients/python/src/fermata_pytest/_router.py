@@ -1,5 +1,7 @@
 """Decides whether clients without a URL use the test node, and replaces that node between tests."""
 
+from __future__ import annotations
+
 import os
 import threading
 from collections.abc import Mapping
@@ -34,6 +36,7 @@ class Router:
         self._node: Node | None = None
         self._owns_node = False
         self._is_used = False
+        self._last_test_generation = 0
         self._generation = 0
         self._failure = ""
         self._broken_binary: str | None = None
@@ -72,6 +75,16 @@ class Router:
         if self._node and url == self._node.url:
             return {}
         return {**(self._hidden or {}), **os.environ}
+
+    def begin_test(self, uses_fixture: bool) -> None:
+        self.is_in_test = True
+        if not self.is_on:
+            return
+        # Tests that send no request share a node, but their child processes may have used it.
+        if uses_fixture and self._last_test_generation == self._generation:
+            self._is_used = True
+        self.prepare()
+        self._last_test_generation = self._generation
 
     def prepare(self) -> None:
         """Provides an unused node. A failure is kept for the tests that need one."""

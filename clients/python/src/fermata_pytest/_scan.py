@@ -14,6 +14,7 @@ import sys
 import warnings
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 import pytest
@@ -48,15 +49,21 @@ class Scan:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
         self._modules: dict[Path, tuple[Usage, list[Path]]] = {}
+        self._names: dict[Path, set[str]] = {}
 
     def finds_request(self) -> bool:
         plugins = [it for it in self.plugin_files() if it.is_relative_to(self._config.rootpath)]
-        for file in self._test_files():
-            conftests = [directory / "conftest.py" for directory in self._directories_above(file)]
-            usage = self._usage_with_imports([file, *conftests, *plugins])
-            if usage.requests and not usage.overrides:
-                return True
-        return False
+        always = Usage(requests=FIXTURE in self._config.getini("usefixtures"))
+        # Each group has the files whose fixtures one test file can see.
+        groups = [
+            [file, *(directory / "conftest.py" for directory in self._directories_above(file)), *plugins]
+            for file in self._test_files()
+        ]
+        # One pass over everything is much faster, and settles it for a suite without the fixture.
+        if not (always | self._usage_with_imports([it for group in groups for it in group])).requests:
+            return False
+        usages = (always | self._usage_with_imports(group) for group in groups)
+        return any(it.requests and not it.overrides for it in usages)
 
     def plugin_files(self) -> Iterator[Path]:
         for plugin in self._config.pluginmanager.get_plugins():
@@ -105,22 +112,28 @@ class Scan:
         )
 
     def _directories_above(self, file: Path) -> list[Path]:
-        root = self._config.rootpath
-        return [it for it in file.parents if it not in root.parents]
+        outside = set(self._config.rootpath.parents)
+        return [it for it in file.parents if it not in outside]
 
     def _usage_with_imports(self, files: list[Path]) -> Usage:
         """Fixtures and base classes of tests can come from any module of the project."""
         total, seen = Usage(), set(files)
-        while files:
-            file = files.pop()
+        pending = list(seen)
+        while pending:
+            file = pending.pop()
             if file not in self._modules:
                 source = read(file)
                 self._modules[file] = (self.usage(source), list(self._imports(file, source)))
             usage, imports = self._modules[file]
             total |= usage
-            files += (it for it in imports if it not in seen)
+            pending += (it for it in imports if it not in seen)
             seen.update(imports)
         return total
+
+    @cached_property
+    def _import_roots(self) -> list[Path]:
+        local = (it for it in map(Path, sys.path) if it.is_relative_to(self._config.rootpath))
+        return [it for it in local if "site-packages" not in it.parts]
 
     def _imports(self, file: Path, source: str) -> Iterator[Path]:
         modules = {name for it in _PLUGINS.findall(source) for name in re.findall(r"[\w.]+", it)}
@@ -128,18 +141,19 @@ class Scan:
             modules.add(package or module)
             separator = "" if package.endswith(".") else "."
             modules.update(package + separator + name for name in re.findall(r"\w+", names))
-        local = [
-            path
-            for path in map(Path, sys.path)
-            if path.is_relative_to(self._config.rootpath) and "site-packages" not in path.parts
-        ]
-        roots = {*self._directories_above(file), *local}
+        roots = {*self._directories_above(file), *self._import_roots}
         for module in modules:
             name = module.lstrip(".")
             level = len(module) - len(name)
             for root in file.parents[level - 1 : level] if level else roots:
-                stem = os.path.join(root, *name.split("."))
-                yield from map(Path, filter(os.path.isfile, (f"{stem}.py", f"{stem}/__init__.py")))
+                if not name or name.partition(".")[0] in self._names_in(root):
+                    stem = os.path.join(root, *name.split("."))
+                    yield from map(Path, filter(os.path.isfile, (f"{stem}.py", f"{stem}/__init__.py")))
+
+    def _names_in(self, directory: Path) -> set[str]:
+        if directory not in self._names:
+            self._names[directory] = {it.stem for it in directory.glob("*")}
+        return self._names[directory]
 
     def usage(self, source: str) -> Usage:
         if not re.search(rf"\b{FIXTURE}\b", source):
@@ -149,7 +163,7 @@ class Scan:
             with warnings.catch_warnings():
                 warnings.simplefilter("ignore")
                 return self._scope_usage(ast.parse(source))
-        except (SyntaxError, ValueError):
+        except (RecursionError, SyntaxError, ValueError):
             return Usage()
 
     def _scope_usage(self, scope: ast.AST) -> Usage:
