@@ -15,7 +15,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -38,6 +37,7 @@ pub enum ServeError {
 /// Maximum size of the request line and headers.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Disconnects a client that stops reading, which frees its buffered response.
+#[cfg(target_os = "linux")]
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Grace period for requests in progress at shutdown.
 const SHUTDOWN_TIMEOUT_MS: u64 = 5_000;
@@ -124,7 +124,8 @@ async fn connection(
         tracing::debug!(%error, "cannot set TCP_NODELAY");
         return;
     }
-    if let Err(error) = SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT)) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT)) {
         tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT");
     }
     let mut closed = std::pin::pin!(async move {

@@ -1,8 +1,11 @@
-//! Runs a command and ensures that its whole process tree terminates. Linux only.
+//! Runs a command and ensures that its whole process tree terminates.
 //!
 //! Each command runs under a *reaper*, a process that exits only after all descendants have.
 //! Dropping the [`ProcessTree`] kills them. If the caller is killed or suspended, the reaper, the
 //! [`Watchdog`] process and the kernel's parent-death signal take over.
+//!
+//! That guarantee needs Linux. On macOS the tree is the command's process group, and a descendant
+//! that leaves the group keeps running; `reaper/group.rs` lists the differences.
 //!
 //! # Requirements
 //!

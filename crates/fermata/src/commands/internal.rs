@@ -3,7 +3,7 @@
 //! They are on a job's start path, so they bypass clap, whose setup takes longer than spawning a
 //! process. [`fermata_supervisor`] writes and parses their positional arguments.
 
-use std::ffi::{CString, OsString};
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use fermata_supervisor::{KEEP_COMMAND, ReaperArgs, WATCH_COMMANDS, run_reaper, run_watchdog};
@@ -21,7 +21,8 @@ pub(crate) fn run(argv: &[OsString]) -> Option<Result<ExitCode, CommandError>> {
         _ => return None,
     };
     // Otherwise `ps` would show `exe`, from `/proc/self/exe`.
-    if let Ok(name) = CString::new(name) {
+    #[cfg(target_os = "linux")]
+    if let Ok(name) = std::ffi::CString::new(name) {
         let _ = rustix::thread::set_name(&name);
     }
     Some(run(arguments))

@@ -46,7 +46,7 @@ fn wait_for_free_slot(cluster: &Cluster) {
 }
 
 #[test]
-fn command_inherits_stdio_and_returns_its_exit_code() {
+pub(crate) fn command_inherits_stdio_and_returns_its_exit_code() {
     let cluster = Cluster::start();
     let mut command = cluster.client();
     command.args(ONE).args(["--", "sh", "-c"]);
@@ -82,7 +82,7 @@ fn command_inherits_stdio_and_returns_its_exit_code() {
 }
 
 #[test]
-fn exit_codes_match_the_help() {
+pub(crate) fn exit_codes_match_the_help() {
     let cluster = Cluster::start();
     let file = cluster.file("plain", "not executable");
     exec(&cluster, &[], "true").assert_exit(0, "");
@@ -290,7 +290,7 @@ fn rate_applies_with_skip_and_with_wait() {
 }
 
 #[test]
-fn signals_are_forwarded_and_a_second_one_kills() {
+pub(crate) fn signals_are_forwarded_and_a_second_one_kills() {
     let cluster = Cluster::start();
     for (signal, name, code) in [
         (Signal::TERM, "TERM", 3),
@@ -360,7 +360,7 @@ fn signals_are_forwarded_and_a_second_one_kills() {
 
 /// A shell exits immediately on a signal, but its children still need time to clean up.
 #[test]
-fn descendants_may_clean_up_after_a_signal() {
+pub(crate) fn descendants_may_clean_up_after_a_signal() {
     let cluster = Cluster::start();
     let inner = cluster.file(
         "inner",
@@ -379,7 +379,7 @@ fn descendants_may_clean_up_after_a_signal() {
 
 /// A suspended command needs SIGCONT to handle the signal and release its slot.
 #[test]
-fn suspended_command_can_be_terminated() {
+pub(crate) fn suspended_command_can_be_terminated() {
     let cluster = Cluster::start();
     let (mut exec, command) = start(&cluster, "stops", &[], "ready; kill -STOP $$");
     wait_for("the command to be suspended", || {
@@ -430,7 +430,7 @@ fn terminal_ctrl_c_reaches_other_process_groups() {
 
 /// `fermata exec` may inherit an ignored SIGCHLD.
 #[test]
-fn exit_is_detected_with_sigchld_ignored() {
+pub(crate) fn exit_is_detected_with_sigchld_ignored() {
     let cluster = Cluster::start();
     let mut command = fermata_after("trap '' CHLD");
     command.env("FERMATA_URL", &cluster.node.url).args(ONE);
@@ -478,7 +478,7 @@ fn signal_while_waiting_leaves_the_queue() {
 }
 
 #[test]
-fn leftover_processes_are_killed() {
+pub(crate) fn leftover_processes_are_killed() {
     let cluster = Cluster::start();
     let left = cluster.path("left");
     let script = format!("sleep 600 & echo $! > {}", left.display());
@@ -487,7 +487,7 @@ fn leftover_processes_are_killed() {
 }
 
 #[test]
-fn cancelled_command_is_stopped() {
+pub(crate) fn cancelled_command_is_stopped() {
     let cluster = Cluster::start();
     let script = "trap 'exit 9' TERM; ready; while :; do sleep 0.05; done";
     let (mut exec, _) = start(&cluster, "c", &["--lease-s", "3"], script);
@@ -502,7 +502,7 @@ fn cancelled_command_is_stopped() {
 
 /// Otherwise only SIGKILL would end it, and its slot would stay taken.
 #[test]
-fn suspended_watchdog_does_not_block_exit() {
+pub(crate) fn suspended_watchdog_does_not_block_exit() {
     let cluster = Cluster::start();
     let go = cluster.path("go");
     let script = format!(
@@ -533,7 +533,7 @@ fn killed_reaper_leaves_no_descendants() {
 
 /// The whole tree must die, although no graceful shutdown is possible.
 #[test]
-fn killing_exec_kills_its_command() {
+pub(crate) fn killing_exec_kills_its_command() {
     let cluster = Cluster::start();
     let left = cluster.path("left");
     let script = format!("sleep 600 & echo $! > {}; ready; wait", left.display());
@@ -712,7 +712,7 @@ fn cleanup_started_by_a_signal_survives() {
 /// Opening a terminal must fail instead of suspending the command forever.
 #[test]
 #[ignore = "needs script"]
-fn terminal_is_unavailable_if_stdin_is_redirected() {
+pub(crate) fn terminal_is_unavailable_if_stdin_is_redirected() {
     let cluster = Cluster::start();
     let words = "sh -c 'read line < /dev/tty; exit 5' < /dev/null";
     let mut script = at_terminal(&cluster, &cluster.path("terminal"), words);
@@ -725,7 +725,7 @@ fn terminal_is_unavailable_if_stdin_is_redirected() {
 /// The command must stay in the foreground group, or reading the terminal would suspend it.
 #[test]
 #[ignore = "needs script"]
-fn terminal_input_and_ctrl_c_reach_the_command() {
+pub(crate) fn terminal_input_and_ctrl_c_reach_the_command() {
     let cluster = Cluster::start();
     let words = "sh -c 'echo ready; read line < /dev/tty; trap \"exit 7\" INT; \
                  echo got $line; while :; do sleep 0.05; done'";
@@ -752,7 +752,7 @@ fn terminal_input_and_ctrl_c_reach_the_command() {
 /// Each round presses Ctrl-C a little later after the start of the command's reaper.
 #[test]
 #[ignore = "needs script"]
-fn terminal_ctrl_c_before_the_spawn_is_delivered() {
+pub(crate) fn terminal_ctrl_c_before_the_spawn_is_delivered() {
     let children = |pid: &str| -> Vec<String> {
         let list = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
         list.unwrap_or_default()

@@ -16,6 +16,15 @@ use tempfile::TempDir;
 /// Timeout for every wait.
 const DEADLINE: Duration = Duration::from_secs(30);
 
+thread_local! {
+    static USES_PROCESS_GROUPS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Selects the supervisor's portable back end for the rest of this test.
+pub(crate) fn use_process_groups() {
+    USES_PROCESS_GROUPS.set(true);
+}
+
 /// The binary, with a clean environment.
 pub(crate) fn fermata() -> Command {
     isolated(env!("CARGO_BIN_EXE_fermata"))
@@ -37,6 +46,9 @@ pub(crate) fn isolated(binary: &str) -> Command {
     let mut command = Command::new(binary);
     command.env_clear().envs(inherited).stdin(Stdio::null());
     command.env("TZ", "UTC").env("SHELL", "/bin/sh");
+    if USES_PROCESS_GROUPS.get() {
+        command.env("FERMATA_PORTABLE_SUPERVISOR", "1");
+    }
     let last_signal = libc::SIGRTMAX();
     // SAFETY: the closure only makes async-signal-safe calls, with a pointer to its own stack.
     unsafe {

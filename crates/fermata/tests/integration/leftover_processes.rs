@@ -9,7 +9,7 @@ const EXEC: [&str; 5] = ["exec", "--key", "k", "--max", "1"];
 const OUTLIVE: &str = "while kill -0 $$ 2>/dev/null; do sleep 0.01; done";
 
 #[test]
-fn exec_lets_a_process_substitution_finish() {
+pub(crate) fn exec_lets_a_process_substitution_finish() {
     let cluster = Cluster::start();
     let file = cluster.file("f.gz", "");
     let script = format!("seq 200000 > >(gzip >{file}); exit 3");
@@ -31,7 +31,7 @@ fn a_job_ends_only_after_its_leftovers() {
 }
 
 #[test]
-fn exec_warns_about_a_killed_leftover_and_keeps_the_exit_code() {
+pub(crate) fn exec_warns_about_a_killed_leftover_and_keeps_the_exit_code() {
     let cluster = Cluster::start();
     for grace_s in ["0", "600"] {
         let args = [
@@ -49,7 +49,7 @@ fn exec_warns_about_a_killed_leftover_and_keeps_the_exit_code() {
 }
 
 #[test]
-fn the_watchdog_still_covers_leftovers() {
+pub(crate) fn the_watchdog_still_covers_leftovers() {
     let cluster = Cluster::start();
     let pids = cluster.path("pids");
     // A suspended reaper never ends the grace period, so only the lease can.

@@ -29,6 +29,7 @@ mod node_settings;
 mod nodes;
 mod packaging;
 mod pool_metrics;
+mod process_groups;
 mod quotas;
 mod recovery;
 mod secure_setup;

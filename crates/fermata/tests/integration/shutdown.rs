@@ -256,7 +256,7 @@ fn time_limit_stops_the_command() {
 /// S41: jobs stop before their slots can be reassigned, and the worker resumes when the cluster
 /// returns.
 #[test]
-fn worker_kills_its_jobs_when_its_lease_expires() {
+pub(crate) fn worker_kills_its_jobs_when_its_lease_expires() {
     let cluster = Cluster::start();
     shorten_leases(&cluster);
     let (pids, go) = (cluster.path("pids"), cluster.path("go"));
@@ -311,7 +311,7 @@ fn assert_worker_recovers(cluster: &Cluster) {
 
 /// S41: the watchdog kills jobs while the worker is suspended.
 #[test]
-fn watchdog_kills_the_jobs_of_a_suspended_worker() {
+pub(crate) fn watchdog_kills_the_jobs_of_a_suspended_worker() {
     assert_suspended_worker_loses_its_job(|_| {});
 }
 

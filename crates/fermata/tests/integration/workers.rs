@@ -19,7 +19,7 @@ fn job(cluster: &Cluster, id: &str, more: &[&str]) -> Value {
 }
 
 #[test]
-fn command_receives_job_params_and_environment() {
+pub(crate) fn command_receives_job_params_and_environment() {
     let cluster = Cluster::start();
     let event = cluster.file("e.json", r#"{"id": "e", "priority": 7}"#);
     cluster
@@ -45,7 +45,7 @@ $FERMATA_PRIORITY $FERMATA_SERVER $FERMATA_START_AT_US" >&2; echo "$FERMATA_PARA
 
 /// Some commands cannot handle a raised open file limit.
 #[test]
-fn worker_raises_its_open_file_limit_but_jobs_keep_theirs() {
+pub(crate) fn worker_raises_its_open_file_limit_but_jobs_keep_theirs() {
     const JOBS: usize = 24;
     let cluster = Cluster::start();
     let here = cluster.path("here");
@@ -119,7 +119,7 @@ fn the_tail_of_the_output_is_kept() {
 }
 
 #[test]
-fn exit_codes_follow_shell_conventions() {
+pub(crate) fn exit_codes_follow_shell_conventions() {
     let cluster = Cluster::start();
     // Break the command after the worker has started, since it is checked at startup.
     let [gone, plain] = ["gone", "plain"].map(|name| {
@@ -210,7 +210,7 @@ fn leftover_processes_are_killed_with_a_warning() {
 }
 
 #[test]
-fn command_ignoring_sigterm_is_killed_after_the_grace_period() {
+pub(crate) fn command_ignoring_sigterm_is_killed_after_the_grace_period() {
     let cluster = Cluster::start();
     let pids = cluster.path("pids");
     let script = format!(
@@ -231,7 +231,7 @@ fn command_ignoring_sigterm_is_killed_after_the_grace_period() {
 }
 
 #[test]
-fn killing_the_worker_kills_the_process_tree() {
+pub(crate) fn killing_the_worker_kills_the_process_tree() {
     let cluster = Cluster::start();
     let pids = cluster.path("pids");
     let script = format!("sleep 600 & echo $$ $! > {}; wait", pids.display());
@@ -278,7 +278,7 @@ fn killing_the_reaper_kills_the_process_tree() {
 }
 
 #[test]
-fn cancel_works_with_a_suspended_reaper() {
+pub(crate) fn cancel_works_with_a_suspended_reaper() {
     let cluster = Cluster::start();
     let pids = cluster.path("pids");
     let script = format!("echo $PPID > {}; exec sleep 600", pids.display());

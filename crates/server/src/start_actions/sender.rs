@@ -25,6 +25,7 @@ use crate::config::{AllowedHosts, Options};
 /// How long an unused connection is kept.
 const IDLE_MAX: Duration = Duration::from_millis(CLIENT_IDLE_MS_MAX);
 /// Detects a pooled connection whose peer has silently disappeared.
+#[cfg(target_os = "linux")]
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum bytes of an error response quoted in the job's description.
 const EXCERPT_BYTES_MAX: usize = 1_000;
@@ -66,6 +67,7 @@ pub(super) struct Http {
 impl Http {
     pub(super) fn new(options: &Options) -> Self {
         let mut connector = HttpConnector::new();
+        #[cfg(target_os = "linux")]
         connector.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT));
         // Otherwise the request can wait for the acknowledgement of the TLS handshake.
         connector.set_nodelay(true);

@@ -27,19 +27,18 @@ use std::time::Duration;
 
 use rustix::cmsg_space;
 use rustix::io::retry_on_intr;
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, sendmsg};
 use rustix::process::{Pid, WaitOptions, WaitStatus, waitpid};
 use tokio::net::unix::pipe::Receiver;
 
 use super::watchdog::Watchdog;
 use crate::reaper::args::fork_server_command;
 use crate::reaper::fork::{DESCRIPTORS, FORK_FAILED, REQUEST};
-use crate::sys::rlimit;
+use crate::sys::backend::{Backend, backend};
+use crate::sys::{os, rlimit};
 
 /// A fork server that takes longer is assumed to be suspended.
 const FORK_TIMEOUT: Duration = Duration::from_secs(1);
-/// On s390x, `clone` takes its arguments in a different order.
-const CAN_FORK: bool = cfg!(not(target_arch = "s390x"));
 
 #[derive(Debug)]
 pub(crate) struct ForkServer {
@@ -56,13 +55,13 @@ pub(crate) struct Forked {
 }
 
 impl ForkServer {
-    /// Starts a fork server for this command. Fails on unsupported architectures.
+    /// Starts a fork server for this command. Fails on unsupported platforms.
     pub(crate) fn start(
         argv: &[OsString],
         grace: Duration,
         watchdog: &Watchdog,
     ) -> io::Result<Self> {
-        if !CAN_FORK {
+        if backend() != Backend::Subreaper || !os::CAN_FORK_SIBLING {
             return Err(io::ErrorKind::Unsupported.into());
         }
         let (requests, socket) = UnixStream::pair()?;
@@ -89,7 +88,7 @@ impl ForkServer {
             &self.requests,
             &request,
             &mut ancillary,
-            SendFlags::NOSIGNAL,
+            os::SEND_WITHOUT_SIGPIPE,
         )?;
         let mut response = [0; size_of::<i32>()];
         self.requests.read_exact(&mut response)?;

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use tracing::error;
 
 use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL, Process};
+use crate::sys::signals;
 
 /// Minimum interval between scans for exited orphans. A scan reads all of `/proc`, which is too
 /// slow to repeat for each of a thousand commands that exit together.
@@ -91,7 +92,7 @@ impl Children {
             }
             procfs::kill_descendants(left.iter().copied());
             for orphan in left {
-                procfs::send(orphan, Signal::KILL);
+                signals::send(orphan, Signal::KILL);
             }
             sleep(POLL_INTERVAL).await;
         }

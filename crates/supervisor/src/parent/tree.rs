@@ -10,8 +10,9 @@ use tokio::time::Instant;
 
 use super::watchdog::Watchdog;
 use crate::reaper::args::ProcessGroup;
-use crate::reaper::child::KILL_ALL;
-use crate::sys::{procfs, rlimit};
+use crate::sys::backend::{Backend, backend};
+use crate::sys::os::KILL_ALL;
+use crate::sys::{rlimit, signals};
 
 /// A command and its descendants, held by a reaper and registered with a watchdog. Dropping it
 /// kills them all.
@@ -63,9 +64,9 @@ impl ProcessTree {
 
     /// Sends a signal for the reaper to forward.
     pub fn send(&self, signal: Signal) {
-        procfs::send(self.reaper, signal);
+        signals::send(self.reaper, signal);
         // The reaper may have been suspended.
-        procfs::send(self.reaper, Signal::CONT);
+        signals::send(self.reaper, Signal::CONT);
     }
 
     /// Sends SIGTERM to the tree.
@@ -83,6 +84,10 @@ impl ProcessTree {
     pub async fn finish(mut self, reaper: &io::Result<ExitStatus>) {
         self.is_over = true;
         self.watchdog.forget(self.reaper);
+        if backend() == Backend::ProcessGroups {
+            // This process adopts no orphans. The guard of a killed reaper kills them.
+            return;
+        }
         let ended_by_itself = matches!(reaper, Ok(status) if status.signal().is_none());
         let children = self.watchdog.children();
         if ended_by_itself {

@@ -14,7 +14,8 @@ use tracing::{error, info, warn};
 
 use super::orphans::Children;
 use crate::error::Error;
-use crate::sys::prctl::become_subreaper;
+use crate::sys::backend::{Backend, backend};
+use crate::sys::os::become_subreaper;
 use crate::sys::reexec::{WATCH_COMMANDS, helper};
 use crate::watchdog::protocol::{CODE_KILLED, Lifetime, Message, raw_pid};
 
@@ -32,15 +33,17 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Spawns a watchdog and makes this process a subreaper.
+    /// Spawns a watchdog and, on Linux, makes this process a subreaper.
     ///
     /// # Errors
     /// Either step fails.
     pub fn start() -> Result<Self, Error> {
         let children = Children::new();
         let sent = BTreeMap::new();
-        let process = become_subreaper().and_then(|()| spawn(&children, &sent));
-        let process = process.map_err(Error::cannot("start the watchdog"))?;
+        if backend() == Backend::Subreaper {
+            become_subreaper().map_err(Error::cannot("start the watchdog"))?;
+        }
+        let process = spawn(&children, &sent).map_err(Error::cannot("start the watchdog"))?;
         Ok(Self {
             connection: Arc::new(Mutex::new(Connection { process, sent })),
             deadline: Arc::default(),

@@ -14,17 +14,16 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::args::{ProcessGroup, ReaperArgs, StartMode};
 use super::gate;
+use super::group::GuardedGroup;
 use super::request::ExecRequest;
 use crate::error::Error;
+use crate::sys::backend::{Backend, backend};
+use crate::sys::os::{self, KILL_ALL};
 use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
 use crate::sys::signals::{
-    ForwardedSignals, IgnoredSignals, allow_terminal_output, is_termination,
+    self, ForwardedSignals, IgnoredSignals, allow_terminal_output, is_termination,
 };
 use crate::sys::status::is_resource_exhaustion;
-
-/// Makes a reaper kill its process tree. Users do not send SIGPWR, so it need not be forwarded, and
-/// its default action terminates an idle reaper.
-pub(crate) const KILL_ALL: Signal = Signal::POWER;
 
 /// Terminates a reaper that could not serve its [`ExecRequest`] because of a transient error. An
 /// exit code would be indistinguishable from the command's own.
@@ -140,6 +139,8 @@ pub(super) struct Supervised {
     process_group: ProcessGroup,
     /// The terminal's process group, if the command started in it.
     terminal: Option<Pid>,
+    /// Tracks the descendants if this process is not a subreaper.
+    guarded: Option<GuardedGroup>,
 }
 
 impl Supervised {
@@ -166,6 +167,10 @@ impl Supervised {
         {
             gate::wait_before_exec(&mut command, socket);
         }
+        let mut guarded = (backend() == Backend::ProcessGroups)
+            .then(|| GuardedGroup::new(&mut command, args.process_group))
+            .transpose()
+            .map_err(Error::cannot("supervise the command"))?;
         let until = Instant::now() + START_TIME_MAX;
         let child = loop {
             match command.spawn() {
@@ -180,10 +185,13 @@ impl Supervised {
             if is_transient(&source) && args.mode != StartMode::Immediate {
                 // The signal terminates this process before the caller can print the error.
                 report(&format!("error: cannot execute {program:?}: {source}"));
-                procfs::send(getpid(), SPAWN_FAILED);
+                signals::send(getpid(), SPAWN_FAILED);
             }
             Error::Exec { program, source }
         })?;
+        if let Some(guarded) = &mut guarded {
+            guarded.track(Pid::from_child(&child), args.process_group);
+        }
         allow_terminal_output();
         release_input().map_err(Error::cannot("supervise the command"))?;
         Ok(Self {
@@ -191,6 +199,7 @@ impl Supervised {
             process_group: args.process_group,
             terminal: Pid::from_raw(group)
                 .filter(|_| args.process_group == ProcessGroup::Inherited),
+            guarded,
         })
     }
 
@@ -228,11 +237,24 @@ impl Supervised {
         }
     }
 
+    /// Ends the supervision of a command that has exited, once its descendants are gone.
+    pub(super) async fn clean_up(
+        self,
+        termination: Termination,
+        grace: Duration,
+        signals: &mut Listeners,
+    ) {
+        self.end_leftovers(termination, grace, signals).await;
+        if let Some(guarded) = self.guarded {
+            guarded.release();
+        }
+    }
+
     /// Waits for leftover processes, then kills them. After a termination signal they get all of
     /// `grace`, because a shell exits immediately while its children are still shutting down.
     ///
     /// The parent and the watchdog still see a running command, so they enforce the lease.
-    pub(super) async fn clean_up(
+    async fn end_leftovers(
         &self,
         mut termination: Termination,
         grace: Duration,
@@ -251,7 +273,7 @@ impl Supervised {
             false => grace.min(LEFTOVER_GRACE_MAX),
         };
         let until = Instant::now() + grace;
-        while !matches!(self.reap(), Reaped::NoChildren) {
+        while self.has_leftovers() {
             if termination.must_kill {
                 return self.kill_leftovers(&mut signals.ended).await;
             }
@@ -265,12 +287,25 @@ impl Supervised {
                     termination.pending = None;
                 }
                 () = sleep_until(until) => termination.must_kill = true,
+                // Only a subreaper gets SIGCHLD for the command's orphans.
+                () = sleep(POLL_INTERVAL), if self.guarded.is_some() => {}
             }
         }
     }
 
+    fn has_leftovers(&self) -> bool {
+        match &self.guarded {
+            Some(guarded) => guarded.has_members(),
+            None => !matches!(self.reap(), Reaped::NoChildren),
+        }
+    }
+
     async fn kill_leftovers(&self, ended: &mut unix::Signal) {
-        let names = procfs::own_children().into_iter().filter_map(procfs::name);
+        let adopted = match self.guarded {
+            Some(_) => Vec::new(),
+            None => procfs::own_children(),
+        };
+        let names = adopted.into_iter().filter_map(procfs::name);
         let names: Vec<String> = names.take(LEFTOVER_NAMES_MAX).collect();
         self.kill_descendants(ended).await;
         match names.is_empty() {
@@ -299,7 +334,7 @@ impl Supervised {
             self.send(signal);
         } else {
             // Descendants might not handle this signal and would die from it.
-            procfs::send(self.command, signal);
+            signals::send(self.command, signal);
         }
         Delivery::Forwarded
     }
@@ -318,13 +353,17 @@ impl Supervised {
             match self.process_group {
                 // The group may be empty.
                 ProcessGroup::New => drop(kill_process_group(self.command, signal)),
-                ProcessGroup::Inherited => procfs::send(self.command, signal),
+                ProcessGroup::Inherited => signals::send(self.command, signal),
             }
         }
     }
 
     /// Signals the other descendants. Nested reapers are signalled by their own parents.
     fn signal_descendants(&self, PendingSignal { signal, tick, .. }: PendingSignal) {
+        if self.guarded.is_some() {
+            // They cannot be found.
+            return;
+        }
         let is_signalled = |process: &procfs::Process| match self.process_group {
             ProcessGroup::New => process.group == self.command,
             ProcessGroup::Inherited => process.pid == self.command,
@@ -332,12 +371,18 @@ impl Supervised {
         let others = procfs::descendants([getpid()], false);
         let others = others.iter().filter(|process| process.started < tick);
         for process in others.filter(|process| !is_signalled(process)) {
-            procfs::send(process.pid, signal);
-            procfs::send(process.pid, Signal::CONT);
+            signals::send(process.pid, signal);
+            signals::send(process.pid, Signal::CONT);
         }
     }
 
     async fn kill_descendants(&self, ended: &mut unix::Signal) {
+        if let Some(guarded) = &self.guarded {
+            if !guarded.kill().await {
+                report("fermata: cannot kill the processes that the command started");
+            }
+            return;
+        }
         let until = Instant::now() + KILL_TIMEOUT;
         loop {
             for _ in 0..FAST_KILL_ROUNDS {
@@ -385,23 +430,25 @@ fn release_input() -> io::Result<()> {
     Ok(rustix::stdio::dup2_stdin(nothing)?)
 }
 
-/// Makes the kernel kill the command when the reaper exits. A command with its own process group
-/// also gets its own session: in the terminal's session, a prompt would silently suspend it
-/// forever.
+/// Makes Linux kill the command when the reaper exits. A command with its own process group also
+/// gets its own session: in the terminal's session, a prompt would silently suspend it forever.
 #[expect(
     unsafe_code,
     reason = "must run between fork and exec; a wrapper binary would add 1.5 ms to each start"
 )]
 fn prepare(command: &mut Command, process_group: ProcessGroup) {
     let reaper = Some(getpid());
+    let is_subreaper = backend() == Backend::Subreaper;
     // SAFETY: the closure runs after fork, where it must not allocate or lock. It only makes system
     // calls, and its errors are plain error numbers.
     unsafe {
         command.pre_exec(move || {
-            rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-            // The binary's allocator turns huge pages off, and commands must not inherit that. A
-            // sandbox may forbid the call, which is no reason to fail the command.
-            let _ = rustix::thread::disable_transparent_huge_pages(false);
+            if is_subreaper {
+                os::set_parent_death_signal(Signal::KILL)?;
+                // The binary's allocator turns huge pages off, and commands must not inherit that.
+                // A sandbox may forbid the call, which is no reason to fail the command.
+                let _ = os::allow_huge_pages();
+            }
             if process_group == ProcessGroup::New {
                 rustix::process::setsid()?;
             }

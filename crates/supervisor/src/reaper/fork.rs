@@ -2,7 +2,6 @@
 //!
 //! Its stdin is a Unix socket. Each request carries file descriptors, and the response is a pid.
 
-use std::ffi::c_long;
 use std::io::{self, IoSliceMut, Write, stdin};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, IntoRawFd, OwnedFd};
@@ -10,8 +9,9 @@ use std::os::unix::net::UnixStream;
 
 use rustix::cmsg_space;
 use rustix::io::retry_on_intr;
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
-use rustix::process::Pid;
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, recvmsg};
+
+use crate::sys::os;
 
 /// A placeholder payload. The descriptors travel as ancillary data.
 pub(crate) const REQUEST: [u8; 1] = [1];
@@ -34,7 +34,7 @@ pub(super) enum Role {
 pub(super) fn serve() -> io::Result<Role> {
     let mut requests = UnixStream::from(stdin().as_fd().try_clone_to_owned()?);
     while let Some([input, output, exit_pipe]) = receive_request(&requests)? {
-        let pid = match fork() {
+        let pid = match os::fork_sibling() {
             Ok(None) => {
                 rustix::stdio::dup2_stdin(input)?;
                 rustix::stdio::dup2_stdout(&output)?;
@@ -58,7 +58,7 @@ fn receive_request(requests: &UnixStream) -> io::Result<Option<[OwnedFd; DESCRIP
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let mut request = REQUEST;
     let mut request = [IoSliceMut::new(&mut request)];
-    let flags = RecvFlags::CMSG_CLOEXEC;
+    let flags = os::RECEIVE_CLOSE_ON_EXEC;
     let received = retry_on_intr(|| recvmsg(requests, &mut request, &mut ancillary, flags))?;
     if received.bytes == 0 {
         return Ok(None);
@@ -73,23 +73,4 @@ fn receive_request(requests: &UnixStream) -> io::Result<Option<[OwnedFd; DESCRIP
     descriptors
         .map(Some)
         .map_err(|_| io::ErrorKind::InvalidData.into())
-}
-
-/// Forks a sibling process. Returns its pid in the caller and `None` in the sibling.
-#[expect(
-    unsafe_code,
-    reason = "there is no safe fork; spawning instead would add 1.5 ms to each job"
-)]
-fn fork() -> io::Result<Option<Pid>> {
-    // SAFETY: this process has one thread and no runtime, so no lock is held and no update is in
-    // progress. The fork shares no memory and, given no stack, continues from here.
-    let pid = unsafe {
-        let flags = c_long::from(libc::CLONE_PARENT | libc::SIGCHLD);
-        let none: c_long = 0;
-        libc::syscall(libc::SYS_clone, flags, none, none, none, none)
-    };
-    match i32::try_from(pid) {
-        Ok(number) if number >= 0 => Ok(Pid::from_raw(number)),
-        _ => Err(io::Error::last_os_error()),
-    }
 }

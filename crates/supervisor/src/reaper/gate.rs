@@ -8,8 +8,7 @@ use std::os::fd::{BorrowedFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use rustix::io::{read, retry_on_intr};
-use rustix::net::{SendFlags, send};
+use rustix::io::{read, retry_on_intr, write};
 
 /// Gives a reaper the descriptor of the socket.
 pub(crate) const GATE_VARIABLE: &str = "FERMATA_START_GATE";
@@ -35,8 +34,10 @@ pub(crate) fn wait_before_exec(command: &mut Command, socket: RawFd) {
                 }
             }
             let parent = BorrowedFd::borrow_raw(socket);
-            // Fails if the parent has already replied.
-            let _ = send(parent, &[0], SendFlags::NOSIGNAL);
+            // The write fails if the parent has already replied, which must not raise SIGPIPE.
+            let on_broken_pipe = libc::signal(libc::SIGPIPE, libc::SIG_IGN);
+            let _ = write(parent, &[0]);
+            libc::signal(libc::SIGPIPE, on_broken_pipe);
             let mut code = [0_u8];
             if retry_on_intr(|| read(parent, &mut code)) == Ok(1) {
                 libc::_exit(code[0].into());

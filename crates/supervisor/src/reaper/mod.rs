@@ -13,6 +13,8 @@
 //!   └─ (also sent on death) └───────────────────┘
 //! ```
 //!
+//! Without subreapers, it tracks the command's process [`group`] instead.
+//!
 //! # Caveats
 //!
 //! - After [`KILL_TIMEOUT`](crate::sys::procfs::KILL_TIMEOUT), the reaper abandons processes that
@@ -29,24 +31,29 @@ pub(crate) mod args;
 pub(crate) mod child;
 pub(crate) mod fork;
 pub(crate) mod gate;
+mod group;
 pub(crate) mod request;
 
 use std::fs::File;
 use std::io::{self, stdin};
 use std::os::fd::AsFd;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, getpid, getppid};
 
 use crate::error::Error;
-use crate::sys::prctl::{become_subreaper, die_with_parent};
+use crate::sys::backend::{Backend, backend};
+use crate::sys::os::{self, KILL_ALL};
 use crate::sys::runtime::block_on;
-use crate::sys::signals::IgnoredSignals;
+use crate::sys::signals::{self, IgnoredSignals};
 use crate::sys::status::shell_code;
 use args::{ProcessGroup, ReaperArgs, StartMode};
-use child::{KILL_ALL, Listeners, Supervised};
+use child::{Listeners, Supervised};
 use fork::Role;
 use request::ExecRequest;
+
+const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the reaper and returns the command's exit code. Call it before starting any thread.
 ///
@@ -65,8 +72,7 @@ pub fn run_reaper(args: &ReaperArgs<'_>) -> Result<ExitCode, Error> {
     {
         return Ok(ExitCode::SUCCESS);
     }
-    die_with_parent(args.parent, KILL_ALL).map_err(Error::cannot("supervise the command"))?;
-    become_subreaper().map_err(Error::cannot("supervise the command"))?;
+    attach_to_parent(args.parent).map_err(Error::cannot("supervise the command"))?;
     block_on(async {
         // Blocking is fine, as nothing else runs here. Signals keep their default action until
         // there is a command to forward them to.
@@ -77,6 +83,9 @@ pub fn run_reaper(args: &ReaperArgs<'_>) -> Result<ExitCode, Error> {
             }
         };
         let mut signals = Listeners::new(ignored)?;
+        if backend() == Backend::ProcessGroups {
+            tokio::spawn(kill_all_when_orphaned(args.parent));
+        }
         let started = {
             let mut starting = std::pin::pin!(Supervised::start(args, request, group));
             tokio::select! {
@@ -96,6 +105,32 @@ pub fn run_reaper(args: &ReaperArgs<'_>) -> Result<ExitCode, Error> {
         };
         Ok(ExitCode::from(code))
     })
+}
+
+/// Makes this process a subreaper that is signalled when its parent dies, where that is possible.
+/// Fails if the parent has already exited.
+fn attach_to_parent(parent: u32) -> io::Result<()> {
+    if backend() == Backend::Subreaper {
+        os::set_parent_death_signal(KILL_ALL)?;
+        os::become_subreaper()?;
+    }
+    if is_child_of(parent) {
+        Ok(())
+    } else {
+        Err(io::Error::other("the parent process has exited"))
+    }
+}
+
+fn is_child_of(parent: u32) -> bool {
+    getppid().is_some_and(|now| u32::try_from(now.as_raw_nonzero().get()) == Ok(parent))
+}
+
+/// Replaces the parent-death signal.
+async fn kill_all_when_orphaned(parent: u32) {
+    while is_child_of(parent) {
+        tokio::time::sleep(PARENT_POLL_INTERVAL).await;
+    }
+    signals::send(getpid(), KILL_ALL);
 }
 
 fn group_of(pid: u32) -> io::Result<i32> {

@@ -1,7 +1,10 @@
-//! Wrappers for Linux process interfaces.
+//! Wrappers for the system's process interfaces.
 
+pub(crate) mod backend;
 pub(crate) mod lookup;
-pub(crate) mod prctl;
+#[cfg_attr(target_os = "linux", path = "os_linux.rs")]
+#[cfg_attr(not(target_os = "linux"), path = "os_other.rs")]
+pub(crate) mod os;
 pub(crate) mod procfs;
 pub(crate) mod reexec;
 pub(crate) mod rlimit;

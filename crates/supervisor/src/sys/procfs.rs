@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rustix::io::Errno;
 use rustix::param::clock_ticks_per_second;
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::time::{ClockId, clock_gettime};
-use tracing::warn;
+use rustix::time::clock_gettime;
 
+use super::os::CLOCK;
 use super::reexec::KEEP_COMMAND;
+use super::signals::send;
 
 /// How long to wait for killed processes to exit.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ pub(crate) struct Process {
 
 /// The current time in clock ticks since boot.
 pub(crate) fn ticks() -> u64 {
-    let now = clock_gettime(ClockId::Boottime);
+    let now = clock_gettime(CLOCK);
     let per_second = clock_ticks_per_second();
     let (seconds, rest) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
     seconds * per_second + rest * per_second / 1_000_000_000
@@ -138,14 +138,6 @@ pub(crate) fn kill_descendants(roots: impl IntoIterator<Item = Pid>) -> usize {
         send(process.pid, Signal::KILL);
     }
     left.len()
-}
-
-/// Signals a process, unless it no longer exists.
-pub(crate) fn send(pid: Pid, signal: Signal) {
-    match kill_process(pid, signal) {
-        Ok(()) | Err(Errno::SRCH) => {}
-        Err(error) => warn!(%error, ?pid, ?signal, "cannot signal process"),
-    }
 }
 
 #[cfg(test)]

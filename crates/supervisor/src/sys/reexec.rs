@@ -1,7 +1,11 @@
 //! Starts helper processes by re-executing the current binary.
 
+use std::env::current_exe;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+
+use super::backend::{Backend, backend};
+use super::rlimit;
 
 /// The internal subcommand that runs a reaper.
 pub const KEEP_COMMAND: &str = "keep-command";
@@ -27,9 +31,17 @@ pub const PRIVATE_VARIABLES: &[&str] = &[
 /// The `argv[0]` of helper processes.
 const PROGRAM: &str = "fermata";
 
-/// Runs this binary with an internal subcommand, even if the file has since been replaced.
+/// Runs this binary with an internal subcommand.
 pub(crate) fn helper(subcommand: &str) -> Command {
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = match backend() {
+        // Works even if the file has since been replaced.
+        Backend::Subreaper => Command::new("/proc/self/exe"),
+        Backend::ProcessGroups => {
+            let mut command = Command::new(current_exe().unwrap_or_else(|_| PROGRAM.into()));
+            rlimit::restore_before_exec(&mut command);
+            command
+        }
+    };
     command
         .arg0(PROGRAM)
         .arg(subcommand)

@@ -3,18 +3,25 @@
 //! The usual soft limit of 1,024 protects programs that use `select`. A command may be one of them,
 //! so it gets the original limit.
 
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::sync::OnceLock;
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
+
+use super::backend::{Backend, backend};
+use super::os;
 
 static ORIGINAL: OnceLock<Rlimit> = OnceLock::new();
 
 /// Raises the soft limit to the hard limit. Commands still get the original limit.
 pub fn raise_open_file_limit() {
     let original = *ORIGINAL.get_or_init(|| getrlimit(Resource::Nofile));
+    let highest = original.maximum.unwrap_or(u64::MAX);
+    let highest = highest.min(os::OPEN_FILES_MAX);
     let raised = Rlimit {
-        current: original.maximum,
+        current: original.current.map(|current| current.max(highest)),
         ..original
     };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
@@ -22,11 +29,22 @@ pub fn raise_open_file_limit() {
     }
 }
 
-/// Gives a child the limit that this process started with.
+/// Gives a child the limit that this process started with. Only Linux can do that after the spawn.
 pub(crate) fn restore_for_child(process: Pid) {
-    if let Some(original) = ORIGINAL.get() {
+    if backend() == Backend::Subreaper
+        && let Some(original) = ORIGINAL.get()
+    {
         // The child may have exited already.
-        let _ = rustix::process::prlimit(Some(process), Resource::Nofile, *original);
+        let _ = os::set_open_file_limit(process, *original);
+    }
+}
+
+/// The portable form of [`restore_for_child`], which makes the spawn slower.
+#[expect(unsafe_code, reason = "must run between fork and exec")]
+pub(super) fn restore_before_exec(command: &mut Command) {
+    if let Some(&original) = ORIGINAL.get() {
+        // SAFETY: the closure makes one system call.
+        unsafe { command.pre_exec(move || Ok(setrlimit(Resource::Nofile, original)?)) };
     }
 }
 

@@ -1,4 +1,4 @@
-//! Listens for shutdown signals and for signals to forward to a command.
+//! Sends signals, and listens for shutdown signals and for signals to forward to a command.
 //!
 //! The first SIGTERM, SIGINT or SIGHUP requests a graceful shutdown, and the second forces it.
 
@@ -7,8 +7,10 @@ use std::io;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{Signal as Listening, SignalKind, signal};
+use tracing::warn;
 
 use crate::error::Error;
 
@@ -23,6 +25,14 @@ const PASSTHROUGH: [Signal; 3] = [Signal::QUIT, Signal::USR1, Signal::USR2];
 /// Whether this is SIGTERM, SIGINT or SIGHUP.
 pub fn is_termination(signal: Signal) -> bool {
     TERMINATION.contains(&signal)
+}
+
+/// Signals a process, unless it no longer exists.
+pub(crate) fn send(pid: Pid, signal: Signal) {
+    match kill_process(pid, signal) {
+        Ok(()) | Err(Errno::SRCH) => {}
+        Err(error) => warn!(%error, ?pid, ?signal, "cannot signal process"),
+    }
 }
 
 #[derive(Debug, Default)]
@@ -136,12 +146,19 @@ fn mask(number: Signal) -> u64 {
 pub(crate) struct IgnoredSignals(u64);
 
 impl IgnoredSignals {
-    /// Returns an empty mask if `/proc` is unavailable.
     pub(crate) fn read() -> Self {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-        Self(mask.unwrap_or(0))
+        let handled = TERMINATION.into_iter().chain(PASSTHROUGH);
+        Self(handled.filter(|signal| is_ignored(*signal)).map(mask).sum())
+    }
+}
+
+#[expect(unsafe_code, reason = "no safe API reads a signal's disposition")]
+fn is_ignored(signal: Signal) -> bool {
+    // SAFETY: without a new action, the call only fills in the current one.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
     }
 }
 

@@ -22,15 +22,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, getpgid};
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use tracing::error;
 
 use crate::error::Error;
+use crate::sys::backend::{Backend, backend};
+use crate::sys::os::KILL_ALL;
 use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
 use crate::sys::runtime::block_on;
+use crate::sys::signals;
 use protocol::{CODE_KILLED, Lifetime, Message, checked_pid, clock_us, raw_pid};
 
 /// Longest sleep between clock checks, since timers do not count system suspend.
@@ -167,31 +170,52 @@ impl Registry {
             .await;
     }
 
-    /// Kills descendants before their reapers, since they would otherwise be reparented and escape.
     async fn kill(&mut self, numbers: impl Iterator<Item = i32>) {
         // Skip pids that have been reused.
         let reapers = numbers.filter_map(checked_pid);
-        let reapers: Vec<Pid> = reapers.filter(|pid| procfs::is_reaper(*pid)).collect();
+        let reapers: Vec<Pid> = reapers.filter(|pid| is_reaper(*pid)).collect();
         if reapers.is_empty() {
             return;
         }
         self.has_killed = true;
-        let until = Instant::now() + KILL_TIMEOUT;
-        loop {
-            let left = procfs::kill_descendants(reapers.iter().copied());
-            if left == 0 {
-                break;
+        match backend() {
+            Backend::Subreaper => kill_trees(&reapers).await,
+            // Only a reaper knows its command's process group. It may have been suspended.
+            Backend::ProcessGroups => {
+                for reaper in reapers {
+                    signals::send(reaper, KILL_ALL);
+                    signals::send(reaper, Signal::CONT);
+                }
             }
-            if Instant::now() >= until {
-                // Keep the reapers alive, so that the survivors stay under them.
-                error!(left, "cannot kill a command's processes");
-                return;
-            }
-            sleep(POLL_INTERVAL).await;
         }
-        for reaper in reapers {
-            procfs::send(reaper, Signal::KILL);
+    }
+}
+
+fn is_reaper(pid: Pid) -> bool {
+    match backend() {
+        Backend::Subreaper => procfs::is_reaper(pid),
+        // POSIX cannot read a command line, but every reaper leads a process group.
+        Backend::ProcessGroups => getpgid(Some(pid)) == Ok(pid),
+    }
+}
+
+/// Kills descendants before their reapers, since they would otherwise be reparented and escape.
+async fn kill_trees(reapers: &[Pid]) {
+    let until = Instant::now() + KILL_TIMEOUT;
+    loop {
+        let left = procfs::kill_descendants(reapers.iter().copied());
+        if left == 0 {
+            break;
         }
+        if Instant::now() >= until {
+            // Keep the reapers alive, so that the survivors stay under them.
+            error!(left, "cannot kill a command's processes");
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    for reaper in reapers {
+        signals::send(*reaper, Signal::KILL);
     }
 }
 

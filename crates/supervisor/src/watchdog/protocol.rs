@@ -1,14 +1,13 @@
 //! The fixed-size messages that a parent sends to its watchdog.
 
 use rustix::process::Pid;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 use tokio::time::Instant;
+
+use crate::sys::os::CLOCK;
 
 /// The watchdog's exit code if it had to kill a command.
 pub(crate) const CODE_KILLED: u8 = 3;
-
-/// Counts system suspend, so that overdue commands are killed on resume.
-const CLOCK: ClockId = ClockId::Boottime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Message {
