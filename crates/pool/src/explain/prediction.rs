@@ -76,7 +76,9 @@ impl Pool {
         if why.earliest.is_some() && why.position.is_some_and(|ahead| ahead > 0) {
             why.earliest = why.earliest.max(self.earliest_after_backlog(it));
         }
-        let Some(deadline) = it.deadline.map(|deadline| deadline.max(it.at)) else {
+        // Only a queued job times out, so a retry is evaluated even if it is due after the deadline.
+        let from = it.due.map_or(it.at, |due| due.max(it.at));
+        let Some(deadline) = it.deadline.map(|deadline| deadline.max(from)) else {
             return;
         };
         why.aborts.take_if(|(at, _)| *at > deadline);

@@ -2,6 +2,7 @@
 //! first, so times are inexact and there is no retry time.
 
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Claim, Command, Entry, Event, EventKind, Executor, Holder, Launch, Node, Override,
     Parent, ResolveLimits, ServerDefinition,
@@ -318,6 +319,51 @@ fn delayed_job_without_queue_room_is_predicted_to_abort() {
     cluster.launch_later("after", 11, 0, own);
     // By then the head has started, and it is unknown whether another job waits.
     assert_eq!(cluster.why("after").aborts, None);
+}
+
+#[test]
+fn retry_due_after_the_queue_timeout_is_evaluated_once() {
+    let retry = limit(LimitKind::Retry(RetryLimit {
+        amount: 1,
+        duration: 30,
+        backoff: None,
+    }));
+    for (per_seconds, starts) in [(10, true), (100, false)] {
+        let mut cluster = Cluster::new();
+        cluster.apply(vec![Command::RaiseFormat { to: 3 }]);
+        let limits = vec![shared("p", Some(per_seconds)), queue(5), retry.clone()];
+        let launched = Command::Launch(Box::new(launch("retried", limits.clone())));
+        cluster.apply(vec![Command::With {
+            command: Box::new(launched),
+            attributes: vec![Attribute::QueueTimeout(5)],
+        }]);
+        cluster.apply(vec![Command::StartActionFailed {
+            job: "retried".into(),
+            attempt: 1,
+            description: "".into(),
+        }]);
+        cluster.launch("other", limits);
+        cluster.apply(vec![Command::Started {
+            job: "other".into(),
+            attempt: 1,
+            from: None,
+        }]);
+        let (why, due) = (cluster.why("retried"), cluster.second(30));
+        let expected = match starts {
+            true => (Some(due), None),
+            false => (None, Some((due, Reason::RateLimited))),
+        };
+        assert_eq!((why.earliest, why.aborts), expected);
+        cluster.advance_to(29);
+        assert_eq!(cluster.pool.standing("retried"), Some(Standing::Delayed));
+        cluster.advance_to(30);
+        let reason = Reason::RateLimited;
+        let is_aborted = cluster.pool.standing("retried") == Some(Standing::Aborted { reason });
+        assert_eq!(
+            (cluster.is_running("retried"), is_aborted),
+            (starts, !starts)
+        );
+    }
 }
 
 #[test]
