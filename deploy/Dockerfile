@@ -5,7 +5,7 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --profile dist --locked && strip -o /fermata target/dist/fermata
+    cargo build --profile dist --locked --package fermata && strip -o /fermata target/dist/fermata
 
 FROM debian:bookworm-slim
 # curl is for health checks.

@@ -8,6 +8,7 @@ const CLIPPY: &[&str] = &[
     "clippy",
     "--workspace",
     "--all-targets",
+    "--features=fermata-bench/criterion",
     "--fix",
     "--allow-dirty",
     "--allow-staged",

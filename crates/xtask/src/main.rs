@@ -13,9 +13,11 @@ use std::process::{Command, ExitCode};
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  verify                  Run the default tier, which needs only Rust
+  verify                  Run the quick tests
+  verify --standard       Run every group that needs only Rust
   verify --full           Run every group
   verify --only GROUP...  Run the named groups
+  verify NAME...          Run the tests whose names contain a NAME; one option above may follow
   verify --list           List the groups
   fix                     Apply rustfmt and clippy's automatic fixes
   tidy [DIRECTORY]        Check imports, layout, sizes, links and test rules
@@ -34,8 +36,8 @@ fn main() -> ExitCode {
             verify::Group::ALL.iter().for_each(|group| group.print());
             true
         }
-        ["verify", ref options @ ..] => match verify::Group::select(options) {
-            Ok(groups) => verify::run(&root(), &groups),
+        ["verify", ref options @ ..] => match verify::Selection::parse(options) {
+            Ok(selection) => verify::run(&root(), &selection),
             Err(error) => {
                 eprintln!("error: {error}");
                 return ExitCode::from(2);

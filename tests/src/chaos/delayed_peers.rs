@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::proxy::{Delays, Proxy};
 use crate::cluster::{Cluster, ClusterOptions};
-use crate::etcd::free_addresses;
+use crate::ports::free_addresses;
 
 /// The proxies in front of a cluster's peer ports. Dropping this disconnects the nodes.
 pub struct DelayedPeers {

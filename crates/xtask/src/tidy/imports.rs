@@ -129,6 +129,24 @@ const TABLE: &[Row] = &[
         forbidden: &[],
     },
     Row {
+        package: "fermata-bench",
+        allowed: &["fermata-e2e"],
+        allowed_in_tests: &[
+            "fermata-api",
+            "fermata-calendar",
+            "fermata-client",
+            "fermata-pool",
+            "fermata-replica",
+        ],
+        forbidden: &[],
+    },
+    Row {
+        package: "fermata-test-features",
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
+    },
+    Row {
         package: "fermata-xtask",
         allowed: &[],
         allowed_in_tests: &[],

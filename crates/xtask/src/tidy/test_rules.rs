@@ -11,6 +11,7 @@ use super::{Findings, Tree};
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     check_targets(tree, findings);
+    check_disabled_targets(tree, findings);
     for source in &tree.sources {
         for at in source.ignored_tests() {
             if !source.text[at..].starts_with("ignore = \"needs ") {
@@ -38,6 +39,26 @@ fn check_targets(tree: &Tree, findings: &mut Findings) {
     for (path, text) in &tree.manifests {
         if let Some(at) = text.lines().position(|line| line.trim() == "[[test]]") {
             findings.error(path, Some(at + 1), "extra test target: remove [[test]]");
+        }
+    }
+}
+
+/// A crate without unit tests sets `test = false` to save a build, which would hide its first one.
+fn check_disabled_targets(tree: &Tree, findings: &mut Findings) {
+    for (path, text) in &tree.manifests {
+        let Ok(manifest) = toml::from_str::<toml::Table>(text) else {
+            continue;
+        };
+        let main_target = manifest.get("lib").or_else(|| manifest.get("bin")?.get(0));
+        if main_target.and_then(|target| target.get("test")) != Some(&false.into()) {
+            continue;
+        }
+        let directory = path.replace("Cargo.toml", "src/");
+        for source in &tree.sources {
+            if source.path.starts_with(&directory) && source.text.contains("test]") {
+                let message = format!("unit tests never run: remove `test = false` from {path}");
+                findings.error(&source.path, None, &message);
+            }
         }
     }
 }

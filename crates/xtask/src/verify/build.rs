@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
+use super::groups::Group;
 use crate::cargo;
 
 /// Always the whole workspace: selecting packages changes features, which rebuilds dependencies.
@@ -17,14 +18,16 @@ const ARGUMENTS: &[&str] = &[
     "--bins",
     "--tests",
     "--message-format=json-render-diagnostics",
-    // The examples that `verify` runs, and the client's. Clippy checks the others.
-    "--example=run_cases",
-    "--example=chaos",
-    "--example=vendor",
-    "--example=launch",
-    "--example=permit",
-    "--example=worker",
 ];
+
+/// The examples that a group runs. Clippy checks the others.
+fn examples(group: Group) -> &'static [&'static str] {
+    match group {
+        Group::Cases => &["--example=run_cases"],
+        Group::Chaos => &["--example=chaos", "--example=vendor"],
+        _ => &[],
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Build {
@@ -43,11 +46,13 @@ pub(super) struct Test {
 }
 
 impl Build {
-    pub(super) fn run(root: &Path) -> io::Result<Self> {
+    pub(super) fn run(root: &Path, groups: &[Group]) -> io::Result<Self> {
         println!("== build");
         let root = root.canonicalize()?;
         let mut build = Self::default();
-        for line in stdout_of(&mut cargo(&root, ARGUMENTS))?.lines() {
+        let mut command = cargo(&root, ARGUMENTS);
+        command.args(groups.iter().flat_map(|group| examples(*group)));
+        for line in stdout_of(&mut command)?.lines() {
             let message: Value = serde_json::from_str(line)?;
             let fields = [
                 &message["target"]["name"],

@@ -44,8 +44,16 @@ pub(super) enum Load {
     Busy,
     /// Mostly waits for timers.
     Light,
+    /// A background job that locks cargo's build directory, so a second one would only wait.
+    Cargo,
     /// Has no deadlines, so it runs at idle priority.
     Background,
+}
+
+impl Load {
+    pub(super) fn is_background(self) -> bool {
+        matches!(self, Self::Cargo | Self::Background)
+    }
 }
 
 impl Job {
@@ -72,7 +80,7 @@ impl Job {
                 .stderr(log.try_clone()?);
         }
         process::isolate(&mut self.command);
-        if self.load == Load::Background {
+        if self.load.is_background() {
             process::set_idle_priority(&mut self.command);
         }
         let mut child = self.command.spawn()?;

@@ -11,6 +11,8 @@ mod job;
 mod plan;
 mod process;
 mod scheduler;
+mod selection;
+mod test_lists;
 
 use std::io;
 use std::path::Path;
@@ -19,6 +21,7 @@ use std::time::Instant;
 use build::Build;
 use counts::Counts;
 pub(crate) use groups::Group;
+pub(crate) use selection::Selection;
 
 use crate::{cargo, tidy};
 
@@ -41,10 +44,10 @@ impl Report {
     }
 }
 
-pub(crate) fn run(root: &Path, groups: &[Group]) -> bool {
+pub(crate) fn run(root: &Path, selection: &Selection) -> bool {
     let started = Instant::now();
     let mut report = Report::default();
-    if let Err(error) = run_groups(root, groups, &mut report) {
+    if let Err(error) = run_groups(root, selection, &mut report) {
         report.record(
             &format!("stopped early: {error}"),
             started,
@@ -54,9 +57,9 @@ pub(crate) fn run(root: &Path, groups: &[Group]) -> bool {
     println!("== finished after {} s", started.elapsed().as_secs());
     let omitted: Vec<_> = Group::ALL
         .iter()
-        .filter(|group| !groups.contains(group))
+        .filter(|group| !selection.groups.contains(group))
         .collect();
-    if !omitted.is_empty() {
+    if !omitted.is_empty() && selection.names.is_empty() {
         println!("Groups not run:");
         omitted.iter().for_each(|group| group.print());
         println!("Run some with `cargo xtask verify --only GROUP...`, or all with `--full`.");
@@ -71,7 +74,8 @@ pub(crate) fn run(root: &Path, groups: &[Group]) -> bool {
     report.failures.is_empty()
 }
 
-fn run_groups(root: &Path, groups: &[Group], report: &mut Report) -> io::Result<()> {
+fn run_groups(root: &Path, selection: &Selection, report: &mut Report) -> io::Result<()> {
+    let groups = &selection.groups;
     // These two take seconds, so they report before the build.
     if groups.contains(&Group::Format) {
         let started = Instant::now();
@@ -83,11 +87,11 @@ fn run_groups(root: &Path, groups: &[Group], report: &mut Report) -> io::Result<
         report.record("tidy", started, Counts::one(tidy::run(root)));
     }
     let build = if groups.iter().any(|group| group.needs_build()) {
-        Build::run(root)?
+        Build::run(root, groups)?
     } else {
         Build::default()
     };
-    let stages = plan::stages(root, groups, &build)?;
+    let stages = plan::stages(root, selection, &build)?;
     process::catch_interrupts();
     stages
         .into_iter()

@@ -6,9 +6,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::build::{Build, Test, stdout_of};
-use super::environment;
-use super::groups::{Group, REQUIREMENTS, check_ignored, has_prefix};
+use super::groups::Group;
 use super::job::{Job, Kind, Load};
+use super::selection::Selection;
+use super::{environment, test_lists};
 use crate::cargo;
 
 const LINTS: &[&str] = &[
@@ -16,6 +17,7 @@ const LINTS: &[&str] = &[
     "--locked",
     "--workspace",
     "--all-targets",
+    "--features=fermata-bench/criterion",
     "--",
     "-D",
     "warnings",
@@ -58,66 +60,27 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// The seeds and the planted faults can each take an hour on two cores.
 const LONG_GROUP_TIMEOUT: Duration = Duration::from_secs(4 * 60 * 60);
 
-/// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
-/// Under `cargo test`, an exclusive end-to-end test relies on `Slot::exclusive` instead.
-const LOADS: &[(Load, &[&str])] = &[
-    (
-        Load::Exclusive,
-        &[
-            "crates/replica/integration cluster::proposals::former_leader_reports",
-            "tests/end_to_end launches::f36_",
-            "tests/end_to_end logs::f39_",
-        ],
-    ),
-    (
-        Load::Busy,
-        &[
-            "crates/fermata/integration nodes::idle_connections",
-            "crates/fermata/integration recovery::",
-            "crates/replica/integration cluster::",
-            "crates/replica/integration store::corruption::",
-            "crates/replica/integration store::crash_recovery::",
-            "crates/server/integration forwarding::",
-            "tests/end_to_end chaos::",
-            "tests/end_to_end crashes::killed_nodes",
-            "tests/end_to_end demo::",
-            "tests/end_to_end inspect::corrupt_snapshot",
-            "tests/end_to_end membership::cluster_grows",
-            "tests/end_to_end secrets::",
-            "tests/end_to_end security_rollout::",
-            "tests/end_to_end snapshots::",
-            "tests/end_to_end store::random_kills",
-            "tests/end_to_end soak::",
-        ],
-    ),
-    (
-        Load::Background,
-        &[
-            "crates/api/",
-            "crates/audit/",
-            "crates/calendar/",
-            "crates/pool/",
-            "crates/sim/",
-            "crates/xtask/",
-        ],
-    ),
-];
-
 /// Stages run one after another, and the jobs of a stage in parallel.
-pub(super) fn stages(root: &Path, groups: &[Group], build: &Build) -> io::Result<Vec<Vec<Job>>> {
+pub(super) fn stages(
+    root: &Path,
+    selection: &Selection,
+    build: &Build,
+) -> io::Result<Vec<Vec<Job>>> {
     let mut stages = vec![Vec::new()];
-    for &group in groups {
+    for &group in &selection.groups {
         let jobs = jobs(root, group, build)?;
         // These check timing or run builds of their own, so they get the whole machine.
         if matches!(
             group,
-            Group::Chaos | Group::Upgrade | Group::Semver | Group::Faults
+            Group::MacOs | Group::Chaos | Group::Upgrade | Group::Semver | Group::Faults
         ) {
             stages.push(jobs);
         } else {
             stages[0].extend(jobs);
         }
     }
+    // The groups' jobs are the longest, so they start first and the single tests fill the gaps.
+    stages[0].extend(test_jobs(selection, build)?);
     Ok(stages)
 }
 
@@ -125,23 +88,16 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     let (mut command, kind) = match group {
         // Already run before the build.
         Group::Format | Group::Tidy => return Ok(Vec::new()),
-        Group::Tests | Group::EndToEnd | Group::Tools | Group::Root => {
-            check_prefixes(&build.tests)?;
-            for test in &build.tests {
-                check_ignored(&test.id, test.is_ignored).map_err(io::Error::other)?;
-            }
-            let tests = build
-                .tests
-                .iter()
-                .filter(|test| Group::of_test(&test.id) == group);
-            return tests.map(|test| test_job(test, build)).collect();
+        // See `test_jobs`.
+        Group::Tests | Group::SlowTests | Group::EndToEnd | Group::Tools | Group::Root => {
+            return Ok(Vec::new());
         }
         Group::Chaos => return chaos_jobs(root, build),
         Group::Scripts => (Command::new(root.join("scripts/lint")), Kind::Check),
         Group::Dashboard => return script_jobs(root, build, &["dashboard"]),
         Group::Clients => return script_jobs(root, build, &["clients"]),
         Group::Integrations => {
-            return script_jobs(root, build, &["deploy", "monitoring", "openapi"]);
+            return script_jobs(root, build, &["deploy", "monitoring", "openapi", "release"]);
         }
         Group::Lints => (cargo(root, LINTS), Kind::Check),
         Group::Docs => {
@@ -163,6 +119,10 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             command.env("FERMATA_BIN", build.binary("fermata")?);
             (command, Kind::Streamed)
         }
+        Group::MacOs => {
+            let script = root.join("scripts/check-macos");
+            (environment::for_build_and_test(script), Kind::Check)
+        }
         Group::Semver => {
             let script = root.join("scripts/check-semver");
             (environment::for_build_and_test(script), Kind::Streamed)
@@ -177,6 +137,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     let (load, timeout) = match group {
         Group::Faults => (Load::Exclusive, LONG_GROUP_TIMEOUT),
         Group::Upgrade | Group::Semver => (Load::Exclusive, GROUP_TIMEOUT),
+        Group::Lints | Group::Docs | Group::DocTests => (Load::Cargo, GROUP_TIMEOUT),
         _ => (Load::Background, GROUP_TIMEOUT),
     };
     Ok(vec![Job {
@@ -188,17 +149,21 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     }])
 }
 
-/// Fails on a stale prefix, so that renaming a test cannot silently change how it runs.
-fn check_prefixes(tests: &[Test]) -> io::Result<()> {
-    let groups = REQUIREMENTS.iter().flat_map(|(_, prefixes)| *prefixes);
-    let loads = LOADS.iter().flat_map(|(_, prefixes)| *prefixes);
-    for prefix in groups.chain(loads) {
-        if !tests.iter().any(|test| test.id.starts_with(prefix)) {
-            let message = format!("no test matches {prefix:?}; update crates/xtask/src/verify");
-            return Err(io::Error::other(message));
+fn test_jobs(selection: &Selection, build: &Build) -> io::Result<Vec<Job>> {
+    if !selection.groups.iter().any(|group| group.has_tests()) {
+        return Ok(Vec::new());
+    }
+    let ids: Vec<&str> = build.tests.iter().map(|test| test.id.as_str()).collect();
+    test_lists::check_prefixes(&ids).map_err(io::Error::other)?;
+    selection.check_names(&ids).map_err(io::Error::other)?;
+    let mut jobs = Vec::new();
+    for test in &build.tests {
+        test_lists::check_ignored(&test.id, test.is_ignored).map_err(io::Error::other)?;
+        if selection.groups.contains(&test_lists::group(&test.id)) && selection.matches(&test.id) {
+            jobs.push(test_job(test, build)?);
         }
     }
-    Ok(())
+    Ok(jobs)
 }
 
 fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
@@ -207,10 +172,7 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
         .args(["--exact", &test.name, "--include-ignored", "--nocapture"])
         .current_dir(&test.package_directory)
         .env("FERMATA_BIN", build.binary("fermata")?);
-    let listed = LOADS
-        .iter()
-        .find(|(_, prefixes)| has_prefix(&test.id, prefixes));
-    let load = listed.map_or(Load::Light, |(load, _)| *load);
+    let load = test_lists::load(&test.id);
     let timeout = match load {
         Load::Background => BACKGROUND_TEST_TIMEOUT,
         _ => TEST_TIMEOUT,

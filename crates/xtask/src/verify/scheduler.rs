@@ -52,27 +52,30 @@ pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> 
 }
 
 fn fits(load: Load, running: &[Load], cores: usize) -> bool {
-    if load == Load::Background {
-        return running.iter().filter(|other| **other == load).count() < cores;
+    if load == Load::Cargo && running.contains(&load) {
+        return false;
+    }
+    if load.is_background() {
+        return running.iter().filter(|other| other.is_background()).count() < cores;
     }
     let capacity = cores * SLOTS_PER_CORE;
     let slots = |load: &Load| match load {
         Load::Exclusive => capacity,
         Load::Busy => SLOTS_PER_CORE,
         Load::Light => 1,
-        Load::Background => 0,
+        Load::Cargo | Load::Background => 0,
     };
     running.iter().chain([&load]).map(slots).sum::<usize>() <= capacity
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Load::{Background, Busy, Exclusive, Light};
+    use super::Load::{Background, Busy, Cargo, Exclusive, Light};
     use super::fits;
 
     #[test]
     fn every_job_fits_on_an_idle_machine() {
-        for load in [Exclusive, Busy, Light, Background] {
+        for load in [Exclusive, Busy, Light, Cargo, Background] {
             assert!(fits(load, &[], 1), "{load:?}");
         }
     }
@@ -82,6 +85,8 @@ mod tests {
         assert!(fits(Background, &[Exclusive, Background], 2));
         assert!(!fits(Background, &[Background, Background], 2));
         assert!(fits(Light, &[Busy, Light, Background, Background], 2));
+        assert!(fits(Background, &[Cargo], 2));
+        assert!(!fits(Cargo, &[Cargo], 2));
         assert!(!fits(Light, &[Busy, Busy], 2));
         assert!(!fits(Light, &[Exclusive], 2));
         assert!(!fits(Exclusive, &[Light], 2));

@@ -11,5 +11,6 @@ mod layers;
 mod layout;
 mod links;
 mod released_code;
+mod shared_build;
 mod sizes;
 mod test_rules;

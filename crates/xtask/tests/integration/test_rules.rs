@@ -87,3 +87,24 @@ fn each_crate_has_one_test_target() {
     let declared = manifest("fermata-api", "[[test]]\nname = \"a\"");
     assert_error("crates/it/Cargo.toml", declared, ":3: extra test target");
 }
+
+#[test]
+fn unit_test_in_a_disabled_target_is_an_error() {
+    let files = |target: &str| {
+        [
+            File {
+                path: "crates/audit/Cargo.toml",
+                text: manifest("fermata-audit", target),
+            },
+            File {
+                path: "crates/audit/src/lib.rs",
+                text: "#[test]\nfn new() {}\n".to_owned(),
+            },
+        ]
+    };
+    assert!(tidy(&files("[lib]\ndoctest = false")).is_ok());
+    for target in ["[lib]\ntest = false", "[[bin]]\ntest = false"] {
+        let found = tidy(&files(target)).unwrap_err();
+        assert!(found.contains("unit tests never run"), "{found}");
+    }
+}

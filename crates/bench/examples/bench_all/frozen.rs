@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use fermata_e2e::{Etcd, EtcdClient, Process};
+use fermata_bench::{Etcd, EtcdClient};
+use fermata_e2e::Process;
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! Measures memory per waiting job, command throughput and snapshot pauses on one core.
 //!
-//! Run `cargo run --profile dist -p fermata-pool --example weigh -- [JOBS]`. It first measures starts
+//! Run `cargo run --profile dist -p fermata-bench --example weigh -- [JOBS]`. It first measures starts
 //! and full lifecycles in an empty pool: launch under a concurrency and rate limit, start on one of
 //! 100 servers, confirm, complete, and evict after [`FINISHED_MAX`] later jobs. It then queues JOBS
 //! jobs (default 1,000,000) and reports bytes per job, enqueue and dequeue rates, lifecycle

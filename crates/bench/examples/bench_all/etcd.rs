@@ -2,7 +2,7 @@
 
 use std::io;
 
-use fermata_e2e::{Etcd, EtcdClient};
+use fermata_bench::{Etcd, EtcdClient};
 
 use crate::failover::contender::PAYLOAD_BYTES;
 use crate::load::{Client, Load, Outcome};

@@ -1,4 +1,4 @@
-//! Bare openraft: three processes of the replica's `bare_openraft` example, with the same timers.
+//! Bare openraft: three processes of the `bare_openraft` example, with the same timers.
 
 use std::io;
 use std::net::SocketAddr;

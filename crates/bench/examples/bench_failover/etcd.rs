@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use fermata_e2e::{Etcd, EtcdClient};
+use fermata_bench::{Etcd, EtcdClient};
 
 use super::contender::{Backoff, Contender, Launcher, PAYLOAD_BYTES};
 use super::switching::{Endpoint, Switching};

@@ -1,6 +1,6 @@
 //! Measures how much building and sending a large snapshot delays launches.
 //!
-//! `cargo run --profile dist -p fermata-replica --example snapshot [JOBS [MEMBERS]]` fills an in-process
+//! `cargo run --profile dist -p fermata-bench --example snapshot [JOBS [MEMBERS]]` fills an in-process
 //! cluster (default 1 node) with waiting jobs (default 1,000,000). It launches continuously while
 //! every node builds a snapshot, and while a new node joins and receives it. It prints apply gaps
 //! and launch latency before, during and after, and the snapshot's duration. It fails if a gap

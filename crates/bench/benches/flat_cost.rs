@@ -4,7 +4,7 @@
 //! ratios, and fails if one exceeds [`RATIO_MAX`]. The ratios include CPU cache effects, so they
 //! vary between machines.
 
-#[path = "../tests/integration/complexity/workload.rs"]
+#[path = "../../pool/tests/integration/complexity/workload.rs"]
 mod workload;
 
 use criterion::Criterion;

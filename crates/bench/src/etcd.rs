@@ -1,36 +1,19 @@
 //! An etcd cluster for comparative benchmarks.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 
+use fermata_e2e::http::Http;
+use fermata_e2e::{DEADLINE, Process, free_addresses, wait_for};
 use http::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::cluster::Host;
-use crate::http::Http;
-use crate::process::Process;
-use crate::wait::{DEADLINE, wait_for};
-
 /// The size of the cluster.
 const MEMBERS: usize = 3;
 /// A member that lags by at most this many in-flight entries counts as caught up.
 const LAG_MAX: u64 = 16;
-
-/// Free ports for processes that cannot pick their own. They are on a unique loopback address, so
-/// nothing else takes them.
-#[must_use]
-pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
-    let own = SocketAddr::new(Host::loopback().address, 0);
-    let listeners: Vec<TcpListener> = (0..count)
-        .map(|_| TcpListener::bind(own).expect("a free port"))
-        .collect();
-    let addresses = listeners.iter().map(TcpListener::local_addr);
-    addresses
-        .map(|address| address.expect("an address"))
-        .collect()
-}
 
 /// Three etcd processes, numbered from 1. Dropping this kills them.
 #[derive(Debug)]

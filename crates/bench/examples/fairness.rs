@@ -5,12 +5,12 @@
 
 #![expect(clippy::expect_used, reason = "a panic fails the benchmark")]
 
-#[path = "../tests/integration/fairness/driver.rs"]
+#[path = "../../pool/tests/integration/fairness/driver.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod driver;
-#[path = "../tests/integration/fairness/mixed.rs"]
+#[path = "../../pool/tests/integration/fairness/mixed.rs"]
 mod mixed;
-#[path = "../tests/integration/fairness/work.rs"]
+#[path = "../../pool/tests/integration/fairness/work.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod work;
 

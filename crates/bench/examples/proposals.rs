@@ -1,6 +1,6 @@
 //! Measures the commit throughput of an in-process three-node cluster.
 //!
-//! `cargo run --profile dist -p fermata-replica --example proposals [SECONDS]` prints throughput and
+//! `cargo run --profile dist -p fermata-bench --example proposals [SECONDS]` prints throughput and
 //! latency for several numbers of closed-loop proposers, then the time from dropping the leader
 //! until its successor accepts a command.
 

@@ -1,0 +1,203 @@
+//! The tests that differ from the default of a quick, light test that needs only Rust.
+
+use super::groups::Group;
+use super::job::Load;
+
+/// Tests that need more than Rust, by prefix of the test id.
+/// Exactly these tests must be `#[ignore]`d, so that plain `cargo test` passes for any user.
+const REQUIREMENTS: &[(Group, &[&str])] = &[
+    (
+        Group::Tools,
+        &[
+            // strace
+            "crates/replica/integration store::fsync::writes_are_synced",
+            // tzdata
+            "crates/calendar/integration periods::periods_agree_with_jiff_in_every_zone",
+            // faketime
+            "tests/end_to_end clocks::",
+            "tests/end_to_end chaos::clock_steps",
+            // openssl, curl
+            "crates/fermata/integration certificates::running_node_",
+            "crates/fermata/integration certificates::certificates_are",
+            // nginx, curl
+            "crates/server/integration reverse_proxy::",
+            // script
+            "crates/fermata/integration exec::terminal_",
+            "crates/fermata/integration process_groups::terminal_",
+        ],
+    ),
+    (
+        Group::Root,
+        &[
+            // Network namespaces
+            "tests/end_to_end peer_partitions::",
+            "tests/end_to_end worker_partition::",
+            "tests/end_to_end chaos::cut_",
+            // Mounts
+            "tests/end_to_end chaos::full_disk",
+            "tests/end_to_end store::read_only_directory",
+            "tests/end_to_end store::full_disk",
+            "tests/end_to_end store::f24_",
+            // strace attached to a running process, which many distributions reserve for root
+            "tests/end_to_end chaos::slow_disk",
+            "tests/end_to_end store::failed_sync",
+            "tests/end_to_end store::launch_is_acknowledged_only_after",
+        ],
+    ),
+];
+
+/// The end-to-end tests of the quick tier.
+const QUICK_END_TO_END: &[&str] = &[
+    "tests/end_to_end crashes::full_restart_preserves_state",
+    "tests/end_to_end demo::demo_passes_its_audit",
+    "tests/end_to_end launches::concurrent_launches_respect_the_limits",
+];
+
+/// Tests and modules of the crates that take several seconds, by prefix of the test id.
+const SLOW: &[&str] = &[
+    "crates/calendar/integration brute_force::",
+    "crates/calendar/integration reference_values::built_in_zones",
+    "crates/calendar/integration sources::zone_files_and_built_in_zones",
+    "crates/fermata/integration certificate_expiry::health_follows",
+    "crates/fermata/integration credentials::revocation_",
+    "crates/fermata/integration definitions::large::",
+    "crates/fermata/integration exec::detached_descendants",
+    "crates/fermata/integration exec::unreachable_cluster",
+    "crates/fermata/integration leftover_processes::",
+    "crates/fermata/integration nodes::idle_connections",
+    "crates/fermata/integration process_groups::",
+    "crates/fermata/integration quotas::",
+    "crates/fermata/integration recovery::",
+    "crates/fermata/integration shutdown::",
+    "crates/fermata/integration workers::worker_",
+    "crates/pool/integration boundary_values::a_sliding_week",
+    "crates/pool/integration complexity::",
+    "crates/pool/integration fairness::properties::no_",
+    "crates/pool/integration model::fixed_seed_",
+    "crates/pool/integration model::random_",
+    "crates/pool/integration rate_accuracy::",
+    "crates/pool/integration replay::any_snapshot",
+    "crates/pool/integration waiter_classes::completion_visits",
+    "crates/replica/integration cluster::leases::",
+    "crates/replica/integration cluster::membership::leadership_transfer_skips",
+    "crates/replica/integration cluster::proposals::former_leader_reports",
+    "crates/replica/integration cluster::snapshot_resume::",
+    "crates/replica/integration cluster::snapshots::new_node_catches_up",
+    "crates/replica/integration cluster::upgrades::",
+    "crates/replica/integration store::conformance::",
+    "crates/replica/integration store::corruption::",
+    "crates/replica/integration store::crash_recovery::",
+    "crates/server/integration auth::isolation::walk::",
+    "crates/server/integration auth::roles::every_route",
+    "crates/server/integration bad_workers::malformed_polls",
+    "crates/server/integration forwarding::",
+    "crates/sim/integration scenarios::costs_",
+    "crates/sim/integration scenarios::empty_nodes",
+    "crates/sim/integration scenarios::f27_",
+    "crates/sim/integration scenarios::reruns_",
+    "crates/sim/integration scenarios::the_",
+];
+
+/// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
+/// Under `cargo test`, an exclusive end-to-end test relies on `Slot::exclusive` instead.
+const LOADS: &[(Load, &[&str])] = &[
+    (
+        Load::Exclusive,
+        &[
+            "crates/replica/integration cluster::proposals::former_leader_reports",
+            "tests/end_to_end launches::f36_",
+            "tests/end_to_end logs::f39_",
+        ],
+    ),
+    (
+        Load::Busy,
+        &[
+            "crates/fermata/integration nodes::idle_connections",
+            "crates/fermata/integration recovery::",
+            "crates/replica/integration cluster::",
+            "crates/replica/integration store::corruption::",
+            "crates/replica/integration store::crash_recovery::",
+            "crates/server/integration forwarding::",
+            "tests/end_to_end chaos::",
+            "tests/end_to_end crashes::killed_nodes",
+            "tests/end_to_end demo::",
+            "tests/end_to_end inspect::corrupt_snapshot",
+            "tests/end_to_end membership::cluster_grows",
+            "tests/end_to_end secrets::",
+            "tests/end_to_end security_rollout::",
+            "tests/end_to_end snapshots::",
+            "tests/end_to_end store::random_kills",
+            "tests/end_to_end soak::",
+        ],
+    ),
+    (
+        Load::Background,
+        &[
+            "crates/api/",
+            "crates/audit/",
+            "crates/calendar/",
+            "crates/pool/",
+            "crates/sim/",
+            "crates/xtask/",
+        ],
+    ),
+];
+
+pub(super) fn group(id: &str) -> Group {
+    let required = REQUIREMENTS.iter().find(|(_, list)| has_prefix(id, list));
+    match required {
+        Some((group, _)) => *group,
+        None if has_prefix(id, QUICK_END_TO_END) => Group::Tests,
+        None if id.starts_with("tests/") => Group::EndToEnd,
+        None if has_prefix(id, SLOW) => Group::SlowTests,
+        None => Group::Tests,
+    }
+}
+
+pub(super) fn load(id: &str) -> Load {
+    let listed = LOADS.iter().find(|(_, list)| has_prefix(id, list));
+    listed.map_or(Load::Light, |(load, _)| *load)
+}
+
+/// Fails on a stale prefix, so that renaming a test cannot silently change how it runs.
+pub(super) fn check_prefixes(ids: &[&str]) -> Result<(), String> {
+    let groups = REQUIREMENTS.iter().flat_map(|(_, prefixes)| *prefixes);
+    let loads = LOADS.iter().flat_map(|(_, prefixes)| *prefixes);
+    for prefix in groups.chain(loads).chain(QUICK_END_TO_END).chain(SLOW) {
+        if !ids.iter().any(|id| id.starts_with(prefix)) {
+            return Err(format!("no test matches {prefix:?}; update {}", file!()));
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless a test is ignored exactly if [`REQUIREMENTS`] lists it.
+pub(super) fn check_ignored(id: &str, is_ignored: bool) -> Result<(), String> {
+    let mut lists = REQUIREMENTS.iter();
+    match (
+        is_ignored,
+        lists.any(|(_, prefixes)| has_prefix(id, prefixes)),
+    ) {
+        (true, false) => Err(format!("{id} is ignored, but is not in REQUIREMENTS")),
+        (false, true) => Err(format!("{id} is in REQUIREMENTS, but is not ignored")),
+        _ => Ok(()),
+    }
+}
+
+fn has_prefix(id: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| id.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_ignored;
+
+    #[test]
+    fn ignored_tests_must_match_requirements() {
+        let (listed, unlisted) = ("tests/end_to_end clocks::new", "tests/end_to_end new");
+        assert!(check_ignored(listed, true).is_ok());
+        assert!(check_ignored(unlisted, false).is_ok());
+        assert!(check_ignored(listed, false).is_err());
+        assert!(check_ignored(unlisted, true).is_err());
+    }
+}
