@@ -7,6 +7,7 @@ import shutil
 import signal
 import ssl
 import subprocess
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -41,9 +42,16 @@ class Cluster:
         (directory / "bootstrap.key").write_text(self.keys["admin"])
         names = [f"--node=n{id}" for id in (1, 2, 3)]
         subprocess.check_output([binary, "certs", "--dir", directory, *names], env={})
-        self.http = httpx.Client(
-            verify=ssl.create_default_context(cafile=self.ca), trust_env=False, timeout=TIMEOUT_S
-        )
+        self._tls = ssl.create_default_context(cafile=self.ca)
+        self._local = threading.local()
+
+    @property
+    def http(self) -> httpx.Client:
+        """One for each thread, because a shared pool can close a connection that is in use."""
+        if not hasattr(self._local, "client"):
+            self._local.client = httpx.Client(verify=self._tls, trust_env=False, timeout=TIMEOUT_S)
+        client: httpx.Client = self._local.client
+        return client
 
     def start(self) -> None:
         for id in (1, 2, 3):

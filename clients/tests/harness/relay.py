@@ -75,7 +75,7 @@ class Relay:
         self._is_partitioned = False
         self._resumed, self._closed = threading.Event(), threading.Event()
         self._resumed.set()
-        self._http, self._upstream = cluster.http, cluster.leader().url
+        self._cluster, self._upstream = cluster, cluster.leader().url
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(cluster.directory / "n1.pem", cluster.directory / "n1-key.pem")
         self._server = Server(self._forward, tls)
@@ -142,7 +142,7 @@ class Relay:
             return self._stay_silent(exchange, "partition")
         url = self._upstream + request.target
         try:
-            response = self._http.request(
+            response = self._cluster.http.request(
                 request.method, url, headers=headers, content=request.body
             )
         except httpx.TransportError:
