@@ -1,6 +1,7 @@
 //! Fails a run in which a host spins without letting simulated time pass.
 
 use crate::scenario::Scenario;
+use rustix::time::{ClockId, clock_gettime};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,8 +9,10 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-/// The real time allowed for one step, which simulates a millisecond.
+/// The CPU time allowed for one step, which simulates a millisecond. Real time would fail a run
+/// that only waits for a core.
 const STEP_MAX: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a main thread's stack.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -29,16 +32,18 @@ pub(crate) fn watch(
         eprintln!("fermata-sim: cannot start a thread: {error}");
         return ExitCode::from(2);
     }
-    let mut before = 0;
+    let (mut before, mut advanced_at) = (0, cpu_time());
     loop {
-        match ended.recv_timeout(STEP_MAX) {
+        match ended.recv_timeout(CHECK_INTERVAL) {
             Ok(code) => return code,
             // The panic has already been printed.
             Err(RecvTimeoutError::Disconnected) => return ExitCode::FAILURE,
             Err(RecvTimeoutError::Timeout) => {}
         }
         let now = watched.load(Ordering::Relaxed);
-        if now == before {
+        if now != before {
+            (before, advanced_at) = (now, cpu_time());
+        } else if cpu_time().saturating_sub(advanced_at) > STEP_MAX {
             let at = Duration::from_millis(now).as_secs_f64();
             println!(
                 "seed {seed}: FAILED\n  a host is stuck in a busy loop at {at:.3} s\n  \
@@ -47,6 +52,9 @@ pub(crate) fn watch(
             );
             return ExitCode::FAILURE;
         }
-        before = now;
     }
+}
+
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
