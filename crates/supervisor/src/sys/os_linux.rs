@@ -13,7 +13,7 @@ pub(crate) const KILL_ALL: Signal = Signal::POWER;
 /// Counts system suspend, so that overdue commands are killed on resume.
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
 /// Only the hard limit bounds the soft limit on open files.
-pub(crate) const OPEN_FILES_MAX: u64 = u64::MAX;
+pub(crate) const OPEN_FILES_MAX: Option<u64> = None;
 /// On s390x, `clone` takes its arguments in a different order.
 pub(crate) const CAN_FORK_SIBLING: bool = cfg!(not(target_arch = "s390x"));
 pub(crate) const SEND_WITHOUT_SIGPIPE: SendFlags = SendFlags::NOSIGNAL;

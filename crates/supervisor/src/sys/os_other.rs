@@ -11,7 +11,7 @@ pub(crate) const KILL_ALL: Signal = Signal::PROF;
 /// Unlike on Linux, it counts system suspend.
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
 /// `OPEN_MAX`. The hard limit is usually unlimited, which `setrlimit` may reject as a soft limit.
-pub(crate) const OPEN_FILES_MAX: u64 = 10_240;
+pub(crate) const OPEN_FILES_MAX: Option<u64> = Some(10_240);
 pub(crate) const CAN_FORK_SIBLING: bool = false;
 pub(crate) const SEND_WITHOUT_SIGPIPE: SendFlags = SendFlags::empty();
 pub(crate) const RECEIVE_CLOSE_ON_EXEC: RecvFlags = RecvFlags::empty();

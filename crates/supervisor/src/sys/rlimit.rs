@@ -18,8 +18,8 @@ static ORIGINAL: OnceLock<Rlimit> = OnceLock::new();
 /// Raises the soft limit to the hard limit. Commands still get the original limit.
 pub fn raise_open_file_limit() {
     let original = *ORIGINAL.get_or_init(|| getrlimit(Resource::Nofile));
-    let highest = original.maximum.unwrap_or(u64::MAX);
-    let highest = highest.min(os::OPEN_FILES_MAX);
+    let limits = [original.maximum, os::OPEN_FILES_MAX];
+    let highest = limits.into_iter().flatten().min().unwrap_or(u64::MAX);
     let raised = Rlimit {
         current: original.current.map(|current| current.max(highest)),
         ..original
