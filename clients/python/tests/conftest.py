@@ -1,9 +1,11 @@
 """An in-memory node. The scenarios in clients/tests use real ones."""
 
 import asyncio
+import contextlib
 import inspect
 import json
 import os
+import threading
 import time
 
 import httpx2
@@ -11,6 +13,7 @@ import pytest
 
 from fermata_client import AsyncFermata, Fermata
 from fermata_client._connections import Connections, RawResponse
+from fermata_client._runtime import loop
 
 
 class Node:
@@ -149,3 +152,23 @@ def wait_for(condition):
 
 async def until(condition):
     await asyncio.to_thread(wait_for, condition)
+
+
+@contextlib.contextmanager
+def paused_client():
+    """Holds the client's thread, on which the node runs too, so that it sees the block as one step."""
+    paused, resumed = threading.Event(), threading.Event()
+    loop().post(lambda: (paused.set(), resumed.wait()))
+    paused.wait()
+    try:
+        yield
+    finally:
+        resumed.set()
+
+
+async def together(calls):
+    """Starts tasks whose calls share a batch. A client that is awake could send the first ones early."""
+    with paused_client():
+        tasks = [asyncio.create_task(call) for call in calls]
+        await asyncio.sleep(0)
+    return tasks

@@ -7,14 +7,14 @@ import threading
 
 import httpx2
 import pytest
-from conftest import until, wait_for
+from conftest import together, until, wait_for
 
 from fermata_client import ApiError, AsyncFermata, Unavailable, _batch
 
 
 def gather(calls):
     async def main():
-        return await asyncio.gather(*calls, return_exceptions=True)
+        return await asyncio.gather(*await together(calls), return_exceptions=True)
 
     return asyncio.run(main())
 
@@ -77,7 +77,7 @@ def test_call_that_is_cancelled_before_it_is_sent_is_never_sent(node, async_quot
 @pytest.mark.parametrize("is_full", [True, False])
 def test_cancelled_take_is_withdrawn_only_after_its_batch_queued_it(node, async_quota, is_full):
     async def main():
-        take, other = (asyncio.create_task(call) for call in (async_quota.take(), async_quota.charge()))
+        take, other = await together([async_quota.take(), async_quota.charge()])
         await until(lambda: node.batches)
         take.cancel()
         await until(lambda: async_quota._cluster._cleanups)
@@ -131,7 +131,7 @@ def test_backlog_behind_a_silent_node_fails_with_its_requests(node, monkeypatch)
 
 def test_renewals_go_together_and_pass_a_backlog(node, async_quota, monkeypatch):
     async def main():
-        permits = await asyncio.gather(*(async_quota.acquire(lease=1) for _ in range(20)))
+        permits = await asyncio.gather(*await together(async_quota.acquire(lease=1) for _ in range(20)))
         charge = asyncio.create_task(async_quota.charge())
         await until(lambda: len(node.bodies("heartbeat")) >= 40)
         gate.set()

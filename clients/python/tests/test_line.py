@@ -4,7 +4,7 @@ import asyncio
 
 import httpx2
 import pytest
-from conftest import until
+from conftest import paused_client, together, until
 
 from fermata_client import QueueFull, QuotaTimeout, _line
 
@@ -17,10 +17,11 @@ def is_use(request):
 
 
 def open_quota(node):
-    node.is_full = False
-    for job in list(node.jobs.values()):
-        if job["state"] == "queued":
-            node.start(job)
+    with paused_client():
+        node.is_full = False
+        for job in node.jobs.values():
+            if job["state"] == "queued":
+                node.start(job)
 
 
 def test_further_waiters_are_given_to_the_groups_in_turn(monkeypatch):
@@ -45,7 +46,7 @@ def test_blocked_tenants_do_not_starve_a_newcomer(node, async_quota, monkeypatch
 
     async def main():
         use = getattr(async_quota, method)
-        blocked = [asyncio.create_task(use(tenant=f"t{n}")) for n in range(5)]
+        blocked = await together(use(tenant=f"t{n}") for n in range(5))
         await until(lambda: node.watches)
         await asyncio.wait_for(asyncio.gather(*(use(tenant="fresh") for _ in range(3))), 20)
         assert node.count("queued") == 3 and not any(task.done() for task in blocked)
@@ -60,13 +61,14 @@ def test_blocked_tenants_do_not_starve_a_newcomer(node, async_quota, monkeypatch
 
 
 @pytest.mark.parametrize("tenants", [1, 40])
-def test_short_queue_fails_no_call(node, async_quota, tenants):
+def test_short_queue_fails_no_call(node, async_quota, monkeypatch, tenants):
     async def main():
-        tasks = [asyncio.create_task(async_quota.acquire(tenant=f"t{n % tenants}")) for n in range(40)]
+        tasks = await together(async_quota.acquire(tenant=f"t{n % tenants}") for n in range(40))
         await until(lambda: node.watches)
         open_quota(node)
         return await asyncio.gather(*tasks)
 
+    monkeypatch.setattr(_line, "RETRY_S", 3600)
     node.is_full = True
     node.intercept = lambda request, _: node.is_full and is_use(request) and len(node.jobs) >= 4 and FULL
     tokens = [permit.fencing_token for permit in asyncio.run(main())]
@@ -88,7 +90,7 @@ def test_line_narrows_to_half_and_widens_with_grants(monkeypatch):
 
 def test_full_queue_of_one_tenant_does_not_stall_the_others(node, async_quota):
     async def main():
-        tasks = [asyncio.create_task(async_quota.take(tenant=tenant)) for tenant in "baaaa"]
+        tasks = await together(async_quota.take(tenant=tenant) for tenant in "baaaa")
         await until(lambda: node.watches)
         tasks += [asyncio.create_task(async_quota.take(tenant="b")) for _ in range(9)]
         await until(lambda: node.count("queued") == 10)
@@ -124,7 +126,7 @@ def test_refused_tenant_tries_again_while_another_stays_blocked(node, async_quot
 def test_queue_that_others_fill_is_reported_to_every_waiter(node, async_quota, refusal, tenants):
     async def main():
         takes = (async_quota.take(tenant=f"t{n % tenants}") for n in range(50))
-        return await asyncio.gather(*takes, return_exceptions=True)
+        return await asyncio.gather(*await together(takes), return_exceptions=True)
 
     node.intercept = lambda *_: refusal
     assert {type(error) for error in asyncio.run(main())} == {QueueFull}

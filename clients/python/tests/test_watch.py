@@ -4,7 +4,7 @@ import asyncio
 
 import httpx2
 import pytest
-from conftest import until
+from conftest import paused_client, until
 
 from fermata_client import ApiError, AsyncFermata, Fermata, QuotaTimeout, Unavailable, _lease, _watch
 
@@ -34,9 +34,10 @@ def test_permits_takes_and_jobs_share_a_watch_that_recovers(node):
             node.watches.clear()
             await until(lambda: len(watched(node)) == 11)
             assert first not in node.watches and len(node.watches) == 1
-            for each in node.jobs.values():
-                node.start(each)
-            node.jobs[job.id].update(state="complete", code=7)
+            with paused_client():
+                for each in node.jobs.values():
+                    node.start(each)
+                node.jobs[job.id].update(state="complete", code=7)
             await waits
             assert (job.code, node.running()) == (7, 9)
 
