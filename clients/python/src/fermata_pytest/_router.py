@@ -44,7 +44,7 @@ class Router:
         self._hidden: dict[str, str] | None = None
 
     def is_routing(self) -> bool:
-        if self._scan and not self.is_on and not self.is_collected:
+        if self._scan and not self.is_on:
             with self._lock:
                 if self._scan:
                     self.is_on, self._scan = self._scan.finds_request(), None

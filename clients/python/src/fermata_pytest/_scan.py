@@ -1,4 +1,4 @@
-"""Predicts from source code whether a run uses the fixture.
+"""Predicts from source code whether a project uses the fixture.
 
 pytest knows that only after it has imported the tests, and by then their requests have been sent.
 """
@@ -82,13 +82,15 @@ class Scan:
         is_pyargs = getattr(options, "pyargs", False)
         # An argument may be the value of an option that a conftest.py has yet to add.
         paths = [here / it for it in arguments if it.endswith(".py") or os.path.isdir(here / it)]
-        if not (arguments if is_pyargs else paths) and here == config.rootpath:
-            arguments = config.getini("testpaths")
-            paths = [it for pattern in arguments for it in _glob(here, pattern)]
+        # The project's other tests count too, so that running one file is as isolated as running all.
+        testpaths = config.getini("testpaths")
+        paths += [it for pattern in testpaths for it in _glob(config.rootpath, pattern)]
         if is_pyargs:
-            paths += filter(None, map(_package_path, arguments))
+            paths += filter(None, map(_package_path, [*arguments, *testpaths]))
+        elif not testpaths:
+            paths.append(config.rootpath)
         ignored = {Path(os.path.abspath(here / it)) for it in getattr(options, "ignore", None) or []}
-        for path in paths or [here]:
+        for path in dict.fromkeys(paths or [here]):
             yield from self._walk(Path(os.path.abspath(path)), ignored)
 
     def _walk(self, start: Path, ignored: set[Path]) -> Iterator[Path]:
@@ -164,7 +166,8 @@ class Scan:
                 warnings.simplefilter("ignore")
                 return self._scope_usage(ast.parse(source))
         except (RecursionError, SyntaxError, ValueError):
-            return Usage()
+            # A typo must not send the imports of the other files to a real cluster.
+            return Usage(requests=True)
 
     def _scope_usage(self, scope: ast.AST) -> Usage:
         usage = Usage()
