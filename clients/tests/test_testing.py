@@ -77,7 +77,8 @@ class Project:
         self.write(dict(re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL)))
 
     def pytest(self, *arguments):
-        return [self.installed.python, "-m", "pytest", "-q", "-W", "error", *arguments]
+        options = ["-q", "-W", "error", "-p", "no:langsmith_plugin"]
+        return [self.installed.python, "-m", "pytest", *options, *arguments]
 
     def node(self, *arguments):
         modules = self.directory / "node_modules"
@@ -275,6 +276,21 @@ def test_suite_without_the_fixture_keeps_its_cluster(project, name):
     assert not (project.directory / "started").exists()
 
 
+@pytest.mark.parametrize("place", ["import", "test"])
+def test_one_file_is_as_isolated_as_the_whole_suite(project, place):
+    body = f"def test():\n{textwrap.indent(DEFINE, '    ')}"
+    tests = body if place == "test" else DEFINE + "def test(): ..."
+    project.write({"test_a.py": tests, "test_b.py": USES_NODE})
+    project.run(project.pytest("test_a.py"))
+    assert not project.requests
+
+
+def test_syntax_error_keeps_the_isolation(project):
+    project.write({"test_a.py": DEFINE, "test_b.py": USES_NODE + "\ndef test_x(:"})
+    assert "SyntaxError" in project.run(project.pytest(), status=2)
+    assert not project.requests
+
+
 def test_plugin_does_not_import_the_client(project):
     project.write(
         {"test_a.py": "import sys\ndef test(): assert 'fermata_client' not in sys.modules"}
@@ -391,6 +407,7 @@ for (const round of [1, 2, 3]) {
     await early.defineQuota("crm", { rate: "9/1h" });
     await node.stop();
     await node.stop();
+    await expect(early.quota("crm").take()).rejects.toThrow("the test node has stopped");
     runner.useRealTimers();
     expect(JSON.stringify(Object.entries(process.env).sort())).toBe(before);
   }, 60_000);

@@ -137,7 +137,7 @@ def test_keys_stay_apart_and_outage_is_no_rate_limit(each: Each, cluster, vendor
 # The vendor counts a call when it arrives, and fermata learns its cost at completion. So the quota
 # is lower than the vendor's limit by max × (largest actual cost + largest underestimate).
 RUNNING_MAX = 3
-MARGIN = RUNNING_MAX * (ACTUAL_TOKENS + (ACTUAL_TOKENS - MAX_TOKENS))
+MARGIN = RUNNING_MAX * (ACTUAL_TOKENS + (ACTUAL_TOKENS - min(MAX_TOKENS, OUTPUT_TOKENS)))
 QUOTA_TOKENS = 2000
 WINDOW_S = 5
 WINDOWS = 3

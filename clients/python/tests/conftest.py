@@ -28,6 +28,7 @@ class Node:
         self.watches = {}
         self.jobs = {}
         self.is_full = False
+        self.definition = {}
         self.intercept = lambda request, body: None
         self.intercept_batch = lambda request, items: None
 
@@ -112,6 +113,8 @@ class Node:
                     return httpx2.Response(202, json=job)
                 self.jobs.get(id, {})["state"] = "aborted"
                 return httpx2.Response(429, json={"code": "rate_limited", "retry_after_ms": 1500})
+            case ["quotas", _] if request.method == "GET":
+                job = self.definition
             case _:
                 job = {}
         return httpx2.Response(200, json=job)
@@ -172,3 +175,14 @@ async def together(calls):
         tasks = [asyncio.create_task(call) for call in calls]
         await asyncio.sleep(0)
     return tasks
+
+
+def metered(node):
+    """Gives the node's quotas a short rate and a month of tokens, and a month of money."""
+    rates = [
+        {"unit": "tokens", "count": 10**6, "per_seconds": 60},
+        {"unit": "tokens", "count": 10**9, "period": "month"},
+        {"unit": "microusd", "count": 10**9, "period": "month"},
+    ]
+    windows = [{"window": id} for id in ("cap:q", "quota:q/tokens/month", "quota:q/microusd/month")]
+    node.definition = {"rates": rates, "usage": {"rates": windows}}

@@ -4,11 +4,17 @@ import json
 import time
 from pathlib import Path
 
+import httpx2
 import pytest
+from conftest import metered
 
 from fermata_client import _usage, presets
+from fermata_client._meters import Meter
 
-CASES = json.loads((Path(__file__).parents[2] / "tests/presets.json").read_text(encoding="utf-8"))
+CASES = json.loads(
+    (Path(__file__).parents[2] / "tests/presets.json").read_text(encoding="utf-8"),
+    object_hook=lambda it: "A" * it["$repeat"] if "$repeat" in it else it,
+)
 
 
 def cases(name):
@@ -36,18 +42,40 @@ def test_refusal(case, monkeypatch):
 @pytest.mark.parametrize("chunk_size", [1, 7, 10**6])
 def test_usage(case, chunk_size):
     data = case["sse"].encode() if "sse" in case else body(case)
-    reader = _usage.UsageReader(getattr(presets, case["preset"]).usage, case["estimate"], "sse" in case)
+    meter = Meter(case["estimate"], getattr(presets, case["preset"]).usage)
+    reader = _usage.UsageReader(meter.read, "sse" in case)
     for start in range(0, len(data), chunk_size):
         reader.feed(data[start : start + chunk_size])
     reader.end()
-    assert reader.cost == case["cost"]
+    assert meter.result(200, "sse" in case, True).units == case["cost"]
+
+
+@cases("calls")
+def test_call(case, node, quota):
+    def vendor(_):
+        if "sse" in case:
+            return httpx2.Response(200, headers={"content-type": "text/event-stream"}, text=case["sse"])
+        return httpx2.Response(case["status"], json=case["body"])
+
+    metered(node)
+    transport = quota.transport(case["preset"], inner=httpx2.MockTransport(vendor), prices=CASES["prices"])
+    with httpx2.Client(transport=transport, base_url="http://vendor.invalid") as client:
+        assert (
+            client.request(case["method"], case["path"], json=case["request"]).status_code == case["status"]
+        )
+    (report,) = node.bodies("completed")
+    cost = report["cost"]
+    charged = (cost.get("cap:q", cost["tokens"]), cost["tokens"], cost["microusd"])
+    assert charged == (case["short"], case["month"], case["microusd"])
+    assert report.get("throttled", {}).get("retry_after_s") == case.get("backoff")
 
 
 def test_oversized_event_is_skipped(monkeypatch):
     monkeypatch.setattr(_usage, "DOCUMENT_BYTES_MAX", 20)
-    reader = _usage.UsageReader(lambda cost, data: {"n": cost["n"] + len(data)}, {"n": 0}, is_sse=True)
+    events = []
+    reader = _usage.UsageReader(events.append, is_sse=True)
     reader.feed(b'data: "' + b"x" * 100 + b'"\n\ndata: [1,\ndata: 2]\n\n')
-    assert reader.cost == {"n": 2}
+    assert events == [[1, 2]]
 
 
 @pytest.mark.parametrize("value", ["nan", "inf", "", "Fri, 15 Jan 99999999999 08:01:30 GMT"])

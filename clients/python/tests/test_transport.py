@@ -10,7 +10,7 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import LeaseLost, _costs
+from fermata_client import LeaseLost, _definitions
 
 URL = "http://vendor.invalid/secret"
 SSE = {"content-type": "text/event-stream"}
@@ -23,7 +23,9 @@ class Caller:
         self.library, self.is_async, self.quota = library, is_async, quota
         self.calls = self.closed = 0
 
-    def __call__(self, responses, preset="default", on_open=lambda: None, content=b"{}", **options):
+    def __call__(
+        self, responses, preset="default", on_open=lambda: None, content=b'{"model": "m"}', **options
+    ):
         caller = self
 
         class Body(self.library.SyncByteStream, self.library.AsyncByteStream):
@@ -93,11 +95,11 @@ def call(request, node):
 def test_permit_is_held_until_the_body_ends_and_settled_from_it(node, call):
     body = json.dumps({"usage": {"total_tokens": 70}}).encode()
     headers = {"content-type": "application/json", "content-encoding": "gzip"}
-    running = []
+    running, node.definition = [], {"rates": [{"unit": "tokens", "count": 1000}]}
     response = call([(200, headers, gzip.compress(body))], "openai", lambda: running.append(node.running()))
     assert (response.content, running, call.closed) == (body, [1], 1)
     assert node.bodies("completed") == [{"attempt": 1, "code": 0, "cost": {"tokens": 70}}]
-    assert len(node.requests) == 2
+    assert [request.method for request, _ in node.requests] == ["GET", "POST", "POST"]
 
 
 def test_refused_request_keeps_its_job(node, call):
@@ -170,14 +172,14 @@ def count_only(node, units):
 
 def test_added_rate_is_noticed_while_a_unit_is_dropped(node, call, monkeypatch, caplog):
     def send(at):
-        monkeypatch.setattr(_costs, "now", lambda: at)
-        call([(200, {})], "openai", content=b'{"max_tokens": 80}')
+        monkeypatch.setattr(_definitions, "now", lambda: at)
+        call([(200, {})], "openai", content=b'{"model": "m", "max_tokens": 80}')
         return node.bodies("jobs")[-1].get("cost"), len(node.bodies("quotas/q"))
 
     count_only(node, ["requests"])
     assert [send(0), send(1), send(2)] == [(None, 1), (None, 1), (None, 2)]
     count_only(node, ["tokens"])
-    assert [send(4), send(100)] == [({"tokens": 80}, 3)] * 2
+    assert [send(4), send(5)] == [({"tokens": 81}, 3)] * 2
     assert not caplog.records
 
 
@@ -186,7 +188,7 @@ def test_estimate_that_matches_no_unit_is_logged_once(node, call, caplog):
     for _ in range(2):
         call([(200, {})], "openai")
     (message,) = caplog.messages
-    assert "['token']" in message and "['tokens']" in message
+    assert "['token']" in message and "'tokens'" in message
 
 
 def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):
@@ -199,6 +201,6 @@ def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):
 
     node.intercept = intercept
     for _ in range(2):
-        call([(200, {})], "anthropic", content=b'{"max_tokens": 80}', priority=-1)
-    assert [body["cost"] for body in node.bodies("jobs")[1:]] == [{"output_tokens": 45}] * 2
+        call([(200, {})], "anthropic", content=b'{"model": "m", "max_tokens": 80}', priority=-1)
+    assert [body["cost"] for body in node.bodies("jobs")] == [{"output_tokens": 45}] * 2
     assert [body["cost"] for body in node.bodies("completed")] == [{"output_tokens": 80}] * 2

@@ -7,7 +7,10 @@ import { buildSync } from "esbuild";
 
 const common = { bundle: true, platform: "node", target: "node20" };
 const worker = buildSync({ ...common, entryPoints: ["src/worker/main.ts"], write: false });
-const define = { WORKER_SOURCE: JSON.stringify(worker.outputFiles[0].text) };
+const define = {
+  WORKER_SOURCE: JSON.stringify(worker.outputFiles[0].text),
+  VENDOR_RULES: readFileSync("../python/src/fermata_client/vendors.json", "utf8"),
+};
 const library = { ...common, define, entryPoints: ["src/index.ts"] };
 
 rmSync("dist", { recursive: true, force: true });

@@ -2,11 +2,18 @@
 import { parseJson } from "./json";
 
 /** A body this small ends, and releases its permit, even if the caller never reads it. */
-const READ_AHEAD_BYTES = 64 * 1024;
+const READ_AHEAD_BYTES = 16 * 1024 * 1024;
 const PEEK_BYTES_MAX = 1024 * 1024;
 /** A larger JSON body or event is not searched for usage. */
 const MESSAGE_LENGTH_MAX = 32 * 1024 * 1024;
 
+/** Cancels the bodies that callers drop before their end. */
+const dropped = new FinalizationRegistry<(reason: unknown) => unknown>((cancel) =>
+  cancel(undefined),
+);
+
+export const isStream = (headers: Headers) =>
+  /^text\/event-stream/i.test(headers.get("content-type") ?? "");
 export const isJson = (headers: Headers) => /\bjson\b/i.test(headers.get("content-type") ?? "");
 
 /** Gets each chunk of a body, and then undefined if the body is complete. */
@@ -65,7 +72,9 @@ export class ResponseBody {
       return onEnd(false);
     };
     const strategy = new ByteLengthQueuingStrategy({ highWaterMark: READ_AHEAD_BYTES });
-    return new ReadableStream<Uint8Array>({ pull, cancel }, strategy);
+    const stream = new ReadableStream<Uint8Array>({ pull, cancel }, strategy);
+    dropped.register(stream, cancel);
+    return stream;
   }
 }
 
@@ -74,8 +83,8 @@ export function messageObserver(
   headers: Headers,
   onMessage: (message: unknown) => void,
 ): Observer | undefined {
-  const isStream = /^text\/event-stream/i.test(headers.get("content-type") ?? "");
-  if (!isStream && !isJson(headers)) return undefined;
+  const hasEvents = isStream(headers);
+  if (!hasEvents && !isJson(headers)) return undefined;
   const decoder = new TextDecoder();
   const emit = (text: string) => {
     const message = parseJson(text);
@@ -87,7 +96,7 @@ export function messageObserver(
   return (chunk) => {
     if (rest.length + data.length > MESSAGE_LENGTH_MAX) return;
     const text = decoder.decode(chunk, { stream: chunk !== undefined });
-    if (!isStream) {
+    if (!hasEvents) {
       rest += text;
       if (!chunk) emit(rest);
       return;

@@ -1,9 +1,13 @@
 import { randomUUID } from "node:crypto";
 import type { FermataOptions } from "./config";
+import { type Context, inContext, runInContext } from "./context";
 import { encodeDefinition, type QuotaDefinition } from "./definition";
+import type { FetchOptions } from "./fetch";
 import { encodeLaunch, Job, type SubmitOptions } from "./job";
+import type { QuotaChoice } from "./limiter";
+import type { PresetChoice } from "./presets";
 import { decodeError, jobPath, type JobView, quotaPath } from "./protocol";
-import { Quota } from "./quota";
+import { checkOptions, Quota } from "./quota";
 import { Session } from "./session";
 
 /** A client for one cluster. It connects on first use and does not need to be closed. */
@@ -15,9 +19,24 @@ export class Fermata {
     this.#session = new Session(isUrl ? { url: options } : (options as FermataOptions));
   }
 
-  /** Refers to an existing quota, without sending a request. */
-  quota(name: string): Quota {
-    return new Quota(this.#session, name);
+  /** Names a quota, without a request. With limits, its first use creates it if it is missing. */
+  quota(name: string, definition?: QuotaDefinition): Quota {
+    const quota = new Quota(this.#session, name);
+    // `names.map(fermata.quota, fermata)` passes an index.
+    if (typeof definition === "object") this.#session.declared.add(name, definition);
+    return quota;
+  }
+
+  /** Like `Quota.fetch`, with a quota that may differ by model or by request. */
+  fetch(preset: PresetChoice, options: FetchOptions & { quota: QuotaChoice }): typeof fetch {
+    const { quota, ...rest } = options ?? {};
+    return Quota.fetchFor(this.#session, quota, preset, rest);
+  }
+
+  /** Runs `work` with defaults for all its calls, including those of a limited `fetch`. */
+  context<T>(defaults: Context, work: () => T): T {
+    checkOptions(defaults, ["tenant", "priority"]);
+    return runInContext(defaults, work);
   }
 
   /** Creates a quota or replaces its whole definition. Needs an admin key. */
@@ -32,11 +51,13 @@ export class Fermata {
   /** Launches an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     const id = options.id ?? randomUUID();
-    const body = JSON.stringify(encodeLaunch(id, event, options));
-    const outcome = await this.#session.launch(body);
-    if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
-    if ("error" in outcome) throw decodeError(outcome.error);
-    return new Job(this.#session, outcome);
+    const body = JSON.stringify(encodeLaunch(id, event, inContext(options)));
+    return this.#session.declared.using(options.quota ?? "", async () => {
+      const outcome = await this.#session.launch(body);
+      if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
+      if ("error" in outcome) throw decodeError(outcome.error);
+      return new Job(this.#session, outcome);
+    });
   }
 
   /** Reads a job. */

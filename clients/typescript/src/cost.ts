@@ -1,7 +1,7 @@
 import { shown } from "./errors";
 import type { Cost } from "./protocol";
 
-const COST_MAX = 1e12;
+export const COST_MAX = 1e12;
 
 /** Validates a cost and rounds it up to whole units. */
 export function checkCost(cost: Cost): Cost {

@@ -1,17 +1,21 @@
 // A `fetch` that holds a permit for each request. Only the estimated cost reaches the cluster.
 import { follow } from "./abort";
-import { isJson, messageObserver, ResponseBody } from "./body";
-import { checkCost } from "./cost";
+import { isJson, isStream, messageObserver, ResponseBody } from "./body";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
-import { parseJson } from "./json";
+import { parseJson, pick } from "./json";
+import type { Limiter } from "./limiter";
+import type { VendorRequest } from "./messages";
+import { type Meter, refund } from "./meters";
 import type { Permit } from "./permit";
-import type { Preset, VendorRequest } from "./presets";
-import type { Cost } from "./protocol";
+import type { Price } from "./prices";
+import type { Charge, Cost } from "./protocol";
 import { checkMs, now } from "./time";
 
 export interface FetchOptions {
   /** The cost of each request, in the units that the preset does not estimate. */
   cost?: Cost;
+  /** Dollars per million tokens by model, with which a preset counts `microusd`. */
+  prices?: Readonly<Record<string, Price>>;
   tenant?: string;
   priority?: number;
   /** How long a request may wait for permits, including its retries. Default: 10 minutes. */
@@ -26,16 +30,22 @@ export interface FetchOptions {
 }
 
 type Input = Parameters<typeof fetch>[0];
-type Acquire = (cost: Cost | undefined, timeoutMs: number, signal?: AbortSignal) => Promise<Permit>;
+type Acquire = (
+  quota: string,
+  estimate: Charge,
+  timeoutMs: number,
+  signal?: AbortSignal,
+) => Promise<Permit>;
 
 /** The cluster requeues a throttled job at most this often. */
 const RETRIES_MAX = 10;
+/** The errors after which the vendor has not seen the request. */
+const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CONNECT_TIMEOUT)$/;
 
 /** @internal */
-export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acquire) {
+export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: Acquire) {
   const { maxRetries = 3, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
   const { timeoutMs = 600_000 } = options;
-  const cost = options.cost === undefined ? undefined : checkCost(options.cost);
   if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
   checkMs("maxHoldMs", maxHoldMs, 1);
   if (!Number.isInteger(maxRetries) || maxRetries < 0 || maxRetries > RETRIES_MAX) {
@@ -47,10 +57,16 @@ export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acq
     const { request, signal, isReplayable, sent } = await prepare(input, init);
     // The vendors' SDKs fetch such a URL to detect features.
     if (request.url.startsWith("data:")) return send(input, init);
-    const estimate = cost ? { ...cost, ...preset.estimate?.(request) } : preset.estimate?.(request);
     const deadline = now() + timeoutMs;
-    let next = acquire(estimate, timeoutMs, signal);
-    for (let retries = isReplayable ? maxRetries : 0; ; retries--) {
+    let plan;
+    try {
+      plan = limiter.plan(request, init?.body instanceof FormData ? init.body : undefined);
+    } catch (error) {
+      return ownRefusal(error, signal);
+    }
+    let meter = plan.newMeter();
+    let next = acquire(plan.quota, meter.estimate, timeoutMs, signal);
+    for (let retries = isReplayable ? maxRetries : 0; ; retries--, meter = plan.newMeter()) {
       const permit = await next.catch((error) => ownRefusal(error, signal));
       if (permit instanceof Response) return permit;
       const hold = new Hold(permit, signal);
@@ -59,11 +75,16 @@ export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acq
         hold.limit(maxHoldMs);
         const { status, headers } = response;
         const body = new ResponseBody(response);
-        const refusal = await preset.refusal?.({ status, headers, json: () => body.json() });
+        const json = () => body.json();
+        const refusal = await limiter.preset.refusal?.({ status, headers, url: request.url, json });
         if (refusal === undefined || refusal === null) {
-          const observe = settler(preset, estimate, headers, hold);
+          hold.settleAtEnd(meter, response);
+          const observe = meter.read && messageObserver(headers, meter.read);
           return await relay(response, body.stream(observe, hold.end), hold);
         }
+        permit.settleCharge(
+          refusal === "permanent" ? refund(meter, true) : meter.result(429, false, true),
+        );
         if (refusal !== "permanent") permit.throttled(refusal);
         const isInTime = refusal !== "permanent" && now() + refusal < deadline;
         // Without the cluster there is no backoff to wait for.
@@ -76,6 +97,9 @@ export function limitedFetch(preset: Preset, options: FetchOptions, acquire: Acq
         body.discard();
         next = hold.requeue();
       } catch (error) {
+        // Otherwise the estimate stands, because the vendor may have done the work.
+        if (UNSENT.test(String(pick(error, "cause", "code"))))
+          permit.settleCharge(refund(meter, false));
         await hold.fail(error);
         throw error;
       }
@@ -89,7 +113,7 @@ class Hold {
   readonly #controller = new AbortController();
   readonly #unfollow: (() => void)[];
   #timer: NodeJS.Timeout | undefined;
-  #isOver = false;
+  #settle: ((isComplete: boolean) => void) | undefined;
 
   constructor(permit: Permit, signal: AbortSignal | undefined) {
     this.#permit = permit;
@@ -107,11 +131,15 @@ class Hold {
     return this.#controller.signal;
   }
 
-  settle(cost: Cost | undefined): void {
-    if (cost && !this.#isOver) this.#permit.settle(cost);
+  settleAtEnd(meter: Meter, { status, headers }: Response): void {
+    this.#settle = (isComplete) => {
+      this.#permit.settleCharge(meter.result(status, isStream(headers), isComplete));
+      if (meter.refusalMs !== undefined) this.#permit.throttled(meter.refusalMs);
+    };
   }
 
   readonly end = (isComplete: boolean): Promise<void> => {
+    this.#settle?.(isComplete);
     this.#stop();
     return this.#permit.end(isComplete ? "succeeded" : "failed");
   };
@@ -127,7 +155,7 @@ class Hold {
   }
 
   #stop(): void {
-    this.#isOver = true;
+    this.#settle = undefined;
     clearTimeout(this.#timer);
     this.#unfollow.forEach((unfollow) => unfollow());
   }
@@ -153,14 +181,6 @@ async function prepare(input: Input, init: RequestInit = {}) {
   };
   const isReplayable = !(Symbol.asyncIterator in Object(body));
   return { request, sent, isReplayable, signal: init.signal ?? source?.signal };
-}
-
-/** Returns an observer that settles the usage which a response reports. */
-function settler(preset: Preset, estimate: Cost | undefined, headers: Headers, hold: Hold) {
-  // Charges the part of an estimate that was too large to take in advance.
-  hold.settle(estimate);
-  const read = preset.usage?.(estimate ?? {});
-  return read && messageObserver(headers, (message) => hold.settle(read(message)));
 }
 
 /** Copies the vendor's response with another body. */

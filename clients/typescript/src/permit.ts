@@ -2,7 +2,15 @@ import { randomUUID } from "node:crypto";
 import { onAbort } from "./abort";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, shown } from "./errors";
-import type { Cost, FencingToken, Grant, PermitDemand, Report, SharedTime } from "./protocol";
+import type {
+  Charge,
+  Cost,
+  FencingToken,
+  Grant,
+  PermitDemand,
+  Report,
+  SharedTime,
+} from "./protocol";
 import type { Session } from "./session";
 import { holders, nextId } from "./thread";
 import { now } from "./time";
@@ -64,7 +72,7 @@ export class Permit {
       lose: (reason) => this.#lose(reason),
       report: () => ({ ...this.#report, outcome: "failed" }),
     });
-    if (grant.warning) origin.session.warnRarely(grant.warning);
+    for (const warning of grant.warnings ?? []) origin.session.warnRarely(warning);
   }
 
   /**
@@ -80,6 +88,11 @@ export class Permit {
   settle(cost: Cost): void {
     this.#checkHeld();
     this.#report.cost = { ...this.#report.cost, ...checkCost(cost) };
+  }
+
+  /** @internal */
+  settleCharge(charge: Charge): void {
+    this.#report.charge = charge;
   }
 
   /** Reports the vendor's refusal. The release then pauses the quota for all its users. */
@@ -127,8 +140,8 @@ export class Permit {
   #detach(outcome: Report["outcome"]): Report {
     holders.take(this.#origin.lease);
     this.#unfollow?.();
-    const { cost, throttledMs } = this.#report;
-    return { outcome, cost, throttledMs };
+    const { cost, charge, throttledMs } = this.#report;
+    return { outcome, cost, charge, throttledMs };
   }
 
   #checkLease(): void {

@@ -15,6 +15,19 @@ import {
 /** Amounts by unit, such as `{ tokens: 1200 }`. */
 export type Cost = Record<string, number>;
 
+export const MONEY = "microusd";
+
+/** A preset's cost. */
+export interface Charge {
+  units: Cost;
+  /** What the vendor's limiter counts, where that is not the actual use. */
+  shortTerm?: Cost;
+  /** The error if the quota counts money. */
+  unpriced?: string;
+  /** The warning if the quota counts any of the units. */
+  unmetered?: string;
+}
+
 /** Increases with every start in the cluster. Compare `index` first, then `ordinal`. */
 export interface FencingToken {
   readonly index: number;
@@ -79,8 +92,8 @@ export interface Demand {
 
 export interface PermitDemand extends Demand {
   leaseS: number;
-  /** Whether `cost` is a preset's estimate, which is reduced to what the quota accepts. */
-  isEstimate: boolean;
+  /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
+  estimate?: Charge;
 }
 
 /** A slot of shared memory with a time, which a blocked thread can read. */
@@ -90,14 +103,16 @@ export interface Grant {
   id: string;
   fencingToken?: FencingToken;
   validUntil?: SharedTime;
-  /** Set if an estimate has none of the quota's units. */
-  warning?: string;
+  /** Where the quota counts what its preset cannot. */
+  warnings?: string[];
 }
 
 /** How the work under a permit ended. */
 export interface Report {
   outcome: "succeeded" | "failed" | "unused";
   cost?: Cost;
+  /** A preset's actual cost, which replaces `cost`. */
+  charge?: Charge;
   throttledMs?: number;
 }
 

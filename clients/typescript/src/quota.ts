@@ -1,9 +1,12 @@
+import { inContext } from "./context";
 import { checkCost } from "./cost";
 import { shown } from "./errors";
 import { type FetchOptions, limitedFetch } from "./fetch";
+import { Limiter, type QuotaChoice } from "./limiter";
 import { Permit } from "./permit";
-import { findPreset, type Preset, type PresetName } from "./presets";
+import { findPreset, type PresetChoice } from "./presets";
 import {
+  type Charge,
   type Cost,
   decodeError,
   type Demand,
@@ -18,7 +21,7 @@ const LEASE_MS_DEFAULT = 30_000;
 const SHARED_OPTIONS = ["tenant", "priority", "timeoutMs", "cost"];
 const TAKE_OPTIONS = [...SHARED_OPTIONS, "signal"];
 const PERMIT_OPTIONS = [...TAKE_OPTIONS, "leaseMs"];
-const FETCH_OPTIONS = [...SHARED_OPTIONS, "leaseMs", "maxRetries", "maxHoldMs", "fetch"];
+const FETCH_OPTIONS = [...SHARED_OPTIONS, "leaseMs", "maxRetries", "maxHoldMs", "fetch", "prices"];
 
 export interface ChargeOptions {
   /** Each unit that is not named costs 1. */
@@ -77,7 +80,7 @@ export class Quota {
 
   /** Waits for a permit, which is held until it is released or the process exits. */
   async acquire(options: PermitOptions = {}): Promise<Permit> {
-    return this.#acquire(options, false);
+    return this.#acquire(options);
   }
 
   /** Waits until the rates have room, and charges them. It takes no slot. */
@@ -89,7 +92,8 @@ export class Quota {
       if (denial) throw decodeError(denial);
       return;
     }
-    await this.#session.call("take", [demand], options.signal).catch(this.#failOpen);
+    const take = () => this.#session.call("take", [demand], options.signal);
+    await this.#session.declared.using(this.name, take).catch(this.#failOpen);
   }
 
   /**
@@ -107,15 +111,27 @@ export class Quota {
     const { cost, tenant } = this.#demand(options);
     const path = `${quotaPath(this.name)}/charge`;
     const body = JSON.stringify({ cost, tenant });
-    await this.#session.call("charge", [path, body]).catch(this.#failOpen);
+    const charge = () => this.#session.call("charge", [path, body]);
+    await this.#session.declared.using(this.name, charge).catch(this.#failOpen);
   }
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
-  fetch(preset: PresetName | Preset = "default", options: FetchOptions = {}): typeof fetch {
+  fetch(preset: PresetChoice = "default", options: FetchOptions = {}): typeof fetch {
+    return Quota.fetchFor(this.#session, this.name, preset, options);
+  }
+
+  /** @internal */
+  static fetchFor(
+    session: Session,
+    quota: QuotaChoice,
+    preset: PresetChoice,
+    options: FetchOptions,
+  ) {
     checkOptions(options, FETCH_OPTIONS);
-    const { tenant, priority, leaseMs } = options;
-    return limitedFetch(findPreset(preset), options, (cost, timeoutMs, signal) =>
-      this.#acquire({ tenant, priority, timeoutMs, leaseMs, cost, signal }, true),
+    const { tenant, priority, leaseMs, cost, prices } = options;
+    const limiter = new Limiter(findPreset(preset), quota, cost, prices);
+    return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
+      new Quota(session, name).#acquire({ tenant, priority, timeoutMs, leaseMs, signal }, estimate),
     );
   }
 
@@ -123,7 +139,14 @@ export class Quota {
     const path = (this.#takePath ??= `${quotaPath(this.name)}/take`);
     const isPlain = cost === undefined && tenant === undefined && priority === undefined;
     const body = isPlain ? "{}" : JSON.stringify({ cost, tenant, priority });
-    return this.#session.takeNow(path, body, signal);
+    const take = () => this.#session.takeNow(path, body, signal);
+    if (!this.#session.declared.has(this.name)) return take();
+    const takeOrThrow = async () => {
+      const failed = await take();
+      if (failed?.error.code === "unknown_pool") throw decodeError(failed.error);
+      return failed;
+    };
+    return this.#session.declared.using(this.name, takeOrThrow);
   }
 
   /** A denial is common, so it is returned. Any other error is thrown, unless the take fails open. */
@@ -136,16 +159,17 @@ export class Quota {
 
   readonly #failOpen = (error: unknown) => this.#session.failOpen(error, this.name);
 
-  #acquire(options: PermitOptions, isEstimate: boolean) {
+  #acquire(options: PermitOptions, estimate?: Charge) {
     const base = this.#demand(options, PERMIT_OPTIONS);
     const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
-    const demand = Object.assign(base, { leaseS, isEstimate });
-    return Permit.acquire(this.#session, demand, options.signal);
+    const demand = Object.assign(base, { leaseS, estimate });
+    const acquire = () => Permit.acquire(this.#session, demand, options.signal);
+    return this.#session.declared.using(this.name, acquire);
   }
 
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {
     checkOptions(options, known);
-    const { cost, tenant, priority, timeoutMs = Infinity } = options;
+    const { cost, tenant, priority, timeoutMs = Infinity } = inContext(options);
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
     return {
       quota: this.name,
@@ -158,8 +182,11 @@ export class Quota {
   }
 }
 
-/** A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1. */
-function checkOptions(options: TakeOptions, known: string[]): void {
+/**
+ * A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1.
+ * @internal
+ */
+export function checkOptions(options: TakeOptions, known: string[]): void {
   if (typeof options !== "object") throw new TypeError("invalid options: expected an object");
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown) throw new TypeError(`unknown option "${unknown}": expected ${known.join(", ")}`);

@@ -1,7 +1,8 @@
 import { launch, takeNow } from "./bulk";
 import { type FermataOptions, readConnection } from "./config";
+import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
-import { Unavailable } from "./errors";
+import { FermataError, Unavailable } from "./errors";
 import type { ApiRequest, Operations } from "./protocol";
 import { type Route, routing } from "./routing";
 import { call } from "./thread";
@@ -12,6 +13,11 @@ const WARNING_KEYS_MAX = 1000;
 
 /** What a client shares with its quotas, permits and jobs. */
 export class Session {
+  /** @internal */
+  readonly declared = new Declared(
+    (request) => this.request(request),
+    (message) => this.warnRarely(message),
+  );
   // Private, so that logging a client does not print its key.
   readonly #ownSettings: string;
   readonly #isRoutable: boolean;
@@ -39,6 +45,10 @@ export class Session {
 
   get #settings(): string {
     const route = this.#route;
+    if (!route && this.#isRoutable && routing()) {
+      // A call that outlives its test must not spend the developer's real quota.
+      throw new FermataError("the test node has stopped; await this call, or call startNode()");
+    }
     if (!route) return this.#ownSettings;
     if (this.#routed?.route !== route) this.#routed = { route, settings: this.#settingsFor(route) };
     return this.#routed.settings;

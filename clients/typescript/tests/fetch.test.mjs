@@ -13,6 +13,12 @@ async function setUp(t, respond, override) {
   return { vendor, cluster, quota, completions: () => cluster.bodies("/completed") };
 }
 
+const counting =
+  (...units) =>
+  ({ method, path }) =>
+    method === "GET" &&
+    path === "/v1/quotas/q" && [200, { rates: units.map((unit) => ({ unit, count: 900 })) }];
+
 const endless = (_, response) => void response.write("first");
 
 test("permit is held until the body is cancelled, aborted or overdue", async (t) => {
@@ -64,7 +70,7 @@ test("rejection is a final response that names fermata", async (t) => {
 });
 
 test("cost option adds to the estimate", async (t) => {
-  const { vendor, cluster, quota } = await setUp(t, () => [204]);
+  const { vendor, cluster, quota } = await setUp(t, () => [204], counting("images", "tokens"));
   const cost = { images: 2, tokens: 1 };
   await quota.fetch({ estimate: () => ({ tokens: 5 }) }, { cost })(vendor.url);
   assert.deepEqual(cluster.bodies("/v1/jobs")[0].cost, { images: 2, tokens: 5 });
@@ -112,16 +118,20 @@ test("lost lease aborts the request", async (t) => {
 
 test("refused request keeps its job and is sent again", async (t) => {
   const responses = [REFUSAL, [200, "done"]];
-  const { vendor, cluster, quota, completions } = await setUp(t, () => responses.shift());
-  const body = JSON.stringify({ max_tokens: 40 });
+  const { vendor, cluster, quota, completions } = await setUp(
+    t,
+    () => responses.shift(),
+    counting("tokens"),
+  );
+  const body = JSON.stringify({ model: "m", max_tokens: 40 });
   const request = new Request(vendor.url, { method: "POST", headers: JSON_TYPE, body });
   assert.equal(await (await quota.fetch("openai")(request)).json(), "done");
-  assert.deepEqual(vendor.bodies("/"), Array(2).fill({ max_tokens: 40 }));
+  assert.deepEqual(vendor.bodies("/"), Array(2).fill({ model: "m", max_tokens: 40 }));
   const [first, second] = cluster.bodies("/v1/jobs");
   assert.deepEqual(first, second);
   assert.deepEqual(completions(), [
-    { attempt: 1, code: 1, throttled: { retry_after_s: 7 } },
-    { attempt: 2, code: 0, cost: { tokens: 40 } },
+    { attempt: 1, code: 1, cost: { tokens: 0 }, throttled: { retry_after_s: 7 } },
+    { attempt: 2, code: 0, cost: { tokens: 41 } },
   ]);
 });
 
@@ -143,7 +153,7 @@ test("permanent refusal reaches the caller and starts no backoff", async (t) => 
   const response = await quota.fetch("openai")(vendor.url);
   assert.equal(response.headers.get("x-should-retry"), "false");
   assert.deepEqual(await response.json(), body);
-  assert.deepEqual(completions(), [{ attempt: 1, code: 1 }]);
+  assert.deepEqual(completions(), [{ attempt: 1, code: 1, cost: { requests: 1 } }]);
 });
 
 test("timeout is a 429 and an outage a 503", async (t) => {
@@ -169,6 +179,6 @@ test("estimate is fitted to the quota, and the excess is settled", async (t) => 
   const limited = quota.fetch({ estimate: () => ({ tokens: 500, images: 1 }) }, { priority: -1 });
   for (let round = 0; round < 2; round++) await (await limited(vendor.url)).text();
   const costs = (bodies) => bodies.map(({ cost }) => cost);
-  assert.deepEqual(costs(cluster.bodies("/v1/jobs").slice(1)), Array(2).fill({ tokens: 80 }));
+  assert.deepEqual(costs(cluster.bodies("/v1/jobs")), Array(2).fill({ tokens: 80 }));
   assert.deepEqual(costs(completions()), Array(2).fill({ tokens: 500 }));
 });

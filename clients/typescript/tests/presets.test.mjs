@@ -3,9 +3,12 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Fermata, presets } from "fermata-client";
-import { node } from "./stand-in.mjs";
+import { metered, node } from "./stand-in.mjs";
 
-const cases = JSON.parse(readFileSync(new URL("../../tests/presets.json", import.meta.url)));
+const cases = JSON.parse(
+  readFileSync(new URL("../../tests/presets.json", import.meta.url)),
+  (_, value) => (value?.$repeat ? "A".repeat(value.$repeat) : value),
+);
 
 for (const { preset, name, body, cost } of cases.estimates) {
   test(`${preset} estimate: ${name}`, () => {
@@ -16,7 +19,12 @@ for (const { preset, name, body, cost } of cases.estimates) {
 for (const { preset, name, status, headers, body, refusal } of cases.refusals) {
   test(`${preset} refusal: ${name}`, async (t) => {
     t.mock.method(Date, "now", () => cases.now * 1000);
-    const response = { status, headers: new Headers(headers), json: async () => body };
+    const response = {
+      status,
+      url: "http://vendor.invalid/graphql",
+      headers: new Headers(headers),
+      json: async () => body,
+    };
     const expected = typeof refusal === "number" ? refusal * 1000 : (refusal ?? undefined);
     assert.equal(await presets[preset].refusal(response), expected);
   });
@@ -24,15 +32,43 @@ for (const { preset, name, status, headers, body, refusal } of cases.refusals) {
 
 for (const { preset, name, estimate, body, sse, cost } of cases.usage) {
   test(`${preset} usage: ${name}`, async (t) => {
-    const cluster = await node(t);
+    const rates = Object.keys(cost).map((unit) => ({ unit, count: 1000 }));
+    const cluster = await node(t, ({ method }) => method === "GET" && [200, { rates }]);
     const text = sse ?? JSON.stringify(body);
     const headers = { "content-type": sse ? "text/event-stream" : "application/json" };
     // One byte per chunk splits every line and character.
     const bytes = [...Buffer.from(text)].map((byte) => Uint8Array.of(byte));
     const fetch = async () => new Response(ReadableStream.from(bytes), { headers });
     const quota = new Fermata(cluster.url).quota("q");
-    const limited = quota.fetch({ ...presets[preset], estimate: () => estimate }, { fetch });
+    const own = { estimate: () => estimate, usage: (cost) => presets[preset].usage(cost) };
+    const limited = quota.fetch(own, { fetch });
     assert.equal(await (await limited(cluster.url)).text(), text);
     assert.deepEqual(cluster.bodies("/completed")[0].cost, cost);
+  });
+}
+
+const { cached_input: cachedInput, ...price } = cases.prices.big;
+
+for (const { preset, name, method, path, request, status, body, sse, ...expected } of cases.calls) {
+  test(`${preset} call: ${name}`, async (t) => {
+    const cluster = await node(t, metered);
+    const headers = { "content-type": sse ? "text/event-stream" : "application/json" };
+    const fetch = async () => new Response(sse ?? JSON.stringify(body), { status, headers });
+    const options = { quota: "q", fetch, prices: { big: { ...price, cachedInput } } };
+    const limited = new Fermata(cluster.url).fetch(preset, options);
+    const init = { method, body: request && JSON.stringify(request) };
+    const response = await limited(`http://vendor.invalid${path}`, init);
+    await response.text();
+    const [{ cost, throttled }] = cluster.bodies("/completed");
+    assert.deepEqual(
+      [
+        response.status,
+        cost["cap:q"] ?? cost.tokens,
+        cost.tokens,
+        cost.microusd,
+        throttled?.retry_after_s,
+      ],
+      [status, expected.short, expected.month, expected.microusd, expected.backoff],
+    );
   });
 }

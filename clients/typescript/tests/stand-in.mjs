@@ -121,3 +121,15 @@ class Watches {
     watch.respond = undefined;
   }
 }
+
+/** Gives a node's quotas a short rate and a month of tokens, and a month of money. */
+export function metered({ method, path }) {
+  const rates = [
+    { unit: "tokens", count: 1e6, per_seconds: 60 },
+    { unit: "tokens", count: 1e9, period: "month" },
+    { unit: "microusd", count: 1e9, period: "month" },
+  ];
+  const windows = ["cap:q", "quota:q/tokens/month", "quota:q/microusd/month"];
+  const usage = { rates: windows.map((window) => ({ window })) };
+  return method === "GET" && path.startsWith("/v1/quotas/") && [200, { rates, usage }];
+}

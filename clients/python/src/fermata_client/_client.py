@@ -6,16 +6,23 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from . import _job, _testing
+import httpx2
+
+from . import _job, _options, _testing
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
 from ._job import AsyncJob, Job, SubmitOptions
-from ._options import integer
+from ._limiter import Limiter, QuotaChoice
+from ._options import HttpOptions, integer
 from ._quota import AsyncQuota, Quota
 from ._rates import Rates, parse_rates
+from ._transport import AsyncTransport, Transport
+from .presets import Preset
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+
     from typing_extensions import Self, Unpack
 
 
@@ -72,6 +79,18 @@ class _Client:
         config = Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout, environment)
         self._cluster = Cluster(config, is_routable=url is None)
 
+    def context(
+        self, *, tenant: str | None = None, priority: int | None = None
+    ) -> AbstractContextManager[None]:
+        """Sets the defaults of every call in a `with` block, including those of wrapped HTTP clients."""
+        return _options.context(tenant, priority)
+
+    def _declare(self, name: str, definition: Definition) -> None:
+        if unknown := definition.keys() - Definition.__annotations__.keys():
+            raise TypeError(f"quota() got an unexpected keyword argument {min(unknown)!r}")
+        if definition:
+            self._cluster.declared[name] = _limits(definition)
+
     async def _define(self, name: str, definition: Definition) -> None:
         body = _limits(definition)
         await self._cluster.send(Call("PUT", path("quotas", name), body))
@@ -85,9 +104,27 @@ class _Client:
 class Fermata(_Client):
     """A client for one cluster. It can be shared between threads, and survives a fork."""
 
-    def quota(self, name: str) -> Quota:
-        """Names an existing quota, without a request."""
+    def quota(self, name: str, **definition: Unpack[Definition]) -> Quota:
+        """Names a quota, without a request. With limits, its first use creates it if it is missing."""
+        self._declare(name, definition)
         return Quota(self._cluster, name)
+
+    def transport(
+        self,
+        preset: str | Preset = "default",
+        *,
+        quota: QuotaChoice,
+        inner: Any = None,
+        **options: Unpack[HttpOptions],
+    ) -> Any:
+        """Like `Quota.transport`, with a quota that may differ by model or by request."""
+        return Transport(Limiter(self._cluster, quota, preset, options), inner)
+
+    def http_client(
+        self, preset: str | Preset = "default", *, quota: QuotaChoice, **options: Unpack[HttpOptions]
+    ) -> httpx2.Client:
+        """Like `Quota.http_client`, with a quota that may differ by model or by request."""
+        return httpx2.Client(transport=self.transport(preset, quota=quota, **options))
 
     def define_quota(self, name: str, **definition: Unpack[Definition]) -> Quota:
         """Creates or replaces a quota. This needs an admin key."""
@@ -117,9 +154,27 @@ class Fermata(_Client):
 class AsyncFermata(_Client):
     """An asyncio client for one cluster. It can be shared between event loops, and survives a fork."""
 
-    def quota(self, name: str) -> AsyncQuota:
-        """Names an existing quota, without a request."""
+    def quota(self, name: str, **definition: Unpack[Definition]) -> AsyncQuota:
+        """Names a quota, without a request. With limits, its first use creates it if it is missing."""
+        self._declare(name, definition)
         return AsyncQuota(self._cluster, name)
+
+    def transport(
+        self,
+        preset: str | Preset = "default",
+        *,
+        quota: QuotaChoice,
+        inner: Any = None,
+        **options: Unpack[HttpOptions],
+    ) -> Any:
+        """Like `AsyncQuota.transport`, with a quota that may differ by model or by request."""
+        return AsyncTransport(Limiter(self._cluster, quota, preset, options), inner)
+
+    def http_client(
+        self, preset: str | Preset = "default", *, quota: QuotaChoice, **options: Unpack[HttpOptions]
+    ) -> httpx2.AsyncClient:
+        """Like `AsyncQuota.http_client`, with a quota that may differ by model or by request."""
+        return httpx2.AsyncClient(transport=self.transport(preset, quota=quota, **options))
 
     async def define_quota(self, name: str, **definition: Unpack[Definition]) -> AsyncQuota:
         """Creates or replaces a quota. This needs an admin key."""

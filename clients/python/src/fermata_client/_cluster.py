@@ -20,6 +20,7 @@ T = TypeVar("T")
 
 # How long closing waits for releases. It covers giving up on a frozen leader.
 CLOSE_WAIT_S = 5
+WARNINGS_MAX = 1000
 
 
 class Cluster:
@@ -28,6 +29,7 @@ class Cluster:
         self._is_routable = is_routable
         self.test_node: tuple[int, str] | None = None
         self.is_closed = False
+        self.declared: dict[str, Json] = {}
         self.reset()
         _clusters.add(self)
 
@@ -38,7 +40,8 @@ class Cluster:
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
         self.refreshes: dict[str, asyncio.Task[None]] = {}
-        self.mismatched: set[str] = set()
+        self.compared: set[str] = set()
+        self._warnings: set[str] = set()
         self._operations: dict[Caller, asyncio.Task[None]] = {}
         self._cleanups: set[asyncio.Task[None]] = set()
         self._lines: dict[str, Line] = {}
@@ -95,7 +98,8 @@ class Cluster:
         self.test_node, self.config = node, self.config.for_test_node(node[1])
         self.sender, self._finalizer = Sender(self.config), None
         self.definitions.clear()
-        self.mismatched.clear()
+        self.compared.clear()
+        self._warnings.clear()
 
     def _start(self, operation: Coroutine[Any, Any, T], caller: Caller, is_close: bool) -> None:
         if self._finalizer is None:
@@ -142,6 +146,11 @@ class Cluster:
         self._cleanups.add(task)
         task.add_done_callback(self._cleanups.discard)
         return task
+
+    def warn_once(self, message: str) -> None:
+        if message not in self._warnings and len(self._warnings) < WARNINGS_MAX:
+            self._warnings.add(message)
+            log.warning("%s", message)
 
     def fail_open(self, quota: str, error: Unavailable) -> None:
         """Raises the error unless the client fails open."""

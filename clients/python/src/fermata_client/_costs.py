@@ -1,22 +1,32 @@
-"""Checks costs, and fits a preset's cost to the units and capacity of a quota."""
+"""Checks costs, and fits a preset's cost to the rates of a quota."""
 
-import asyncio
-import contextlib
 import math
 import numbers
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
-from ._call import Call, Json, path
-from ._cluster import Cluster
-from ._errors import ApiError, FermataError
-from ._retries import FAILOVER_S
-from ._runtime import log, now, spawn
+from ._call import Json
+from ._errors import ApiError
 
 COST_MAX = 10**12
-# An edit of the quota takes this long to reach a preset that had to be fitted.
-DEFINITION_TTL_S = 2
+MONEY = "microusd"
+# A shorter rate stands for the vendor's limiter, and any other for a budget.
+SHORT_TERM_S = 86400
 
 Amounts = dict[str, int]
+
+
+@dataclass
+class Charge:
+    """A preset's cost."""
+
+    units: Amounts
+    short_term: Amounts = field(default_factory=dict)
+    """What the vendor's limiter counts, where that is not the actual use."""
+    unpriced: str | None = None
+    """The error if the quota counts money."""
+    unmetered: str | None = None
+    """The warning if the quota counts any of the units."""
 
 
 def checked(cost: Mapping[str, float] | None) -> Amounts:
@@ -41,76 +51,45 @@ def is_rejection(error: ApiError) -> bool:
     return error.status == 400 and (error.field or "").startswith("cost")
 
 
-async def load_definition(cluster: Cluster, quota: str, patience: float | None = None) -> Json:
-    """Reads a quota after it rejected a cost. Costs that it accepts need no such request."""
-
-    async def read(url: str) -> Json:
-        return await cluster.sender.send(Call("GET", url, unavailable_timeout=patience, may_fail_open=True))
-
-    definition = await read(path("quotas", quota))
-    if _tenant_rates(definition):
-        # A key that lists tenants gives the first to work without one.
-        definition["has_default_tenant"] = bool((await read("/v1/session")).get("tenants"))
-    cluster.definitions[quota] = (now() + DEFINITION_TTL_S, definition)
-    return definition
-
-
-async def adjusted(
-    cluster: Cluster, quota: str, cost: Amounts, adjust: Callable[[Amounts, Json], Amounts]
-) -> Amounts:
-    """Applies the known definition, which must be recent if it drops or caps a unit."""
-    if quota not in cluster.definitions:
-        return cost
-    expires_at, definition = cluster.definitions[quota]
-    if now() >= expires_at and adjust(cost, definition) != cost:
-        if quota not in cluster.refreshes:
-            cluster.refreshes[quota] = spawn(_refresh(cluster, quota))
-        await asyncio.wait([cluster.refreshes[quota]])
-        _, definition = cluster.definitions[quota]
-    units = _units(definition) - {"requests"}
-    if units and cost.keys() - {"requests"} and units.isdisjoint(cost) and quota not in cluster.mismatched:
-        cluster.mismatched.add(quota)
-        message = "quota %r counts %s, but the preset estimates %s, so those rates miss the real cost"
-        log.warning(message, quota, sorted(units), sorted(cost))
-    return adjust(cost, definition)
-
-
-async def _refresh(cluster: Cluster, quota: str) -> None:
-    try:
-        # The request that follows reports any failure.
-        with contextlib.suppress(FermataError):
-            await load_definition(cluster, quota, min(FAILOVER_S, cluster.config.unavailable_timeout))
-    finally:
-        del cluster.refreshes[quota]
-
-
-def counted(cost: Amounts, definition: Json) -> Amounts:
-    """Drops the units that no rate counts. A window ID has a colon, and stays."""
-    units = _units(definition) | {"requests"}
-    return {unit: amount for unit, amount in cost.items() if unit in units or ":" in unit}
-
-
-def fitted(cost: Amounts, definition: Json, has_tenant: bool, priority: int) -> Amounts:
-    """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
-    cost = counted(cost, definition)
-    reserve_percent = definition.get("reserve_percent", 0) if priority < 0 else 0
-    tenant_rates = _tenant_rates(definition) if has_tenant or definition.get("has_default_tenant") else []
-    for rates, percent in ((_rates(definition), reserve_percent), (tenant_rates, 0)):
-        for rate in rates:
-            if rate["unit"] in cost:
-                size = rate.get("burst") or rate["count"]
-                capacity = max(1, size - math.ceil(size * percent / 100))
-                cost[rate["unit"]] = min(cost[rate["unit"]], capacity)
+def counted(charge: Charge, definition: Json) -> Amounts:
+    """Drops the units that no rate counts, and gives each short rate its amount by window ID."""
+    known = units(definition) | {"requests"}
+    cost = {unit: amount for unit, amount in charge.units.items() if unit in known or ":" in unit}
+    for window, rate in _windows(definition):
+        amount = charge.short_term.get(rate["unit"])
+        is_short = rate.get("per_seconds", SHORT_TERM_S) < SHORT_TERM_S
+        if window and is_short and amount is not None and amount != cost.get(rate["unit"]):
+            cost[window] = amount
     return cost
 
 
-def _units(definition: Json) -> set[str]:
-    return {rate["unit"] for rate in _rates(definition) + _tenant_rates(definition)}
+def fitted(charge: Charge, definition: Json, has_tenant: bool, priority: int) -> Amounts:
+    """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
+    cost = counted(charge, definition)
+    reserve_percent = definition.get("reserve_percent", 0) if priority < 0 else 0
+    rates = [(window, rate, reserve_percent) for window, rate in _windows(definition)]
+    if has_tenant or definition.get("has_default_tenant"):
+        rates += [("", rate, 0) for rate in tenant_rates(definition)]
+    for window, rate, percent in rates:
+        if (name := window if window in cost else rate["unit"]) in cost:
+            size = rate.get("burst") or rate["count"]
+            cost[name] = min(cost[name], max(1, size - math.ceil(size * percent / 100)))
+    return cost
+
+
+def units(definition: Json) -> set[str]:
+    return {rate["unit"] for rate in _rates(definition) + tenant_rates(definition)}
+
+
+def tenant_rates(definition: Json) -> list[Json]:
+    return _rates(definition.get("per_tenant") or {})
 
 
 def _rates(limits: Json) -> list[Json]:
     return limits.get("rates") or []
 
 
-def _tenant_rates(definition: Json) -> list[Json]:
-    return _rates(definition.get("per_tenant") or {})
+def _windows(definition: Json) -> list[tuple[str, Json]]:
+    """Each of the quota's own rates, with the ID of its window."""
+    ids = iter([usage["window"] for usage in _rates(definition.get("usage") or {})])
+    return [(next(ids, ""), rate) for rate in _rates(definition)]

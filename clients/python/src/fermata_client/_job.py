@@ -5,6 +5,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any, TypedDict
 
+from . import _declared
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
@@ -36,13 +37,16 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
     if unknown := options.keys() - SubmitOptions.__annotations__.keys():
         raise TypeError(f"submit() got an unexpected keyword argument {min(unknown)!r}")
     body: Json = {"id": loop().new_id()} | present(event=event, **options)
-    checked = Options("", options.get("cost"), options.get("tenant"), body.get("priority", 0))
-    body |= {name: getattr(checked, name) for name in body.keys() & {"cost", "priority"}}
+    checked = Options("", options.get("cost"), options.get("tenant"), options.get("priority")).in_context()
+    body |= present(
+        cost=checked.cost if "cost" in body else None, tenant=checked.tenant, priority=checked.priority
+    )
     for name in ("delay", "queue_timeout"):
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
-        return await cluster.sender.send(Call("POST", "/v1/jobs", body, is_batched=True))
+        launch = Call("POST", "/v1/jobs", body, is_batched=True)
+        return await _declared.using(cluster, body.get("quota", ""), lambda: cluster.send(launch))
     except Unavailable as error:
         error.job_id = body["id"]
         raise

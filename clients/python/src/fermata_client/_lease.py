@@ -8,9 +8,10 @@ import os
 import threading
 from dataclasses import dataclass
 
-from . import _costs
+from . import _costs, _declared, _definitions, _outlook
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
+from ._costs import Charge
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, log, loop, now, resolve, spawn, wait_until
@@ -42,16 +43,19 @@ class FencingToken:
 class Lease:
     """Callers' threads use the public attributes and the methods that are not coroutines."""
 
-    def __init__(self, cluster: Cluster, options: Options, is_estimate: bool = False) -> None:
+    def __init__(self, cluster: Cluster, options: Options, estimate: Charge | None = None) -> None:
+        """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
-        self.options = options
+        self.options = options.in_context()
         self.deadline = options.deadline()
         self.id = ""
         self.fencing_token: FencingToken | None = None
         self.settled: dict[str, int] = {}
+        self.charge: Charge | None = None
+        """A preset's actual cost."""
         self.retry_after: float | None = None
         self.is_released = False
-        self._is_estimate = is_estimate
+        self._estimate = estimate
         self._hold_timer: asyncio.TimerHandle | None = None
         self._pid = os.getpid()
         self._code = 0
@@ -67,9 +71,13 @@ class Lease:
         self._renewing: asyncio.Task[None] | None = None
         self._closing: asyncio.Task[None] | None = None
 
+    def is_inherited(self) -> bool:
+        """Whether this is a forked child, and the permit its parent's."""
+        return self._pid != os.getpid()
+
     def loss(self) -> str | None:
         """Why the work must stop, if it must. A loss is final, even if a later renewal succeeds."""
-        if self._pid != os.getpid():
+        if self.is_inherited():
             return "it belongs to the parent process"
         if self._loss is None and not self.is_released and now() >= self._usable_until:
             self._loss = "its lease could not be renewed in time"
@@ -77,7 +85,7 @@ class Lease:
 
     def start_release(self, failed: bool = False) -> bool:
         """Releases the permit or leaves the queue in the background. Returns whether to wait for that."""
-        if self._pid != os.getpid() or self.is_released:
+        if self.is_inherited() or self.is_released:
             return False
         self._code = int(failed)
         loop().post(self._close)
@@ -119,7 +127,7 @@ class Lease:
 
     def _discard_start(self) -> None:
         """A start may have raced the interruption. Its work never ran, so its cost is returned."""
-        if self._pid == os.getpid():
+        if not self.is_inherited():
             loop().post(self._forget_attempt)
 
     def _forget_attempt(self) -> None:
@@ -138,8 +146,9 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            group = (options.tenant, options.priority)
-            await self.cluster.in_turn(options.quota, group, self.deadline, self._wait)
+            group = (options.tenant, options.priority or 0)
+            wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
+            await _declared.using(self.cluster, options.quota, wait)
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
         except Unavailable as error:
@@ -175,7 +184,7 @@ class Lease:
     async def _requeue(self, delay: float) -> None:
         job = await self._complete(self.cluster.config.unavailable_timeout) if self._attempt else None
         self._throttled_attempt = self._attempt
-        self._attempt, self.retry_after, self.settled = None, None, {}
+        self._attempt, self.retry_after, self.settled, self.charge = None, None, {}, None
         if job is None or job["state"] in _FINAL_STATES:
             # The cluster may not know of the refusal, so back off here.
             self._launch = None
@@ -185,11 +194,12 @@ class Lease:
 
     async def _new_launch(self, may_queue: bool) -> Call:
         options, cost = self.options, _costs.checked(self.options.cost)
-        if self._is_estimate:
+        if self._estimate:
             fit = functools.partial(
-                _costs.fitted, has_tenant=options.tenant is not None, priority=options.priority
+                _costs.fitted, has_tenant=options.tenant is not None, priority=options.priority or 0
             )
-            cost = await _costs.adjusted(self.cluster, options.quota, cost, fit)
+            cost = await _definitions.adjusted(self.cluster, options.quota, self._estimate, fit)
+            _definitions.check(self.cluster, options.quota, self._estimate)
         left = self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
@@ -240,7 +250,7 @@ class Lease:
 
     async def _send_launch(self, may_queue: bool, reported_delay: float | None) -> tuple[Call, Json]:
         """Launches the job, or renews its lease by repeating that."""
-        may_refit = self._is_estimate
+        may_refit = self._estimate is not None
         while True:
             call = self._launch = self._launch or await self._new_launch(may_queue)
             try:
@@ -251,7 +261,7 @@ class Lease:
                 if self._launch or not (may_refit and _costs.is_rejection(error)):
                     raise
                 may_refit = False
-                await _costs.load_definition(self.cluster, self.options.quota)
+                await _definitions.load(self.cluster, self.options.quota)
             except QuotaTimeout as error:
                 # The cluster has ended the job, or made none. A repeat gets the cause, but no delay.
                 self._launch, error.retry_after = None, error.retry_after or reported_delay
@@ -266,9 +276,14 @@ class Lease:
         if now() < self.deadline:
             self._report = watch.add(self.id, "start")
             self._note_renewal(self._renewed_at)
+            outlook = None
+            if self._estimate and self.deadline < math.inf:
+                outlook = spawn(_outlook.fail_if_hopeless(self.cluster, self.id, self.deadline, self._report))
             try:
                 job = await wait_until(self._report, launch.deadline)
             finally:
+                if outlook:
+                    outlook.cancel()
                 self._report = None
                 self._stop_renewing()
             if job:
@@ -341,10 +356,10 @@ class Lease:
     async def _complete(self, patience: float) -> Json | None:
         """Completes the attempt with as much of its cost as the quota accepts, and returns the job."""
         quota = self.options.quota
-        cost = dict(self.settled)
-        if self._is_estimate:
-            cost = _costs.checked(self.options.cost) | cost
-            cost = await _costs.adjusted(self.cluster, quota, cost, _costs.counted)
+        charge = self.charge or self._estimate or Charge(dict(self.settled))
+        cost = charge.units
+        if self._estimate:
+            cost = await _definitions.adjusted(self.cluster, quota, charge, _costs.counted)
         throttled = None if self.retry_after is None else {"retry_after_s": self.retry_after}
         while True:
             body = present(attempt=self._attempt, code=self._code, cost=cost or None, throttled=throttled)
@@ -353,9 +368,9 @@ class Lease:
             except ApiError as error:
                 if not (cost and _costs.is_rejection(error)):
                     raise
-                if not self._is_estimate:
+                if not self._estimate:
                     log.warning("permit %s cannot settle all of %s: %s", self.id, cost, error)
-            counted = _costs.counted(cost, await _costs.load_definition(self.cluster, quota))
+            counted = _costs.counted(charge, await _definitions.load(self.cluster, quota))
             cost = {} if counted == cost else counted
 
     async def _withdraw(self, launch: Call) -> None:

@@ -1,7 +1,10 @@
 """The options of permits, takes and HTTP clients."""
 
+import contextlib
+import dataclasses
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TypedDict
 
@@ -46,6 +49,8 @@ class HttpOptions(PermitOptions, total=False):
     """How often a request waits its turn again after the vendor refused it."""
     max_hold: float
     """Seconds from its headers after which a response that is left open loses its permit."""
+    prices: Mapping[str, Mapping[str, float]]
+    """Dollars per million tokens by model: `input`, `cached_input`, `cache_write` and `output`."""
 
 
 @dataclass(slots=True)
@@ -55,13 +60,14 @@ class Options:
     quota: str
     cost: Mapping[str, float] | None = None
     tenant: str | None = None
-    priority: int = 0
+    priority: int | None = None
     timeout: float | None = None
     lease: int = 30
 
     def __post_init__(self) -> None:
         self.cost = _costs.checked(self.cost)
-        self.priority = integer("priority", self.priority)
+        if self.priority is not None:
+            self.priority = integer("priority", self.priority)
         if not (self.tenant is None or isinstance(self.tenant, str)):
             raise TypeError(f"tenant: expected a string, got {self.tenant!r}")
         if self.timeout is not None and not seconds("timeout", self.timeout) >= 0:
@@ -70,5 +76,25 @@ class Options:
             raise ValueError(f"lease: expected 1 second to 366 days, got {self.lease!r}")
         self.lease = math.ceil(self.lease)
 
+    def in_context(self) -> "Options":
+        """Adds the tenant and priority of the enclosing `context`, unless they are given."""
+        if (defaults := _defaults.get()) is None:
+            return self
+        tenant = defaults.tenant if self.tenant is None else self.tenant
+        priority = defaults.priority if self.priority is None else self.priority
+        return dataclasses.replace(self, tenant=tenant, priority=priority)
+
     def deadline(self) -> float:
         return math.inf if self.timeout is None or self.timeout > DURATION_MAX_S else now() + self.timeout
+
+
+_defaults: ContextVar[Options | None] = ContextVar("fermata_context", default=None)
+
+
+@contextlib.contextmanager
+def context(tenant: str | None, priority: int | None) -> Iterator[None]:
+    token = _defaults.set(Options("", tenant=tenant, priority=priority).in_context())
+    try:
+        yield
+    finally:
+        _defaults.reset(token)

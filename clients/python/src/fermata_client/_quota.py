@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import httpx2
 
-from . import _takes
+from . import _declared, _takes
 from ._call import Call, path
 from ._cluster import Cluster
-from ._exchange import Limiter
+from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
 from ._takes import TakeResult
@@ -17,9 +17,11 @@ from ._transport import AsyncTransport, Transport
 from .presets import Preset
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Coroutine, Mapping
 
     from typing_extensions import Unpack
+
+T = TypeVar("T")
 
 
 class _Quota:
@@ -35,6 +37,15 @@ class _Quota:
         """As a decorator, runs each call of a plain, async or generator function under a permit."""
         return PermitRequest(self._cluster, Options(self.name))(function)
 
+    def _use(
+        self, operation: Callable[[Cluster, Options], Coroutine[Any, Any, T]], options: Options
+    ) -> Coroutine[Any, Any, T]:
+        options = options.in_context()
+        return _declared.using(self._cluster, self.name, lambda: operation(self._cluster, options))
+
+    def _get(self) -> Coroutine[Any, Any, dict[str, Any]]:
+        return _declared.using(self._cluster, self.name, lambda: self._cluster.send(Call("GET", self._path)))
+
 
 class Quota(_Quota):
     """A named quota. It can be shared between threads, and survives a fork."""
@@ -49,19 +60,19 @@ class Quota(_Quota):
 
     def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
-        self._cluster.run(_takes.take(self._cluster, Options(self.name, **options)))
+        self._cluster.run(self._use(_takes.take, Options(self.name, **options)))
 
     def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
-        return self._cluster.run(_takes.try_take(self._cluster, Options(self.name, **options)))
+        return self._cluster.run(self._use(_takes.try_take, Options(self.name, **options)))
 
     def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
-        self._cluster.run(_takes.charge(self._cluster, Options(self.name, cost, tenant)))
+        self._cluster.run(self._use(_takes.charge, Options(self.name, cost, tenant)))
 
     def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return self._cluster.run(self._cluster.send(Call("GET", self._path)))
+        return self._cluster.run(self._get())
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -75,6 +86,12 @@ class Quota(_Quota):
     def http_client(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> httpx2.Client:
         """An `httpx2.Client` that takes a permit for each request."""
         return httpx2.Client(transport=self.transport(preset, **options))
+
+    def requests_adapter(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> Any:
+        """An adapter for a `requests.Session` that takes a permit for each request."""
+        from ._adapter import Adapter  # `requests` is optional
+
+        return Adapter(Limiter(self._cluster, self.name, preset, options))
 
 
 class AsyncQuota(_Quota):
@@ -90,19 +107,19 @@ class AsyncQuota(_Quota):
 
     async def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
-        await self._cluster.arun(_takes.take(self._cluster, Options(self.name, **options)))
+        await self._cluster.arun(self._use(_takes.take, Options(self.name, **options)))
 
     async def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
-        return await self._cluster.arun(_takes.try_take(self._cluster, Options(self.name, **options)))
+        return await self._cluster.arun(self._use(_takes.try_take, Options(self.name, **options)))
 
     async def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
-        await self._cluster.arun(_takes.charge(self._cluster, Options(self.name, cost, tenant)))
+        await self._cluster.arun(self._use(_takes.charge, Options(self.name, cost, tenant)))
 
     async def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return await self._cluster.arun(self._cluster.send(Call("GET", self._path)))
+        return await self._cluster.arun(self._get())
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]

@@ -39,7 +39,7 @@ def _call(action: str, options: Options) -> Call:
         body["cost"] = options.cost
     if options.tenant is not None:
         body["tenant"] = options.tenant
-    if options.priority:
+    if options.priority and action == "take":
         body["priority"] = options.priority
     url = _path("quotas", options.quota, action)
     return Call("POST", url, body, loop().new_id(), is_batched=True, may_fail_open=True)
@@ -66,7 +66,7 @@ async def try_take(cluster: Cluster, options: Options) -> TakeResult:
 
 
 async def take(cluster: Cluster, options: Options) -> None:
-    group, deadline = ("take", options.tenant, options.priority), options.deadline()
+    group, deadline = ("take", options.tenant, options.priority or 0), options.deadline()
     try:
         await cluster.in_turn(
             options.quota, group, deadline, functools.partial(_wait, cluster, options, deadline)

@@ -1,4 +1,4 @@
-"""Transports that hold a permit from before a request until its response body is closed.
+"""Transports that hold a permit from before a request until its response has ended.
 
 httpx2 and httpx have the same interface but reject each other's classes, so a transport uses the library
 that each request comes from.
@@ -7,16 +7,15 @@ that each request comes from.
 import functools
 import os
 import sys
-from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import httpx2
 
-from ._errors import QuotaTimeout, Unavailable
-from ._exchange import Exchange, Limiter
-
-# A preset sees about this much of an error's body.
-PEEK_BYTES = 64 * 1024
+from ._bodies import AsyncBody, AsyncStream, Body, Stream
+from ._errors import FermataError
+from ._exchange import Exchange, denial
+from ._limiter import Limiter
+from ._messages import Request, Response
 
 
 def _library(request: Any) -> Any:
@@ -46,58 +45,67 @@ class _Transport:
     def _take_senders(self) -> list[Any]:
         return [self._senders.pop(key) for key in list(self._senders) if key[0] == os.getpid()]
 
+    def _exchange(self, library: Any, request: Any) -> Exchange:
+        is_replayable = isinstance(request.stream, library.ByteStream)
+        body = b"".join(request.stream) if is_replayable else b""
+        # An upload names its model in a form field.
+        fields = getattr(request.stream, "fields", [])
+        form = {field.name: field.value for field in fields if isinstance(getattr(field, "value", None), str)}
+        view = Request(request.headers, body, request.method, str(request.url))
+        return Exchange(self._limiter, view, is_replayable, form)
 
-class _Body:
-    def __init__(self, exchange: Exchange, response: Any) -> None:
-        self._exchange = exchange
-        self._response = response
-        self._chunks = response.iter_bytes() if exchange.reads(response) else iter(response.stream)
-        self.start = b""
 
-    def peek(self) -> None:
-        while self._response.status_code >= 400 and len(self.start) < PEEK_BYTES:
-            if (chunk := next(self._chunks, None)) is None:
-                break
-            self.start += chunk
+def _denied(library: Any, error: FermataError) -> Any:
+    status, headers, body = denial(error)
+    return library.Response(status, headers=headers, json=body)
 
-    def __iter__(self) -> Iterator[bytes]:
-        try:
-            chunk: bytes | None = self.start
-            while chunk is not None:
-                self._exchange.on_chunk(chunk)
-                yield chunk
-                chunk = next(self._chunks, None)
-        finally:
-            self.close()
 
-    def close(self) -> None:
-        try:
-            self._exchange.settle()
-            self._response.close()
-        finally:
-            self._exchange.lease.release()
+def _note_failure(library: Any, exchange: Exchange, error: BaseException) -> None:
+    unsent = (library.ConnectError, library.ConnectTimeout, library.PoolTimeout, library.ProxyError)
+    if isinstance(error, (*unsent, library.UnsupportedProtocol)):
+        exchange.was_not_sent()
+
+
+def _relayed(library: Any, exchange: Exchange, response: Any, stream: Any) -> Any:
+    """The vendor's response, with a body whose end releases the permit."""
+    status, headers = exchange.status_override, response.headers.copy()
+    headers.update(exchange.added_headers)
+    if exchange.reads(response.status_code, response.headers) and headers.pop("content-encoding", None):
+        headers.pop("content-length", None)
+    extensions = {k: v for k, v in response.extensions.items() if not (status and k == "reason_phrase")}
+    return library.Response(
+        status or response.status_code, headers=headers, stream=stream, extensions=extensions
+    )
 
 
 class Transport(_Transport, httpx2.BaseTransport):
     def handle_request(self, request: Any) -> Any:
         library = _library(request)
         sender = self._sender(library, library.Client)
-        exchange = Exchange(self._limiter, library, request)
+        try:
+            exchange = self._exchange(library, request)
+        except FermataError as error:
+            return _denied(library, error)
         response = None
         try:
             while True:
                 try:
                     exchange.lease.acquire()
-                except (QuotaTimeout, Unavailable) as error:
-                    return exchange.denial(error)
+                except FermataError as error:
+                    return _denied(library, error)
                 response = sender.send(request, stream=True)
-                body = _subclass(_Body, library.SyncByteStream)(exchange, response)
+                body = Body(exchange, response)
                 body.peek()
-                if not exchange.should_retry(response, body.start):
-                    return exchange.respond(response, body)
+                if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
+                    exchange.begin_body(response.status_code, response.headers)
+                    body.begin()
+                    return _relayed(
+                        library, exchange, response, _subclass(Stream, library.SyncByteStream)(body)
+                    )
                 response.close()
-        except BaseException:
+        except BaseException as error:
             try:
+                _note_failure(library, exchange, error)
                 if response is not None:
                     response.close()
             finally:
@@ -109,57 +117,33 @@ class Transport(_Transport, httpx2.BaseTransport):
             sender.close()
 
 
-class _AsyncBody:
-    def __init__(self, exchange: Exchange, response: Any) -> None:
-        self._exchange = exchange
-        self._response = response
-        self._chunks = response.aiter_bytes() if exchange.reads(response) else aiter(response.stream)
-        self.start = b""
-
-    async def peek(self) -> None:
-        while self._response.status_code >= 400 and len(self.start) < PEEK_BYTES:
-            if (chunk := await anext(self._chunks, None)) is None:
-                break
-            self.start += chunk
-
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        try:
-            chunk: bytes | None = self.start
-            while chunk is not None:
-                self._exchange.on_chunk(chunk)
-                yield chunk
-                chunk = await anext(self._chunks, None)
-        finally:
-            await self.aclose()
-
-    async def aclose(self) -> None:
-        try:
-            self._exchange.settle()
-            await self._response.aclose()
-        finally:
-            await self._exchange.lease.arelease()
-
-
 class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request: Any) -> Any:
         library = _library(request)
         sender = self._sender(library, library.AsyncClient)
-        exchange = Exchange(self._limiter, library, request)
+        try:
+            exchange = self._exchange(library, request)
+        except FermataError as error:
+            return _denied(library, error)
         response = None
         try:
             while True:
                 try:
                     await exchange.lease.aacquire()
-                except (QuotaTimeout, Unavailable) as error:
-                    return exchange.denial(error)
+                except FermataError as error:
+                    return _denied(library, error)
                 response = await sender.send(request, stream=True)
-                body = _subclass(_AsyncBody, library.AsyncByteStream)(exchange, response)
+                body = AsyncBody(exchange, response)
                 await body.peek()
-                if not exchange.should_retry(response, body.start):
-                    return exchange.respond(response, body)
+                if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
+                    exchange.begin_body(response.status_code, response.headers)
+                    body.begin()
+                    stream = _subclass(AsyncStream, library.AsyncByteStream)(body)
+                    return _relayed(library, exchange, response, stream)
                 await response.aclose()
-        except BaseException:
+        except BaseException as error:
             try:
+                _note_failure(library, exchange, error)
                 if response is not None:
                     await response.aclose()
             finally:

@@ -1,4 +1,4 @@
-"""Feeds a response body to a preset's usage function as it passes by."""
+"""Feeds a response body to a meter as it passes by."""
 
 import json
 import re
@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 from ._runtime import log
-from .presets import Cost
 
 # A larger body or event is not parsed, and the estimate stays charged.
 DOCUMENT_BYTES_MAX = 16 * 1024 * 1024
@@ -15,9 +14,8 @@ _LINE_END = re.compile(rb"\r\n|\r|\n")
 
 
 class UsageReader:
-    def __init__(self, usage: Callable[[Cost, Any], Cost | None], estimate: Cost, is_sse: bool) -> None:
-        self.cost = estimate
-        self._usage = usage
+    def __init__(self, read: Callable[[Any], None], is_sse: bool) -> None:
+        self._read = read
         self._is_sse = is_sse
         self._document = bytearray()
         self._line = bytearray()
@@ -49,7 +47,7 @@ class UsageReader:
         except (ValueError, RecursionError):
             return
         try:
-            self.cost = self._usage(self.cost, data) or self.cost
+            self._read(data)
         except Exception:
             # The response is paid for, so a preset's bug must not lose it.
             log.exception("the preset cannot read the usage")

@@ -4,7 +4,7 @@ import { type Cost, jobPath, type JobView, type Report } from "../protocol";
 import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
-import { isCostError, knownUnits } from "./units";
+import { counted, isCostError } from "./units";
 
 /** The requests that end one job. They keep trying for as long as its lease may last. */
 export class Completion {
@@ -19,7 +19,7 @@ export class Completion {
   ) {}
 
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
-  async complete(job: JobView, { outcome, cost, throttledMs }: Report): Promise<boolean> {
+  async complete(job: JobView, { outcome, cost, charge, throttledMs }: Report): Promise<boolean> {
     const code = outcome === "succeeded" ? 0 : 1;
     const throttled = throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000 };
     const send = async (cost?: Cost) => {
@@ -33,7 +33,8 @@ export class Completion {
       return await send(actual).catch(async (error: Error) => {
         if (!isCostError(error)) throw error;
         this.warning = error.message;
-        const known = knownUnits(actual, await this.cluster.definitions.read(this.quota));
+        const definition = await this.cluster.definitions.read(this.quota);
+        const known = counted(charge ?? { units: actual }, definition);
         return send(known).catch(() => send());
       });
     } catch (error) {

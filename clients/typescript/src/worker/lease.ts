@@ -13,10 +13,11 @@ import type { Delivery } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { Completion } from "./completion";
 import { groupOf } from "./line";
+import { abortIfHopeless, Hopeless } from "./outlook";
 import { Renewal } from "./renewal";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
-import { fit, isCostError, knownUnits, mismatch } from "./units";
+import { check, counted, fit, isCostError } from "./units";
 
 /** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
 const ROUNDING_MS_MAX = 250;
@@ -32,7 +33,7 @@ interface Launch extends Delivery {
   completion: Completion;
   /** When to give up, if the cluster should report the timeout before that. */
   explainedBy?: number;
-  warning?: string;
+  warnings?: string[];
   mayQueue: boolean;
   /** The job as it was granted. */
   job?: JobView;
@@ -100,9 +101,9 @@ export class Lease {
     if (!job || !completion) return undefined;
     const end = async () => {
       try {
-        const fitted = this.#demand.isEstimate ? await this.#fitted(report) : report;
+        const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
         if (await completion.complete(job, fitted)) await completion.withdraw();
-        return this.#demand.isEstimate ? undefined : completion.warning;
+        return this.#demand.estimate ? undefined : completion.warning;
       } catch (error) {
         return messageOf(error);
       }
@@ -111,10 +112,12 @@ export class Lease {
   }
 
   async #fitted(report: Report): Promise<Report> {
-    const { quota, isEstimate } = this.#demand;
-    if (!isEstimate || !report.cost) return report;
-    const definition = await this.#cluster.definitions.current(quota, report.cost, knownUnits);
-    return definition ? { ...report, cost: knownUnits(report.cost, definition) } : report;
+    const { quota, estimate } = this.#demand;
+    const charge = report.charge ?? estimate;
+    if (!charge || Object.keys(charge.units).length === 0) return report;
+    const adjust = counted.bind(undefined, charge);
+    const definition = await this.#cluster.definitions.current(quota, charge, adjust);
+    return { ...report, charge, cost: definition ? adjust(definition) : charge.units };
   }
 
   #forget(): Launch | undefined {
@@ -134,7 +137,9 @@ export class Lease {
       const launch = this.#forget();
       // A job that was cancelled as it started still has its slot.
       const isRefused =
-        error instanceof ApiError ? error.code !== "final" : error instanceof QuotaTimeout;
+        error instanceof ApiError
+          ? error.code !== "final"
+          : error instanceof QuotaTimeout && !(error instanceof Hopeless);
       if (error instanceof QuotaTimeout) {
         error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
       }
@@ -159,7 +164,7 @@ export class Lease {
     mayQueue: boolean,
     onQueued?: () => void,
   ): Promise<Grant> {
-    const { quota, isEstimate } = this.#demand;
+    const { quota, estimate } = this.#demand;
     for (let hasRefitted = false; ;) {
       const launch = (this.#launch ??= await this.#prepare(mayQueue));
       let job;
@@ -168,7 +173,7 @@ export class Lease {
       } catch (error) {
         // The line may try again, which takes a new job.
         if (error instanceof (mayQueue ? QueueFull : QuotaTimeout)) this.#forget();
-        if (!isEstimate || hasRefitted || !isCostError(error)) throw error;
+        if (!estimate || hasRefitted || !isCostError(error)) throw error;
         hasRefitted = true;
         this.#forget();
         await this.#cluster.definitions.read(quota, signal);
@@ -187,7 +192,7 @@ export class Lease {
       } else if (job.state === "active" && launch.renewal.isFresh) {
         launch.job = job;
         const validUntil = launch.renewal.hold(job.attempt, this.#onLost);
-        return { id: job.id, fencingToken: job.start_index, validUntil, warning: launch.warning };
+        return { id: job.id, fencingToken: job.start_index, validUntil, warnings: launch.warnings };
       }
     }
   }
@@ -216,21 +221,30 @@ export class Lease {
       launch.renewal.renewed(answer.sentAt);
       if (launched.state !== "queued" && launched.state !== "delayed") return launched;
       onQueued?.();
-      const watch = (signal: Signal) => this.#cluster.watch().wait(launch.id, "start", signal);
-      const job = await until(deadline, signal, watch);
+      const job = await until(deadline, signal, (signal) => this.#watch(launch, signal));
       // If a limit aborted the job, the repeat gets the error, but without the delay.
       if (job && (!job.reason || UNEXPLAINED_REASONS.includes(job.reason))) return job;
       retryAfterMs = job?.retryAfterMs;
     }
   }
 
+  #watch({ id }: Launch, signal: Signal) {
+    const { estimate, deadline } = this.#demand;
+    const started = this.#cluster.watch().wait(id, "start", signal);
+    if (!estimate || deadline === Infinity) return started;
+    return started.finally(abortIfHopeless(this.#cluster, id, deadline, signal));
+  }
+
   async #prepare(mayQueue: boolean): Promise<Launch> {
-    const { quota, cost, tenant, priority, deadline, leaseS, isEstimate } = this.#demand;
-    const { definitions } = this.#cluster;
-    const definition =
-      isEstimate && cost
-        ? await definitions.current(quota, cost, (_, it) => fit(this.#demand, it))
-        : undefined;
+    const { quota, tenant, priority, deadline, leaseS, estimate } = this.#demand;
+    let { cost } = this.#demand;
+    let warnings;
+    if (estimate) {
+      const adjust = fit.bind(undefined, estimate, this.#demand);
+      const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
+      cost = definition ? adjust(definition) : estimate.units;
+      warnings = definition && check(quota, estimate, definition);
+    }
     const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
     const expiresAt = now() + timeoutS * 1000;
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
@@ -240,7 +254,7 @@ export class Lease {
       quota,
       tenant,
       priority,
-      cost: definition ? fit(this.#demand, definition) : cost,
+      cost,
       executor: "caller",
       confirm: true,
       lease_s: leaseS,
@@ -251,14 +265,13 @@ export class Lease {
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000);
     const completion = new Completion(this.#cluster, id, quota, leaseS);
     const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
-    const warning = definition && mismatch(this.#demand, definition);
     return {
       id,
       body,
       renewal,
       completion,
       explainedBy,
-      warning,
+      warnings,
       mayQueue,
       wasSent: false,
       batch: undefined,

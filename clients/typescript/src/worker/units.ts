@@ -1,28 +1,32 @@
 // Fits a preset's cost to a quota, which rejects unknown units and costs above its capacity.
 import { isDeepStrictEqual } from "node:util";
 import { ApiError } from "../errors";
-import { type Cost, type Demand, quotaPath } from "../protocol";
+import { type Charge, CLEANUP_MS, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
 import { now } from "../time";
 import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
-import type { Signal } from "./signal";
-import { briefly } from "./tasks";
+import { Signal } from "./signal";
+import { until } from "./tasks";
 
 /** How long an edit that adds a unit or raises a limit can go unnoticed. */
 const FRESH_MS = 2000;
-/** How long an unused definition is kept. */
+/** How long any other edit can. */
 const KEEP_MS = 60_000;
+/** A shorter rate stands for the vendor's limiter, and any other for a budget. */
+const SHORT_TERM_S = 86_400;
 
 interface Rate {
   unit: string;
   count: number;
   burst?: number;
+  per_seconds?: number;
 }
 
 export interface Definition {
   rates?: Rate[];
   per_tenant?: { rates?: Rate[] };
   reserve_percent?: number;
+  usage?: { rates?: { window: string }[] };
   /** Whether the API key gives a tenant to work without one. */
   hasDefaultTenant?: boolean;
 }
@@ -30,35 +34,37 @@ export interface Definition {
 interface Entry {
   definition: Definition;
   readAt: number;
-  refresh?: Promise<Definition>;
 }
 
 export const isCostError = (error: unknown) =>
   error instanceof ApiError && error.status === 400 && /^cost\b/.test(error.field ?? "");
 
-/** Definitions are read only after a cost was rejected, so a cost that fits needs no request. */
+/** The definitions of the quotas that presets charge. */
 export class Definitions {
   readonly #cluster: Cluster;
   readonly #cache = new Map<string, Entry>();
+  readonly #refreshes = new Map<string, Promise<Definition | undefined>>();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
 
-  /** Returns the known definition. If `adjust` changes `cost` under it, it is a recent one. */
-  async current(quota: string, cost: Cost, adjust: (cost: Cost, definition: Definition) => Cost) {
-    const entry = this.#cache.get(quota);
-    if (!entry) return undefined;
-    const { definition, readAt } = entry;
-    if (readAt > now() - FRESH_MS || isDeepStrictEqual(adjust(cost, definition), cost)) {
-      return definition;
+  /** Returns the definition if it can be read. If `adjust` changes the cost, it is a recent one. */
+  async current(quota: string, { units }: Charge, adjust: (definition: Definition) => Cost) {
+    const { definition, readAt = 0 } = this.#cache.get(quota) ?? {};
+    const age = now() - readAt;
+    if (definition && age < KEEP_MS) {
+      if (age < FRESH_MS || isDeepStrictEqual(adjust(definition), units)) return definition;
     }
-    entry.refresh ??= this.read(quota).catch(() => {
-      // The request that needs the definition reports the error.
-      this.#cache.delete(quota);
-      return definition;
-    });
-    return briefly(entry.refresh, definition);
+    let refresh = this.#refreshes.get(quota);
+    if (!refresh) {
+      refresh = until(now() + CLEANUP_MS, new Signal(), (signal) => this.read(quota, signal))
+        // The request that needs the definition reports the error.
+        .catch(() => definition)
+        .finally(() => this.#refreshes.delete(quota));
+      this.#refreshes.set(quota, refresh);
+    }
+    return refresh;
   }
 
   async read(quota: string, signal?: Signal): Promise<Definition> {
@@ -81,35 +87,60 @@ function unitsOf(definition: Definition): string[] {
   return [...new Set(rates.map((it) => it.unit))];
 }
 
-/** Drops the units that the quota does not count. */
-export function knownUnits(cost: Cost, definition: Definition): Cost {
+/** Each of the quota's own rates, with the ID of its window. */
+const windowsOf = ({ rates = [], usage }: Definition) =>
+  rates.map((rate, at) => ({ ...rate, window: usage?.rates?.[at]?.window }));
+
+/** Drops the units that no rate counts, and gives each short rate its amount by window ID. */
+export function counted({ units, shortTerm = {} }: Charge, definition: Definition): Cost {
   const known = ["requests", ...unitsOf(definition)];
-  return Object.fromEntries(Object.entries(cost).filter(([unit]) => known.includes(unit)));
+  const isKnown = ([unit]: [string, number]) => known.includes(unit) || unit.includes(":");
+  const cost = Object.fromEntries(Object.entries(units).filter(isKnown));
+  for (const { unit, window, per_seconds = SHORT_TERM_S } of windowsOf(definition)) {
+    const amount = Object.hasOwn(shortTerm, unit) ? shortTerm[unit] : undefined;
+    const isShort = per_seconds < SHORT_TERM_S;
+    if (window && isShort && amount !== undefined && amount !== cost[unit]) cost[window] = amount;
+  }
+  return cost;
 }
 
-/** Returns a warning if an estimate has none of the quota's units, which suggests a typo. */
-export function mismatch({ quota, cost = {} }: Demand, definition: Definition): string | undefined {
-  const isCustom = (unit: string) => unit !== "requests";
-  const counted = unitsOf(definition).filter(isCustom);
-  const estimated = Object.keys(cost).filter(isCustom);
-  if (!counted.length || !estimated.length) return undefined;
-  if (counted.some((unit) => estimated.includes(unit))) return undefined;
-  return (
-    `quota "${quota}" counts ${counted.join(", ")}, but the estimate has ` +
-    `${estimated.join(", ")}, so each request costs only 1`
-  );
-}
-
-/** Also lowers each amount to the most that can ever be granted. */
-export function fit({ cost = {}, tenant, priority = 0 }: Demand, definition: Definition): Cost {
-  const fitted = knownUnits(cost, definition);
-  const limit = (rates: Rate[] = [], percent: number) => {
-    for (const { unit, count, burst } of rates) {
+/** Also lowers each amount to the most that can ever be granted. Settlement charges the rest. */
+export function fit(estimate: Charge, { tenant, priority = 0 }: Demand, definition: Definition) {
+  const cost = counted(estimate, definition);
+  const limit = (rates: (Rate & { window?: string })[] = [], percent: number) => {
+    for (const { unit, window, count, burst } of rates) {
+      const name = window && window in cost ? window : unit;
       const most = Math.floor(((burst ?? count) * percent) / 100);
-      if ((fitted[unit] ?? 0) > most) fitted[unit] = most;
+      if ((cost[name] ?? 0) > most) cost[name] = most;
     }
   };
-  limit(definition.rates, 100 - (priority < 0 ? (definition.reserve_percent ?? 0) : 0));
+  limit(windowsOf(definition), 100 - (priority < 0 ? (definition.reserve_percent ?? 0) : 0));
   if (tenant || definition.hasDefaultTenant) limit(definition.per_tenant?.rates, 100);
-  return fitted;
+  return cost;
+}
+
+/** A limit that the preset cannot count must not look enforced. Returns warnings, or throws. */
+export function check(quota: string, estimate: Charge, definition: Definition): string[] {
+  const units = unitsOf(definition).filter((unit) => unit !== "requests");
+  if (estimate.unpriced && units.includes(MONEY)) {
+    throw new ApiError(
+      400,
+      "no_price",
+      `quota "${quota}" counts ${MONEY}, but ${estimate.unpriced}`,
+    );
+  }
+  const estimated = Object.keys(estimate.units);
+  const unfilled = units.filter((unit) => !estimated.includes(unit));
+  const warnings = [];
+  if (estimate.unmetered && unfilled.length < units.length) {
+    warnings.push(`quota "${quota}": ${estimate.unmetered}`);
+  }
+  if (unfilled.length > 0) {
+    warnings.push(
+      `quota "${quota}" counts ${unfilled.join(", ")}, but the estimate has ` +
+        `${estimated.join(", ") || "no units"}, so each request costs only 1 there; ` +
+        `give ${unfilled.includes(MONEY) ? "prices" : "a cost"}`,
+    );
+  }
+  return warnings;
 }

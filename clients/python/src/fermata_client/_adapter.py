@@ -1,0 +1,115 @@
+"""An adapter for `requests` that holds a permit from before a request until its response has ended."""
+
+import io
+import json
+import weakref
+from collections.abc import Iterator
+from typing import Any
+
+import requests
+import urllib3
+from requests.adapters import HTTPAdapter
+
+from ._errors import FermataError
+from ._exchange import Exchange, denial
+from ._limiter import Limiter
+from ._messages import Request, Response
+
+
+class Adapter(HTTPAdapter):
+    def __init__(self, limiter: Limiter) -> None:
+        super().__init__()
+        self._limiter = limiter
+
+    def send(self, request: Any, *args: Any, **kwargs: Any) -> requests.Response:
+        body = request.body.encode() if isinstance(request.body, str) else request.body or b""
+        is_replayable = isinstance(body, bytes)
+        view = Request(request.headers, body if is_replayable else b"", request.method, request.url)
+        try:
+            exchange = Exchange(self._limiter, view, is_replayable, {})
+        except FermataError as error:
+            return self._denied(request, error)
+        try:
+            while True:
+                try:
+                    exchange.lease.acquire()
+                except FermataError as error:
+                    return self._denied(request, error)
+                response = super().send(request, *args, **kwargs)
+                status, headers = response.status_code, response.headers
+                content = response.content if exchange.peeks(status, headers) else None
+                if not exchange.should_retry(Response(headers, content or b"", status)):
+                    return _relayed(exchange, response, content)
+                response.close()
+        except BaseException as error:
+            reason = getattr(error.args[0], "reason", None) if error.args else None
+            # This includes a refused connection and an unknown host.
+            if isinstance(reason, urllib3.exceptions.ConnectTimeoutError):
+                exchange.was_not_sent()
+            exchange.lease.release(failed=True)
+            raise
+
+    def _denied(self, request: Any, error: FermataError) -> requests.Response:
+        status, headers, body = denial(error)
+        content, headers = (
+            io.BytesIO(json.dumps(body).encode()),
+            {**headers, "content-type": "application/json"},
+        )
+        return self.build_response(
+            request, urllib3.HTTPResponse(content, headers, status, preload_content=False)
+        )
+
+
+def _relayed(exchange: Exchange, response: requests.Response, content: bytes | None) -> requests.Response:
+    exchange.begin_body(response.status_code, response.headers)
+    response.headers.update(exchange.added_headers)
+    if exchange.status_override:
+        response.status_code, response.reason = exchange.status_override, "Too Many Requests"
+    if content is None:
+        _observe(exchange, response.raw)
+        weakref.finalize(response, _drop, exchange).atexit = False
+    else:
+        exchange.on_chunk(content)
+        exchange.settle(is_complete=True)
+        exchange.lease.release()
+    return response
+
+
+def _observe(exchange: Exchange, raw: Any) -> None:
+    """`requests` reads a body through `stream`. Any end of the body calls `release_conn`."""
+    stream, release_conn = raw.stream, raw.release_conn
+    is_reading = False
+
+    def end(is_complete: bool) -> None:
+        exchange.settle(is_complete)
+        exchange.lease.release()
+
+    def observed_stream(*args: Any, **kwargs: Any) -> Iterator[bytes]:
+        nonlocal is_reading
+        chunks = stream(*args, **kwargs)
+        while True:
+            # The connection is released before the last chunk arrives here.
+            is_reading = True
+            try:
+                chunk = next(chunks, None)
+                exchange.on_chunk(chunk or b"")
+            except BaseException:
+                end(is_complete=False)
+                raise
+            finally:
+                is_reading = False
+            if chunk is None:
+                return end(is_complete=True)
+            yield chunk
+
+    def observed_release() -> None:
+        release_conn()
+        if not is_reading:
+            end(is_complete=False)
+
+    raw.stream, raw.release_conn = observed_stream, observed_release
+
+
+def _drop(exchange: Exchange) -> None:
+    exchange.settle(is_complete=False)
+    exchange.lease.start_release()

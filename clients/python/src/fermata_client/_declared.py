@@ -1,0 +1,61 @@
+"""Quotas that the code declares: created if they are missing, and never overwritten."""
+
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+from ._call import Call, Json, error_of, path
+from ._cluster import Cluster
+from ._errors import ApiError, FermataError
+
+T = TypeVar("T")
+
+
+def using(cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]) -> Coroutine[Any, Any, T]:
+    """Runs an operation, and repeats it after creating its quota."""
+    return _using(cluster, quota, use) if quota in cluster.declared else use()
+
+
+async def _using(cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    if quota not in cluster.compared:
+        cluster.compared.add(quota)
+        cluster.clean_up(f"read quota {quota!r}", _compare(cluster, quota))
+    try:
+        return await use()
+    except ApiError as error:
+        if error.code != "unknown_pool":
+            raise
+    # Revision 0 only matches a quota that does not exist.
+    create = Call("PUT", path("quotas", quota), cluster.declared[quota] | {"revision": 0})
+    status, body = await cluster.sender.request(create)
+    if status >= 300 and status != 412:
+        body["detail"] = f"quota {quota!r} does not exist, and cannot be created: {body.get('detail')}"
+        raise error_of(status, body)
+    return await use()
+
+
+async def _compare(cluster: Cluster, quota: str) -> None:
+    try:
+        stored = await cluster.sender.send(Call("GET", path("quotas", quota), may_fail_open=True))
+    except FermataError:
+        # The operation reports it, and the next one compares.
+        cluster.compared.discard(quota)
+        return
+    if fields := _differences(cluster.declared[quota], stored):
+        cluster.warn_once(
+            f"quota {quota!r} is stored with another {' and '.join(fields)} than the code declares; the "
+            "stored limits apply, and `fermata quota set` changes them"
+        )
+
+
+def _differences(declared: Json, stored: Json) -> list[str]:
+    names = ["max", *(name for name in ("queue", "reserve_percent") if name in declared)]
+    fields = [name for name in names if declared.get(name) != stored.get(name)]
+    rates, stored_rates = declared.get("rates") or [], stored.get("rates") or []
+    # The cluster adds defaults to each rate.
+    are_stored = all(any(rate.items() <= other.items() for other in stored_rates) for rate in rates)
+    if len(rates) != len(stored_rates) or not are_stored:
+        fields.append("rate")
+    tenants = [limits.get("per_tenant") or {} for limits in (declared, stored)]
+    if any(tenants) and _differences(*tenants):
+        fields.append("per_tenant")
+    return fields

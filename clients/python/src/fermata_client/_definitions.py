@@ -1,0 +1,69 @@
+"""Keeps the definitions of the quotas that presets charge, and reports where the two do not match."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+from . import _costs
+from ._call import Call, Json, path
+from ._cluster import Cluster
+from ._costs import Amounts, Charge
+from ._errors import ApiError, FermataError
+from ._retries import FAILOVER_S
+from ._runtime import now, spawn
+
+# An edit of the quota takes this long to reach a cost that had to be fitted, and any other cost.
+FRESH_S = 2
+KEEP_S = 60
+
+
+async def load(cluster: Cluster, quota: str, patience: float | None = None) -> Json:
+    async def read(url: str) -> Json:
+        return await cluster.sender.send(Call("GET", url, unavailable_timeout=patience, may_fail_open=True))
+
+    definition = await read(path("quotas", quota))
+    if _costs.tenant_rates(definition):
+        # A key that lists tenants gives the first to work without one.
+        definition["has_default_tenant"] = bool((await read("/v1/session")).get("tenants"))
+    for name in [name for name, (read_at, _) in cluster.definitions.items() if now() > read_at + KEEP_S]:
+        del cluster.definitions[name]
+    cluster.definitions[quota] = (now(), definition)
+    return definition
+
+
+async def adjusted(
+    cluster: Cluster, quota: str, charge: Charge, adjust: Callable[[Charge, Json], Amounts]
+) -> Amounts:
+    """Applies the quota's definition, which must be recent if it changes the cost."""
+    read_at, definition = cluster.definitions.get(quota, (0, None))
+    age = now() - read_at
+    if definition is None or age >= KEEP_S or (age >= FRESH_S and adjust(charge, definition) != charge.units):
+        if quota not in cluster.refreshes:
+            cluster.refreshes[quota] = spawn(_refresh(cluster, quota))
+        await asyncio.wait([cluster.refreshes[quota]])
+        _, definition = cluster.definitions.get(quota, (0, definition))
+    return charge.units if definition is None else adjust(charge, definition)
+
+
+async def _refresh(cluster: Cluster, quota: str) -> None:
+    try:
+        # The request that follows reports any failure.
+        with contextlib.suppress(FermataError):
+            await load(cluster, quota, min(FAILOVER_S, cluster.config.unavailable_timeout))
+    finally:
+        del cluster.refreshes[quota]
+
+
+def check(cluster: Cluster, quota: str, estimate: Charge) -> None:
+    """A limit that the preset cannot count must not look enforced."""
+    units = _costs.units(cluster.definitions.get(quota, (0, {}))[1]) - {"requests"}
+    if estimate.unpriced and _costs.MONEY in units:
+        detail = f"quota {quota!r} counts {_costs.MONEY}, but {estimate.unpriced}"
+        raise ApiError(400, {"code": "no_price", "detail": detail, "field": "prices"})
+    if estimate.unmetered and not units.isdisjoint(estimate.units):
+        cluster.warn_once(f"quota {quota!r}: {estimate.unmetered}")
+    if unfilled := sorted(units - estimate.units.keys()):
+        cluster.warn_once(
+            f"quota {quota!r} counts {unfilled}, but the preset estimates {sorted(estimate.units)}, so each "
+            f"request costs only 1 there; give {'prices' if _costs.MONEY in unfilled else 'a cost'}"
+        )

@@ -1,0 +1,127 @@
+"""The quota, tenant and price of each request, and quotas that the code declares."""
+
+import httpx2
+import pytest
+from conftest import metered, wait_for
+
+from fermata_client import ApiError, Fermata
+
+URL = "http://vendor.invalid/v1/messages"
+
+
+@pytest.fixture
+def fermata():
+    with Fermata() as fermata:
+        yield fermata
+
+
+def client_of(fermata, **options):
+    vendor = httpx2.MockTransport(lambda _: httpx2.Response(200, json={"usage": {"output_tokens": 40}}))
+    return httpx2.Client(transport=fermata.transport("anthropic", inner=vendor, **options))
+
+
+def test_quota_follows_the_model_or_a_function(node, fermata):
+    by_model = client_of(fermata, quota={"big": "a", "*": "b"})
+    for model in ("big", "big-20270101", "big-mini"):
+        by_model.post(URL, json={"model": model})
+    client_of(fermata, quota=lambda request: request.json()["to"]).post(URL, json={"to": "c"})
+    assert [body["quota"] for body in node.bodies("jobs")] == ["a", "a", "b", "c"]
+    response = client_of(fermata, quota={"big": "a"}).post(URL, json={"model": "small"})
+    assert (response.status_code, response.json()["error"]["code"]) == (400, "fermata_no_quota")
+
+
+def test_context_gives_defaults_to_every_call(node, fermata):
+    quota, client = fermata.quota("q"), client_of(fermata, quota="q")
+    decorated = quota(lambda: None)
+    with fermata.context(tenant="acme"), fermata.context(priority=-1):
+        client.post(URL, json={})
+        decorated()
+        quota.take()
+        quota.try_take(tenant="own", priority=0)
+        quota.charge()
+        fermata.submit("e")
+    quota.take()
+    bodies = node.bodies("jobs") + node.bodies("take") + node.bodies("charge")
+    expected = [("acme", -1)] * 4 + [("own", None), (None, None), ("acme", None)]
+    assert [(body.get("tenant"), body.get("priority")) for body in bodies] == expected
+
+
+def test_estimate_follows_recent_outputs(node, fermata):
+    metered(node)
+    client = client_of(fermata, quota="q")
+    for _ in range(2):
+        client.post(URL, json={"max_tokens": 128_000})
+    assert [body["cost"]["tokens"] for body in node.bodies("jobs")] == [1000, 40]
+
+
+def test_model_without_a_price_fails_only_if_money_is_counted(node, fermata):
+    options = {"prices": {"big": {"input": 1}}}
+    assert client_of(fermata, quota="free", **options).post(URL, json={"model": "small"}).status_code == 200
+    metered(node)
+    client = client_of(fermata, quota="q", **options)
+    error = client.post(URL, json={"model": "small"}).json()["error"]
+    assert error["code"] == "fermata_no_price" and "'small'" in error["message"]
+    assert client.get(URL).status_code == 200 and len(node.jobs) == 2
+
+
+def test_money_without_prices_and_unmetered_routes_warn_once(node, fermata, caplog):
+    metered(node)
+    client = client_of(fermata, quota="q")
+    for _ in range(2):
+        client.post(f"{URL}/batches", json={})
+    unmetered, money = caplog.messages
+    assert "batches" in unmetered and "['microusd']" in money and "give prices" in money
+
+
+@pytest.mark.parametrize("price", [{}, {"input": -1}, {"input": 1, "ouput": 2}, 5])
+def test_invalid_price_names_its_model(fermata, price):
+    with pytest.raises(ValueError, match=r"prices\['big'\]"):
+        fermata.http_client("openai", quota="q", prices={"big": price})
+
+
+def test_wait_that_outlasts_the_timeout_fails_early(node, fermata):
+    gate = {"id": "quota:q/tokens/month", "open": False, "opens_at": "2027-01-01T00:00:00.000Z"}
+    why = httpx2.Response(200, json={"gates": [gate], "times_out_at": "2026-12-31T00:00:00.000Z"})
+    node.is_full, node.intercept = True, lambda request, _: request.url.path.endswith("why") and why
+    response = client_of(fermata, quota="q").post(URL, json={})
+    assert response.status_code == 429 and "tokens/month" in response.text
+    assert 86400 < int(response.headers["retry-after"]) <= 87000
+    wait_for(lambda: node.count("aborted") == 1)
+
+
+@pytest.mark.parametrize("use", ["take", "try_take", "charge", "get", "acquire"])
+@pytest.mark.parametrize("status", [200, 412])
+def test_declared_quota_is_created_on_first_use(node, fermata, use, status):
+    def puts():
+        return [body for request, body in node.requests if request.method == "PUT"]
+
+    def intercept(request, _):
+        if request.method == "PUT":
+            return httpx2.Response(status, json={"detail": "exists"})
+        return not puts() and httpx2.Response(404, json={"code": "unknown_pool"})
+
+    node.intercept, quota = intercept, fermata.quota("q", max=5)
+    assert not node.requests
+    getattr(quota, use)()
+    assert puts() == [{"max": 5, "revision": 0}]
+
+
+def test_key_that_cannot_create_a_quota_gets_the_reason(node, fermata):
+    missing, forbidden = (
+        httpx2.Response(404, json={"code": "unknown_pool"}),
+        httpx2.Response(403, json={"detail": "not an admin"}),
+    )
+    node.intercept = lambda request, _: forbidden if request.method == "PUT" else missing
+    with pytest.raises(ApiError, match="does not exist, and cannot be created"):
+        fermata.quota("q", max=5).take()
+
+
+@pytest.mark.parametrize(("rate", "warnings"), [("100/1m", 0), ("200/1m", 1)])
+def test_stored_quota_is_kept_and_a_difference_logged_once(node, caplog, rate, warnings):
+    stored = {"unit": "requests", "count": 100, "per_seconds": 60, "style": "sliding"}
+    node.definition = {"max": 5, "queue": 10_000, "rates": [stored]}
+    with Fermata() as fermata:
+        for _ in range(3):
+            fermata.quota("q", max=5, rate=rate).take()
+    assert ["another rate" in message for message in caplog.messages] == [True] * warnings
+    assert sorted(request.method for request, _ in node.requests) == ["GET"] + ["POST"] * 3

@@ -1,0 +1,84 @@
+// The vendors' rules, which the Python package shares. See clients/tests/README.md.
+
+/** @internal */
+export interface Vendor {
+  limiter: "reserves_output" | "exempts_cache_reads" | "actual";
+  routes: Record<string, string[]>;
+  output_limit: string[];
+  choices: string[];
+  usage: string[];
+  partial_usage: string[];
+  input: string[];
+  input_includes_cache: boolean;
+  cache_reads: string[];
+  cache_writes: string[];
+  output: string[];
+  total: string[];
+  streamed: string[];
+}
+
+interface Rules {
+  inputs: {
+    bytes_per_token: number;
+    image_types: unknown[];
+    image_tokens: number;
+    low_detail_tokens: number;
+    reference_keys: string[];
+    reference_tokens: number;
+    media_type_keys: string[];
+    media_bytes_per_token: [pattern: string, bytes: number][];
+    media_tokens_max: number;
+    opaque_keys: string[];
+    token_id_keys: string[];
+  };
+  refusals: {
+    delay_s_max: number;
+    permanent: string;
+    delay_in_body: string;
+    in_stream: string;
+    window_headers: string[];
+    bucket_headers: string[];
+  };
+  outputs: { default_tokens: number; recent: number };
+  model_in_path: string;
+  model_version: string;
+  vendors: Record<"openai" | "anthropic" | "gemini", Vendor>;
+}
+
+/** The content of vendors.json, which the build inserts. */
+declare const VENDOR_RULES: Rules;
+
+/** @internal */
+export const RULES = VENDOR_RULES;
+
+/** Above any real count, and low enough that sums stay a valid cost. */
+const COUNT_MAX = 1e9;
+
+/** The values at dotted paths, in which `*` stands for each item of a list. */
+export function find(value: unknown, paths: readonly string[]): unknown[] {
+  const children = (parent: unknown, key: string): unknown[] => {
+    if (key === "*") return Array.isArray(parent) ? parent : [];
+    const hasKey = typeof parent === "object" && parent !== null && Object.hasOwn(parent, key);
+    return hasKey ? [(parent as Record<string, unknown>)[key]] : [];
+  };
+  return paths.flatMap((path) =>
+    path
+      .split(".")
+      .reduce<unknown[]>((all, key) => all.flatMap((parent) => children(parent, key)), [value]),
+  );
+}
+
+/** The first of these fields that is a count. */
+export function count(value: unknown, paths: readonly string[]): number | undefined {
+  const found = find(value, paths).find((it) => Number.isInteger(it) && (it as number) >= 0);
+  return found === undefined ? undefined : Math.min(found as number, COUNT_MAX);
+}
+
+/**
+ * How a POST to this path is counted, if the vendor's rules know it.
+ * @internal
+ */
+export function routeKind({ routes }: Vendor, path: string): string | undefined {
+  const matches = (pattern: string) => new RegExp(pattern).test(path);
+  return Object.keys(routes).find((kind) => routes[kind]?.some(matches));
+}

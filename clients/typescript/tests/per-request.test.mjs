@@ -1,0 +1,142 @@
+// The quota, tenant and price of each request, and quotas that the code declares.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { Fermata } from "fermata-client";
+import { eventually, metered, node, problem, QUEUED } from "./stand-in.mjs";
+
+const URL = "http://vendor.invalid/v1/messages";
+const fetch = async () => Response.json({ usage: { output_tokens: 40 } });
+
+async function setUp(t, override) {
+  const [cluster, warnings] = [await node(t, override), []];
+  const fermata = new Fermata({ url: cluster.url, logger: { warn: (it) => warnings.push(it) } });
+  const client = (options) => {
+    const limited = fermata.fetch("anthropic", { quota: "q", fetch, ...options });
+    return (body, url = URL) => limited(url, { method: "POST", body: JSON.stringify(body) });
+  };
+  return { cluster, fermata, warnings, client };
+}
+
+test("quota follows the model or a function", async (t) => {
+  const { cluster, client } = await setUp(t);
+  const byModel = client({ quota: { big: "a", "*": "b" } });
+  for (const model of ["big", "big-20270101", "big-mini"]) await (await byModel({ model })).text();
+  await (await client({ quota: (request) => request.json().to })({ to: "c" })).text();
+  assert.equal(
+    cluster
+      .bodies("/v1/jobs")
+      .map((it) => it.quota)
+      .join(),
+    "a,a,b,c",
+  );
+  const response = await client({ quota: { big: "a" } })({ model: "small" });
+  assert.deepEqual(
+    [response.status, (await response.json()).error.code],
+    [400, "fermata_no_quota"],
+  );
+});
+
+test("context gives defaults to every call", async (t) => {
+  const { cluster, fermata, client } = await setUp(t);
+  const [quota, send] = [fermata.quota("q"), client()];
+  await fermata.context({ tenant: "acme" }, () =>
+    fermata.context({ priority: -1 }, async () => {
+      await (await send({})).text();
+      await fermata.submit("e");
+      await quota.take();
+      await quota.tryTake({ tenant: "own", priority: 0 });
+    }),
+  );
+  await quota.take();
+  const bodies = [...cluster.bodies("/v1/jobs"), ...cluster.bodies("/take")];
+  assert.deepEqual(
+    bodies.map(({ tenant, priority }) => `${tenant} ${priority}`),
+    ["acme -1", "acme -1", "acme -1", "own 0", "undefined undefined"],
+  );
+});
+
+test("estimate follows recent outputs, and uncounted money and routes warn once", async (t) => {
+  const { cluster, client, warnings } = await setUp(t, metered);
+  const send = client();
+  for (const url of [URL, URL, `${URL}/batches`])
+    await (await send({ max_tokens: 128_000 }, url)).text();
+  assert.deepEqual(
+    cluster.bodies("/v1/jobs").map((it) => it.cost.tokens),
+    [1000, 40, 0],
+  );
+  assert.equal(warnings.length, 2);
+  assert.match(warnings.join("\n"), /counts microusd.*give prices\n.*batches/);
+});
+
+test("model without a price fails only if money is counted", async (t) => {
+  const { client } = await setUp(t, (it) => it.path.endsWith("/q") && metered(it));
+  const prices = { big: { input: 1 } };
+  assert.ok((await (await client({ prices, quota: "free" })({ model: "small" })).json()).usage);
+  const { error } = await (await client({ prices })({ model: "small" })).json();
+  assert.equal(error.code, "fermata_no_price");
+  assert.throws(() => client({ prices: { big: { input: 1, ouput: 2 } } }), /prices\.big/);
+});
+
+test("only a request that was not sent is refunded", async (t) => {
+  const { cluster, client } = await setUp(t, metered);
+  for (const code of ["ECONNREFUSED", "ECONNRESET"]) {
+    const fail = () => Promise.reject(new TypeError("fetch failed", { cause: { code } }));
+    await assert.rejects(client({ fetch: fail })({ max_tokens: 500 }), /fetch failed/);
+  }
+  assert.deepEqual(
+    cluster.bodies("/completed").map((it) => it.cost.tokens),
+    [0, 500],
+  );
+});
+
+test("unread response is released when it ends, or else when it is dropped", async (t) => {
+  const { cluster, client } = await setUp(t);
+  const kept = await client({ fetch: async () => new Response(new Uint8Array(5e6)) })({});
+  await eventually(() => cluster.bodies("/completed").length === 1);
+  assert.equal((await kept.arrayBuffer()).byteLength, 5e6);
+
+  const endless = new ReadableStream({ pull: (it) => it.enqueue(new Uint8Array(1e6)) });
+  await client({ fetch: async () => new Response(endless) })({});
+  setFlagsFromString("--expose-gc");
+  await eventually(() => runInNewContext("gc")() ?? cluster.bodies("/completed").length === 2);
+});
+
+test("wait that outlasts the timeout fails early", async (t) => {
+  const gate = { id: "quota:q/tokens/month", open: false, opens_at: "2027-01-01T00:00:00.000Z" };
+  const why = { gates: [gate], times_out_at: "2026-12-31T00:00:00.000Z" };
+  const { cluster, client } = await setUp(t, ({ path }) =>
+    path === "/v1/jobs" ? QUEUED : path.endsWith("/why") && [200, why],
+  );
+  const response = await client()({});
+  assert.equal(response.status, 429);
+  assert.match(await response.text(), /tokens\/month/);
+  assert.ok(response.headers.get("retry-after") > 86_400);
+  assert.equal(cluster.bodies("/cancel").length, 1);
+});
+
+for (const use of ["take", "tryTake", "charge", "acquire"]) {
+  test(`declared quota is created by ${use}`, async (t) => {
+    const puts = [];
+    const { cluster, fermata } = await setUp(t, ({ method, path, body }) => {
+      if (method === "PUT") return puts.push(body) && problem(412, "revision_conflict");
+      return !puts.length && !path.includes("cluster") && problem(404, "unknown_pool");
+    });
+    const quota = fermata.quota("q", { max: 5 });
+    assert.deepEqual(cluster.requests, []);
+    await (await quota[use]())?.release?.();
+    assert.deepEqual(puts, [{ rates: [], max: 5, revision: 0 }]);
+  });
+}
+
+test("stored quota is kept, and a difference is logged once", async (t) => {
+  const rates = [{ unit: "requests", count: 100, per_seconds: 60, style: "sliding" }];
+  const stored = [200, { max: 5, queue: 10_000, rates }];
+  const { cluster, fermata, warnings } = await setUp(t, ({ method }) => method === "GET" && stored);
+  await fermata.quota("same", { max: 5, rate: "100/1m" }).take();
+  for (let round = 0; round < 3; round++) await fermata.quota("q", { max: 5, rate: "9/1m" }).take();
+  await eventually(() => warnings.length);
+  assert.match(warnings.join(), /^fermata: quota "q" is stored with another rate than[^"]*$/);
+  assert.ok(cluster.requests.every(({ method }) => method !== "PUT"));
+});
