@@ -115,6 +115,23 @@ def test_hopeless_call_raises_the_sdks_rate_limit_error(each: Each, cluster, ven
         assert "backoff_until" not in cluster.usage(quota)["rates"][0]
 
 
+def test_spent_budget_fails_long_before_the_timeout(each: Each, cluster, vendor, drivers, request):
+    if request.config.getoption("--released"):
+        pytest.skip("0.3.0 waits for its timeout")
+
+    @each
+    def _(case: Case):
+        driver, account, quota = drivers[case.kind], vendor.account(), case.name()
+        # Not a calendar month, which could end during the test.
+        rate = {"unit": "tokens", "count": 100, "per_seconds": 86400}
+        cluster.api("PUT", f"/v1/quotas/{quota}", {"rates": [rate]})
+        cluster.api("POST", f"/v1/quotas/{quota}/charge", {"cost": {"tokens": 100}})
+        arguments = chat(vendor, account, "openai", quota, timeout_s=3600)
+        driver.fails("RateLimitError", "chat", **arguments)
+        cluster.wait_for_usage(quota, running=0, queued=0)
+        assert (account.calls, cluster.used(quota)) == ([], {"tokens": 100})
+
+
 def test_keys_stay_apart_and_outage_is_no_rate_limit(each: Each, cluster, vendor):
     @each
     def _(case: Case):
