@@ -77,8 +77,7 @@ class Project:
         self.write(dict(re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL)))
 
     def pytest(self, *arguments):
-        options = ["-q", "-W", "error", "-p", "no:langsmith_plugin"]
-        return [self.installed.python, "-m", "pytest", *options, *arguments]
+        return [self.installed.python, "-m", "pytest", "-q", "-W", "error", *arguments]
 
     def node(self, *arguments):
         modules = self.directory / "node_modules"
