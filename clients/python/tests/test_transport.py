@@ -10,7 +10,7 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import LeaseLost, _definitions
+from fermata_client import LeaseLost, Preset, _definitions
 
 URL = "http://vendor.invalid/secret"
 SSE = {"content-type": "text/event-stream"}
@@ -183,12 +183,22 @@ def test_added_rate_is_noticed_while_a_unit_is_dropped(node, call, monkeypatch, 
     assert not caplog.records
 
 
+def test_cost_that_fits_rereads_the_quota_only_after_a_minute(node, call, monkeypatch):
+    def reads_after_sending(at):
+        monkeypatch.setattr(_definitions, "now", lambda: at)
+        call([(200, {})], Preset(estimate=lambda _: {"tokens": 80}))
+        return len(node.bodies("quotas/q"))
+
+    count_only(node, ["tokens"])
+    assert [reads_after_sending(at) for at in (0, 59, 60)] == [1, 1, 2]
+
+
 def test_estimate_that_matches_no_unit_is_logged_once(node, call, caplog):
     count_only(node, ["token"])
     for _ in range(2):
         call([(200, {})], "openai")
     (message,) = caplog.messages
-    assert "['token']" in message and "'tokens'" in message
+    assert "['token']" in message and "['input_tokens', 'output_tokens', 'tokens']" in message
 
 
 def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):

@@ -52,7 +52,7 @@ export class Fermata {
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     const id = options.id ?? randomUUID();
     const body = JSON.stringify(encodeLaunch(id, event, inContext(options)));
-    return this.#session.declared.using(options.quota ?? "", async () => {
+    return this.#session.declared.withQuota(options.quota ?? "", async () => {
       const outcome = await this.#session.launch(body);
       if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
       if ("error" in outcome) throw decodeError(outcome.error);

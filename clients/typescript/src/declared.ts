@@ -32,7 +32,7 @@ export class Declared {
   }
 
   /** Runs an operation, and repeats it after creating its quota. */
-  using<T>(quota: string, use: () => Promise<T>): Promise<T> {
+  withQuota<T>(quota: string, use: () => Promise<T>): Promise<T> {
     const limits = this.#definitions.get(quota);
     if (!limits) return use();
     if (!this.#compared.has(quota)) void this.#compare(quota, limits);

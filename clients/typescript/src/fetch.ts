@@ -8,7 +8,7 @@ import type { VendorRequest } from "./messages";
 import { type Meter, refund } from "./meters";
 import type { Permit } from "./permit";
 import type { Price } from "./prices";
-import type { Charge, Cost } from "./protocol";
+import type { PresetCost, Cost } from "./protocol";
 import { checkMs, now } from "./time";
 
 export interface FetchOptions {
@@ -32,7 +32,7 @@ export interface FetchOptions {
 type Input = Parameters<typeof fetch>[0];
 type Acquire = (
   quota: string,
-  estimate: Charge,
+  estimate: PresetCost,
   timeoutMs: number,
   signal?: AbortSignal,
 ) => Promise<Permit>;
@@ -82,7 +82,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
           const observe = meter.read && messageObserver(headers, meter.read);
           return await relay(response, body.stream(observe, hold.end), hold);
         }
-        permit.settleCharge(
+        permit.settleActual(
           refusal === "permanent" ? refund(meter, true) : meter.result(429, false, true),
         );
         if (refusal !== "permanent") permit.throttled(refusal);
@@ -99,7 +99,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       } catch (error) {
         // Otherwise the estimate stands, because the vendor may have done the work.
         if (UNSENT.test(String(pick(error, "cause", "code"))))
-          permit.settleCharge(refund(meter, false));
+          permit.settleActual(refund(meter, false));
         await hold.fail(error);
         throw error;
       }
@@ -133,7 +133,7 @@ class Hold {
 
   settleAtEnd(meter: Meter, { status, headers }: Response): void {
     this.#settle = (isComplete) => {
-      this.#permit.settleCharge(meter.result(status, isStream(headers), isComplete));
+      this.#permit.settleActual(meter.result(status, isStream(headers), isComplete));
       if (meter.refusalMs !== undefined) this.#permit.throttled(meter.refusalMs);
     };
   }

@@ -30,6 +30,7 @@ export class Limiter {
     private readonly prices?: Readonly<Record<string, Price>>,
   ) {
     this.#cost = checkCost(cost);
+    // A `Quota` is an object too.
     const isMap = typeof quota === "object" && quota !== null && !("acquire" in quota);
     const names = isMap ? Object.values(quota) : [quota];
     if (typeof quota !== "function" && !(names.length > 0 && names.every(isName))) {
@@ -59,14 +60,21 @@ export class Limiter {
     const known = request.method.toUpperCase() === "POST" ? routeKind(vendor, path) : "free";
     // A gateway may have routes of its own.
     const kind = known ?? (pick(body, "model") ? "generates" : "free");
-    const runsModel = kind === "generates" || kind === "reads";
+    const runsModel = kind === "generates" || kind === "input_only";
     const prompt = runsModel ? promptOf(vendor, body, kind === "generates") : NO_PROMPT;
-    const own = estimate && !vendorOf(estimate) ? checkCost(estimate(request)) : {};
+    const userEstimate = estimate && !vendorOf(estimate) ? checkCost(estimate(request)) : {};
     const price = forModel(this.prices ?? {}, model);
     const isUnpriced = this.prices && !price;
-    const fixed = isUnpriced ? { ...this.#cost, [MONEY]: 0 } : this.#cost;
+    const baseCost = isUnpriced ? { ...this.#cost, [MONEY]: 0 } : this.#cost;
     const newMeter = () => {
-      const meter = new TokenMeter(vendor, prompt, price, this.#recent(model), fixed, own);
+      const meter = new TokenMeter(
+        vendor,
+        prompt,
+        price,
+        this.#recent(model),
+        baseCost,
+        userEstimate,
+      );
       if (isUnpriced && runsModel) {
         meter.estimate.unpriced = `prices has no entry for the model ${shown(model)}`;
       }

@@ -2,25 +2,25 @@
 import { checkCost, COST_MAX } from "./cost";
 import { inputTokens } from "./inputs";
 import type { Price } from "./prices";
-import { type Charge, type Cost, MONEY } from "./protocol";
+import { type PresetCost, type Cost, MONEY } from "./protocol";
 import { streamDelayMs } from "./refusals";
 import { count, find, RULES, type Vendor } from "./vendors";
 
 /** @internal */
 export interface Meter {
-  readonly estimate: Charge;
+  readonly estimate: PresetCost;
   /** Gets the JSON body, or each event of a stream. */
   readonly read: ((message: unknown) => void) | undefined;
   /** Set if a successful response turned out to be a refusal. */
   readonly refusalMs?: number;
-  result(status: number, isStream: boolean, isComplete: boolean): Charge;
+  result(status: number, isStream: boolean, isComplete: boolean): PresetCost;
 }
 
 /**
- * The cost of a request that did no work. One that was sent still counts, which paces repeats.
+ * The cost of a request that did no work. If sent, it still counts as a request.
  * @internal
  */
-export function refund({ estimate }: Meter, wasSent: boolean): Charge {
+export function refund({ estimate }: Meter, wasSent: boolean): PresetCost {
   const units = Object.fromEntries(Object.keys(estimate.units).map((unit) => [unit, 0]));
   return { units: { ...units, requests: Number(wasSent) } };
 }
@@ -89,29 +89,29 @@ const FIELDS = [...INPUT_FIELDS, "output", "total"] as const;
  * @internal
  */
 export class TokenMeter implements Meter {
-  readonly estimate: Charge;
+  readonly estimate: PresetCost;
   readonly read: Meter["read"];
   refusalMs: number | undefined;
   readonly #likely: Tokens;
   readonly #reserved: number;
-  readonly #fixed: Cost;
+  readonly #baseCost: Cost;
   readonly #reported: Partial<Record<(typeof FIELDS)[number], number>> = {};
-  #streamedPieces = 0;
+  #streamedDeltas = 0;
   #streamedBytes = 0;
 
-  /** `fixed` has the units that are not tokens, and `own` replaces the estimate. */
+  /** `baseCost` has the units that are not tokens, and `userEstimate` replaces the estimate. */
   constructor(
     private readonly vendor: Vendor,
     private readonly prompt: Prompt,
     private readonly price: Price | undefined,
     private readonly recent: number[],
-    fixed: Cost,
-    own: Cost,
+    baseCost: Cost,
+    userEstimate: Cost,
   ) {
-    this.#fixed = { ...fixed, ...own };
+    this.#baseCost = { ...baseCost, ...userEstimate };
     this.#likely = likely(prompt, recent);
-    this.#reserved = own.tokens ?? reserved(prompt);
-    this.estimate = { units: { ...this.#charge(this.#likely).units, ...own } };
+    this.#reserved = userEstimate.tokens ?? reserved(prompt);
+    this.estimate = { units: { ...this.#costOf(this.#likely).units, ...userEstimate } };
     if (vendor.limiter === "reserves_output") this.estimate.shortTerm = { tokens: this.#reserved };
     const read = (message: unknown) => [message].flat().forEach((event) => this.#read(event));
     this.read = prompt === NO_PROMPT ? undefined : read;
@@ -122,7 +122,7 @@ export class TokenMeter implements Meter {
     this.refusalMs = streamDelayMs(event) ?? this.refusalMs;
     for (const text of find(event, vendor.streamed)) {
       if (typeof text !== "string" || !text) continue;
-      this.#streamedPieces++;
+      this.#streamedDeltas++;
       this.#streamedBytes += Buffer.byteLength(text);
     }
     // Counts are cumulative, and a later event may leave some out.
@@ -138,17 +138,17 @@ export class TokenMeter implements Meter {
     note(vendor.usage, FIELDS);
   }
 
-  result(status: number, isStream: boolean, isComplete: boolean): Charge {
-    const hasBegun = this.#streamedPieces > 0 || Object.keys(this.#reported).length > 0;
+  result(status: number, isStream: boolean, isComplete: boolean): PresetCost {
+    const hasBegun = this.#streamedDeltas > 0 || Object.keys(this.#reported).length > 0;
     const wasRefused = this.refusalMs !== undefined && !hasBegun;
-    if (status >= 300 || wasRefused) return this.#charge(NO_TOKENS);
+    if (status >= 300 || wasRefused) return this.#costOf(NO_TOKENS);
     const tokens = this.#used(isStream);
     // A stream that was stopped says nothing about the length of outputs.
     if (this.prompt.outputLimit !== 0 && (isComplete || this.#reported.output !== undefined)) {
       const length = this.recent.push(tokens.output / this.prompt.choices);
       if (length > RULES.outputs.recent) this.recent.shift();
     }
-    return this.#charge(tokens);
+    return this.#costOf(tokens);
   }
 
   #used(isStream: boolean): Tokens {
@@ -157,15 +157,15 @@ export class TokenMeter implements Meter {
     // The total includes reasoning, which some vendors leave out of the output.
     if (total !== undefined) output = Math.max(total - input, output ?? 0);
     const bySize = Math.ceil(this.#streamedBytes / RULES.inputs.bytes_per_token);
-    output ??= isStream ? Math.max(this.#streamedPieces, bySize) : this.#likely.output;
+    output ??= isStream ? Math.max(this.#streamedDeltas, bySize) : this.#likely.output;
     if (this.vendor.input_includes_cache) input = Math.max(0, input - cachedInput - cacheWrite);
     return { input, cachedInput, cacheWrite, output };
   }
 
-  #charge(tokens: Tokens): Charge {
+  #costOf(tokens: Tokens): PresetCost {
     const { price, vendor } = this;
     const used = unitsOf(tokens);
-    const units: Cost = { ...this.#fixed, ...used };
+    const units: Cost = { ...this.#baseCost, ...used };
     if (price) {
       const kinds = Object.keys(tokens) as (keyof Tokens)[];
       const money = kinds.reduce((sum, it) => sum + tokens[it] * (price[it] ?? price.input), 0);

@@ -3,7 +3,7 @@ import { onAbort } from "./abort";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, shown } from "./errors";
 import type {
-  Charge,
+  PresetCost,
   Cost,
   FencingToken,
   Grant,
@@ -91,8 +91,8 @@ export class Permit {
   }
 
   /** @internal */
-  settleCharge(charge: Charge): void {
-    this.#report.charge = charge;
+  settleActual(actualCost: PresetCost): void {
+    this.#report.actualCost = actualCost;
   }
 
   /** Reports the vendor's refusal. The release then pauses the quota for all its users. */
@@ -140,8 +140,8 @@ export class Permit {
   #detach(outcome: Report["outcome"]): Report {
     holders.take(this.#origin.lease);
     this.#unfollow?.();
-    const { cost, charge, throttledMs } = this.#report;
-    return { outcome, cost, charge, throttledMs };
+    const { cost, actualCost, throttledMs } = this.#report;
+    return { outcome, cost, actualCost, throttledMs };
   }
 
   #checkLease(): void {

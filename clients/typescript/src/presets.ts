@@ -23,8 +23,8 @@ export type PresetName = "default" | "openai" | "anthropic" | "github";
 const vendors = new Map<unknown, Vendor>();
 
 /**
- * The functions of the built-in presets give the vendor's limiter, for users' presets to build on.
- * A `fetch` recognizes them, and applies all of the vendor's rules instead.
+ * Users' presets may call the built-in functions, which return what the vendor's limiter counts.
+ * `Limiter` recognizes them here and uses a `TokenMeter` instead, which also counts the bill.
  * @internal
  */
 export const vendorOf = (part: Preset["estimate" | "usage"]) => vendors.get(part);
@@ -55,7 +55,7 @@ function modelPreset(vendor: Vendor): Preset {
   return { estimate, refusal: modelRefusal, usage };
 }
 
-// `gemini` is no `PresetName`, because a program may have a record with all of those as keys.
+// Adding `gemini` to the released `PresetName` would break a user's `Record<PresetName, …>`.
 /** The built-in presets, to extend in your own. */
 export const presets: Readonly<Record<PresetName | "gemini", Preset>> = {
   default: { refusal: standardRefusal },

@@ -17,8 +17,8 @@ export type Cost = Record<string, number>;
 
 export const MONEY = "microusd";
 
-/** A preset's cost. */
-export interface Charge {
+/** What a preset counts for one request, before it is fitted to the quota. */
+export interface PresetCost {
   units: Cost;
   /** What the vendor's limiter counts, where that is not the actual use. */
   shortTerm?: Cost;
@@ -93,7 +93,7 @@ export interface Demand {
 export interface PermitDemand extends Demand {
   leaseS: number;
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
-  estimate?: Charge;
+  estimate?: PresetCost;
 }
 
 /** A slot of shared memory with a time, which a blocked thread can read. */
@@ -112,7 +112,7 @@ export interface Report {
   outcome: "succeeded" | "failed" | "unused";
   cost?: Cost;
   /** A preset's actual cost, which replaces `cost`. */
-  charge?: Charge;
+  actualCost?: PresetCost;
   throttledMs?: number;
 }
 

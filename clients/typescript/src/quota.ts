@@ -6,7 +6,7 @@ import { Limiter, type QuotaChoice } from "./limiter";
 import { Permit } from "./permit";
 import { findPreset, type PresetChoice } from "./presets";
 import {
-  type Charge,
+  type PresetCost,
   type Cost,
   decodeError,
   type Demand,
@@ -93,7 +93,7 @@ export class Quota {
       return;
     }
     const take = () => this.#session.call("take", [demand], options.signal);
-    await this.#session.declared.using(this.name, take).catch(this.#failOpen);
+    await this.#session.declared.withQuota(this.name, take).catch(this.#failOpen);
   }
 
   /**
@@ -112,7 +112,7 @@ export class Quota {
     const path = `${quotaPath(this.name)}/charge`;
     const body = JSON.stringify({ cost, tenant });
     const charge = () => this.#session.call("charge", [path, body]);
-    await this.#session.declared.using(this.name, charge).catch(this.#failOpen);
+    await this.#session.declared.withQuota(this.name, charge).catch(this.#failOpen);
   }
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
@@ -146,7 +146,7 @@ export class Quota {
       if (failed?.error.code === "unknown_pool") throw decodeError(failed.error);
       return failed;
     };
-    return this.#session.declared.using(this.name, takeOrThrow);
+    return this.#session.declared.withQuota(this.name, takeOrThrow);
   }
 
   /** A denial is common, so it is returned. Any other error is thrown, unless the take fails open. */
@@ -159,12 +159,12 @@ export class Quota {
 
   readonly #failOpen = (error: unknown) => this.#session.failOpen(error, this.name);
 
-  #acquire(options: PermitOptions, estimate?: Charge) {
+  #acquire(options: PermitOptions, estimate?: PresetCost) {
     const base = this.#demand(options, PERMIT_OPTIONS);
     const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
     const demand = Object.assign(base, { leaseS, estimate });
     const acquire = () => Permit.acquire(this.#session, demand, options.signal);
-    return this.#session.declared.using(this.name, acquire);
+    return this.#session.declared.withQuota(this.name, acquire);
   }
 
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {

@@ -45,7 +45,7 @@ class Adapter(HTTPAdapter):
             reason = getattr(error.args[0], "reason", None) if error.args else None
             # This includes a refused connection and an unknown host.
             if isinstance(reason, urllib3.exceptions.ConnectTimeoutError):
-                exchange.was_not_sent()
+                exchange.refund_unsent()
             exchange.lease.release(failed=True)
             raise
 

@@ -31,6 +31,12 @@ class _Buffer:
         self._is_idle = False
         self.start = b""
 
+    def begin(self) -> None:
+        """The response goes to the caller."""
+        self._exchange.begin_body(self._response.status_code, self._response.headers)
+        if self.start:
+            self._add(self.start)
+
     def _add(self, chunk: bytes) -> None:
         self._exchange.on_chunk(chunk)
         self._received += len(chunk)
@@ -62,19 +68,18 @@ class Body(_Buffer):
             self.start += chunk
 
     def begin(self) -> None:
-        if self.start:
-            self._add(self.start)
+        super().begin()
         loop().post(loop().call_later, IDLE_S, _call_if_alive, weakref.WeakMethod(self._check_idle))
 
     def read(self) -> bytes | None:
         self._is_idle = False
         if not self._chunks:
-            self._receive(is_wanted=True)
+            self._receive(is_for_caller=True)
         return self._pop()
 
-    def _receive(self, is_wanted: bool) -> None:
+    def _receive(self, is_for_caller: bool) -> None:
         with self._reading:
-            if self._has_ended or (is_wanted and self._chunks):
+            if self._has_ended or (is_for_caller and self._chunks):
                 return
             try:
                 if (chunk := next(self._source, None)) is None:
@@ -98,7 +103,7 @@ class Body(_Buffer):
 
     def _read_ahead(self) -> None:
         while self._should_read_ahead():
-            self._receive(is_wanted=False)
+            self._receive(is_for_caller=False)
         self._is_ahead = False
 
     def _end(self, is_complete: bool) -> None:
@@ -143,19 +148,18 @@ class AsyncBody(_Buffer):
             self.start += chunk
 
     def begin(self) -> None:
-        if self.start:
-            self._add(self.start)
+        super().begin()
         self._task = self._loop.create_task(self._read_ahead())
 
     async def read(self) -> bytes | None:
         self._is_idle = False
         if not self._chunks:
-            await self._receive(is_wanted=True)
+            await self._receive(is_for_caller=True)
         return self._pop()
 
-    async def _receive(self, is_wanted: bool) -> None:
+    async def _receive(self, is_for_caller: bool) -> None:
         async with self._reading:
-            if self._has_ended or (is_wanted and self._chunks):
+            if self._has_ended or (is_for_caller and self._chunks):
                 return
             try:
                 if (chunk := await anext(self._source, None)) is not None:
@@ -170,7 +174,7 @@ class AsyncBody(_Buffer):
             while not self._has_ended:
                 await asyncio.sleep(IDLE_S)
                 while self._should_read_ahead():
-                    await self._receive(is_wanted=False)
+                    await self._receive(is_for_caller=False)
                 self._is_idle = True
         finally:
             # The caller's event loop is ending, and its connections with it.

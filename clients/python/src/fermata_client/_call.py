@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 from urllib.parse import quote
 
@@ -83,6 +84,11 @@ def is_transient(status: int, body: Json) -> bool:
 def retry_after(body: Json) -> float | None:
     delay_ms = body.get("retry_after_ms")
     return delay_ms / 1000 if delay_ms else None
+
+
+def unix_time(timestamp: str) -> float:
+    """Parses an RFC 3339 time. Python 3.10 does not accept the Z."""
+    return datetime.fromisoformat(timestamp.replace("Z", "+00:00")).timestamp()
 
 
 def error_of(status: int, problem: Json) -> FermataError:

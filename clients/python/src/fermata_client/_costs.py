@@ -17,8 +17,8 @@ Amounts = dict[str, int]
 
 
 @dataclass
-class Charge:
-    """A preset's cost."""
+class PresetCost:
+    """What a preset counts for one request, before it is fitted to the quota."""
 
     units: Amounts
     short_term: Amounts = field(default_factory=dict)
@@ -51,21 +51,21 @@ def is_rejection(error: ApiError) -> bool:
     return error.status == 400 and (error.field or "").startswith("cost")
 
 
-def counted(charge: Charge, definition: Json) -> Amounts:
+def counted(preset_cost: PresetCost, definition: Json) -> Amounts:
     """Drops the units that no rate counts, and gives each short rate its amount by window ID."""
     known = units(definition) | {"requests"}
-    cost = {unit: amount for unit, amount in charge.units.items() if unit in known or ":" in unit}
+    cost = {unit: amount for unit, amount in preset_cost.units.items() if unit in known or ":" in unit}
     for window, rate in _windows(definition):
-        amount = charge.short_term.get(rate["unit"])
+        amount = preset_cost.short_term.get(rate["unit"])
         is_short = rate.get("per_seconds", SHORT_TERM_S) < SHORT_TERM_S
         if window and is_short and amount is not None and amount != cost.get(rate["unit"]):
             cost[window] = amount
     return cost
 
 
-def fitted(charge: Charge, definition: Json, has_tenant: bool, priority: int) -> Amounts:
+def fitted(preset_cost: PresetCost, definition: Json, has_tenant: bool, priority: int) -> Amounts:
     """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
-    cost = counted(charge, definition)
+    cost = counted(preset_cost, definition)
     reserve_percent = definition.get("reserve_percent", 0) if priority < 0 else 0
     rates = [(window, rate, reserve_percent) for window, rate in _windows(definition)]
     if has_tenant or definition.get("has_default_tenant"):

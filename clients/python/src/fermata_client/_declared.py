@@ -10,12 +10,14 @@ from ._errors import ApiError, FermataError
 T = TypeVar("T")
 
 
-def using(cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]) -> Coroutine[Any, Any, T]:
+def with_quota(
+    cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]
+) -> Coroutine[Any, Any, T]:
     """Runs an operation, and repeats it after creating its quota."""
-    return _using(cluster, quota, use) if quota in cluster.declared else use()
+    return _with_quota(cluster, quota, use) if quota in cluster.declared else use()
 
 
-async def _using(cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]) -> T:
+async def _with_quota(cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]) -> T:
     if quota not in cluster.compared:
         cluster.compared.add(quota)
         cluster.clean_up(f"read quota {quota!r}", _compare(cluster, quota))

@@ -7,13 +7,14 @@ from collections.abc import Callable
 from . import _costs
 from ._call import Call, Json, path
 from ._cluster import Cluster
-from ._costs import Amounts, Charge
+from ._costs import Amounts, PresetCost
 from ._errors import ApiError, FermataError
 from ._retries import FAILOVER_S
 from ._runtime import now, spawn
 
-# An edit of the quota takes this long to reach a cost that had to be fitted, and any other cost.
+# A definition that changes a preset's cost is read again after this long.
 FRESH_S = 2
+# Any other is read again after this long.
 KEEP_S = 60
 
 
@@ -32,17 +33,21 @@ async def load(cluster: Cluster, quota: str, patience: float | None = None) -> J
 
 
 async def adjusted(
-    cluster: Cluster, quota: str, charge: Charge, adjust: Callable[[Charge, Json], Amounts]
+    cluster: Cluster, quota: str, preset_cost: PresetCost, adjust: Callable[[PresetCost, Json], Amounts]
 ) -> Amounts:
     """Applies the quota's definition, which must be recent if it changes the cost."""
     read_at, definition = cluster.definitions.get(quota, (0, None))
     age = now() - read_at
-    if definition is None or age >= KEEP_S or (age >= FRESH_S and adjust(charge, definition) != charge.units):
+    if (
+        definition is None
+        or age >= KEEP_S
+        or (age >= FRESH_S and adjust(preset_cost, definition) != preset_cost.units)
+    ):
         if quota not in cluster.refreshes:
             cluster.refreshes[quota] = spawn(_refresh(cluster, quota))
         await asyncio.wait([cluster.refreshes[quota]])
         _, definition = cluster.definitions.get(quota, (0, definition))
-    return charge.units if definition is None else adjust(charge, definition)
+    return preset_cost.units if definition is None else adjust(preset_cost, definition)
 
 
 async def _refresh(cluster: Cluster, quota: str) -> None:
@@ -54,7 +59,7 @@ async def _refresh(cluster: Cluster, quota: str) -> None:
         del cluster.refreshes[quota]
 
 
-def check(cluster: Cluster, quota: str, estimate: Charge) -> None:
+def check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
     """A limit that the preset cannot count must not look enforced."""
     units = _costs.units(cluster.definitions.get(quota, (0, {}))[1]) - {"requests"}
     if estimate.unpriced and _costs.MONEY in units:

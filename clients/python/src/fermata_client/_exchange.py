@@ -68,8 +68,8 @@ class Exchange:
         has_usage = self._meter.reads_body and (kind.endswith("json") or kind == "text/event-stream")
         return has_usage or self.peeks(status, headers)
 
-    def was_not_sent(self) -> None:
-        self.lease.charge = self._meter.refund(was_sent=False)
+    def refund_unsent(self) -> None:
+        self.lease.actual_cost = self._meter.refund(was_sent=False)
 
     def should_retry(self, response: Response) -> bool:
         """Records a refusal, and returns whether the request should wait for another turn."""
@@ -79,9 +79,9 @@ class Exchange:
             return False
         self._is_settled = True
         if refusal == PERMANENT:
-            self.lease.charge, self.added_headers = self._meter.refund(was_sent=True), _NO_RETRY
+            self.lease.actual_cost, self.added_headers = self._meter.refund(was_sent=True), _NO_RETRY
             return False
-        self.lease.charge = self._meter.result(429, is_stream=False, is_complete=True)
+        self.lease.actual_cost = self._meter.result(429, is_stream=False, is_complete=True)
         delay = self.lease.retry_after = float(min(max(0, refusal), DURATION_MAX_S))
         if not self._is_replayable:
             return False
@@ -108,14 +108,14 @@ class Exchange:
             self._reader.feed(chunk)
 
     def settle(self, is_complete: bool) -> None:
-        """Without a response the estimate stands, because the vendor may have done the work."""
-        if self._is_settled or not self._status:
+        """Replaces the estimate when a body ends. A request without a response keeps its estimate."""
+        if self._is_settled:
             return
         self._is_settled = True
         if self._reader:
             self._reader.end()
         try:
-            self.lease.charge = self._meter.result(self._status, self._is_sse, is_complete)
+            self.lease.actual_cost = self._meter.result(self._status, self._is_sse, is_complete)
         except (TypeError, ValueError) as error:
             log.warning("the preset returned an invalid usage: %s", error)
         self.lease.retry_after = self._meter.refusal_delay

@@ -46,7 +46,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
         launch = Call("POST", "/v1/jobs", body, is_batched=True)
-        return await _declared.using(cluster, body.get("quota", ""), lambda: cluster.send(launch))
+        return await _declared.with_quota(cluster, body.get("quota", ""), lambda: cluster.send(launch))
     except Unavailable as error:
         error.job_id = body["id"]
         raise

@@ -8,10 +8,10 @@ import os
 import threading
 from dataclasses import dataclass
 
-from . import _costs, _declared, _definitions, _outlook
+from . import _costs, _declared, _definitions, _early_timeout
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
-from ._costs import Charge
+from ._costs import PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, log, loop, now, resolve, spawn, wait_until
@@ -43,7 +43,7 @@ class FencingToken:
 class Lease:
     """Callers' threads use the public attributes and the methods that are not coroutines."""
 
-    def __init__(self, cluster: Cluster, options: Options, estimate: Charge | None = None) -> None:
+    def __init__(self, cluster: Cluster, options: Options, estimate: PresetCost | None = None) -> None:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
         self.options = options.in_context()
@@ -51,7 +51,7 @@ class Lease:
         self.id = ""
         self.fencing_token: FencingToken | None = None
         self.settled: dict[str, int] = {}
-        self.charge: Charge | None = None
+        self.actual_cost: PresetCost | None = None
         """A preset's actual cost."""
         self.retry_after: float | None = None
         self.is_released = False
@@ -148,7 +148,7 @@ class Lease:
                 await self._requeue(self.retry_after)
             group = (options.tenant, options.priority or 0)
             wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
-            await _declared.using(self.cluster, options.quota, wait)
+            await _declared.with_quota(self.cluster, options.quota, wait)
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
         except Unavailable as error:
@@ -184,7 +184,7 @@ class Lease:
     async def _requeue(self, delay: float) -> None:
         job = await self._complete(self.cluster.config.unavailable_timeout) if self._attempt else None
         self._throttled_attempt = self._attempt
-        self._attempt, self.retry_after, self.settled, self.charge = None, None, {}, None
+        self._attempt, self.retry_after, self.settled, self.actual_cost = None, None, {}, None
         if job is None or job["state"] in _FINAL_STATES:
             # The cluster may not know of the refusal, so back off here.
             self._launch = None
@@ -199,7 +199,7 @@ class Lease:
                 _costs.fitted, has_tenant=options.tenant is not None, priority=options.priority or 0
             )
             cost = await _definitions.adjusted(self.cluster, options.quota, self._estimate, fit)
-            _definitions.check(self.cluster, options.quota, self._estimate)
+            _definitions.check_units(self.cluster, options.quota, self._estimate)
         left = self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
@@ -276,14 +276,16 @@ class Lease:
         if now() < self.deadline:
             self._report = watch.add(self.id, "start")
             self._note_renewal(self._renewed_at)
-            outlook = None
+            early_timeout = None
             if self._estimate and self.deadline < math.inf:
-                outlook = spawn(_outlook.fail_if_hopeless(self.cluster, self.id, self.deadline, self._report))
+                early_timeout = spawn(
+                    _early_timeout.fail_if_too_late(self.cluster, self.id, self.deadline, self._report)
+                )
             try:
                 job = await wait_until(self._report, launch.deadline)
             finally:
-                if outlook:
-                    outlook.cancel()
+                if early_timeout:
+                    early_timeout.cancel()
                 self._report = None
                 self._stop_renewing()
             if job:
@@ -356,10 +358,10 @@ class Lease:
     async def _complete(self, patience: float) -> Json | None:
         """Completes the attempt with as much of its cost as the quota accepts, and returns the job."""
         quota = self.options.quota
-        charge = self.charge or self._estimate or Charge(dict(self.settled))
-        cost = charge.units
+        preset_cost = self.actual_cost or self._estimate or PresetCost(dict(self.settled))
+        cost = preset_cost.units
         if self._estimate:
-            cost = await _definitions.adjusted(self.cluster, quota, charge, _costs.counted)
+            cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
         throttled = None if self.retry_after is None else {"retry_after_s": self.retry_after}
         while True:
             body = present(attempt=self._attempt, code=self._code, cost=cost or None, throttled=throttled)
@@ -370,7 +372,7 @@ class Lease:
                     raise
                 if not self._estimate:
                     log.warning("permit %s cannot settle all of %s: %s", self.id, cost, error)
-            counted = _costs.counted(charge, await _definitions.load(self.cluster, quota))
+            counted = _costs.counted(preset_cost, await _definitions.load(self.cluster, quota))
             cost = {} if counted == cost else counted
 
     async def _withdraw(self, launch: Call) -> None:

@@ -9,6 +9,7 @@ from urllib.parse import unquote, urlsplit
 
 from . import presets
 from ._cluster import Cluster
+from ._costs import MONEY
 from ._errors import ApiError
 from ._messages import Request
 from ._meters import NO_PROMPT, Meter, Prompt, TokenMeter
@@ -36,6 +37,7 @@ class Limiter:
         if not isinstance(preset, Preset) and preset not in _PRESETS:
             raise ValueError(f"preset: expected a Preset or one of {', '.join(_PRESETS)}, got {preset!r}")
         names = list(quota.values()) if isinstance(quota, Mapping) else [quota]
+        # A `Quota` is callable too, as a decorator.
         is_function = callable(quota) and not hasattr(quota, "permit")
         if not (is_function or (names and all(isinstance(name, str) and name for name in names))):
             raise TypeError(f"quota: expected a name, names by model or a function, got {quota!r}")
@@ -62,7 +64,7 @@ class Limiter:
         body = (request.json() or form) if self._vendor or isinstance(self._quota, Mapping) else None
         path = urlsplit(request.url).path
         model = _model(body, path)
-        options = dataclasses.replace(self._options.in_context(), quota=self._choose_quota(request, model))
+        options = dataclasses.replace(self._options, quota=self._choose_quota(request, model))
         if self._vendor:
             return options, self._token_meters(self._vendor, request, body, path, model)
         estimate = {**(options.cost or {}), **(self.preset.estimate(request) if self.preset.estimate else {})}
@@ -86,17 +88,17 @@ class Limiter:
         kind = route_kind(vendor, path) if request.method == "POST" else "free"
         # A gateway may have routes of its own.
         kind = kind or ("generates" if find(body, ["model"]) else "free")
-        runs_model = kind in ("generates", "reads")
+        runs_model = kind in ("generates", "input_only")
         prompt = Prompt.of(vendor, body, kind == "generates") if runs_model else NO_PROMPT
         estimate = self.preset.estimate
-        own = estimate(request) if estimate and not isinstance(estimate, presets._Estimate) else {}
+        user_estimate = estimate(request) if estimate and not isinstance(estimate, presets._Estimate) else {}
         price = for_model(self._prices or {}, model)
         is_unpriced = self._prices is not None and price is None
         recent = self._recent_outputs(model)
 
         def new_meter() -> Meter:
-            fixed = {**(self._options.cost or {}), **({"microusd": 0} if is_unpriced else {})}
-            meter = TokenMeter(vendor, prompt, price, recent, fixed, own)
+            base_cost = {**(self._options.cost or {}), **({MONEY: 0} if is_unpriced else {})}
+            meter = TokenMeter(vendor, prompt, price, recent, base_cost, user_estimate)
             if is_unpriced and runs_model:
                 meter.estimate.unpriced = f"prices has no entry for the model {model!r}"
             if kind == "unmetered":

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _refusals
-from ._costs import COST_MAX, MONEY, Charge, checked
+from ._costs import COST_MAX, MONEY, PresetCost, checked
 from ._inputs import input_tokens
 from ._messages import Cost
 from ._prices import Price
@@ -20,7 +20,7 @@ class Meter:
     """Counts with the functions of a user's preset. The estimate stands unless `usage` replaces it."""
 
     def __init__(self, estimate: Cost, usage: Usage | None) -> None:
-        self.estimate = Charge(checked(estimate))
+        self.estimate = PresetCost(checked(estimate))
         self.reads_body = usage is not None
         self.refusal_delay: float | None = None
         """Set if a successful response turned out to be a refusal."""
@@ -32,12 +32,12 @@ class Meter:
         if self._usage:
             self._cost = self._usage(self._cost, message) or self._cost
 
-    def result(self, status: int, is_stream: bool, is_complete: bool) -> Charge:
-        return Charge(self.estimate.units | checked(self._cost))
+    def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
+        return PresetCost(self.estimate.units | checked(self._cost))
 
-    def refund(self, was_sent: bool) -> Charge:
-        """The cost of a request that did no work. One that was sent still counts, which paces repeats."""
-        return Charge(dict.fromkeys(self.estimate.units, 0) | {"requests": int(was_sent)})
+    def refund(self, was_sent: bool) -> PresetCost:
+        """The cost of a request that did no work. If sent, it still counts as a request."""
+        return PresetCost(dict.fromkeys(self.estimate.units, 0) | {"requests": int(was_sent)})
 
 
 @dataclass
@@ -91,20 +91,22 @@ class TokenMeter(Meter):
         prompt: Prompt,
         price: Price | None,
         recent: deque[float],
-        fixed: Cost,
-        own: Cost,
+        base_cost: Cost,
+        user_estimate: Cost,
     ) -> None:
-        """`fixed` has the units that are not tokens, and `own` replaces the estimate."""
-        super().__init__(fixed, None)
+        """`base_cost` has the units that are not tokens, and `user_estimate` replaces the estimate."""
+        super().__init__(base_cost, None)
         self.reads_body = prompt is not NO_PROMPT
         self._vendor, self._prompt, self._price, self._recent = vendor, prompt, price, recent
-        self._fixed, own = checked(fixed), checked(own)
-        self._reserved = own.get("tokens", prompt.reserved())
+        self._base_cost, user_estimate = checked(base_cost), checked(user_estimate)
+        self._reserved = user_estimate.get("tokens", prompt.reserved())
         self._reported: dict[str, int] = {}
-        self._streamed_pieces = self._streamed_bytes = 0
+        self._streamed_deltas = self._streamed_bytes = 0
         self._likely = prompt.likely(recent)
-        self._fixed |= {unit: amount for unit, amount in own.items() if unit not in self._likely.units()}
-        self.estimate = Charge(self._charge(self._likely).units | own)
+        self._base_cost |= {
+            unit: amount for unit, amount in user_estimate.items() if unit not in self._likely.units()
+        }
+        self.estimate = PresetCost(self._cost_of(self._likely).units | user_estimate)
         if vendor["limiter"] == "reserves_output":
             self.estimate.short_term["tokens"] = self._reserved
 
@@ -114,7 +116,7 @@ class TokenMeter(Meter):
             self.refusal_delay = _refusals.stream_delay(event) or self.refusal_delay
             for text in find(event, vendor["streamed"]):
                 if isinstance(text, str) and text:
-                    self._streamed_pieces += 1
+                    self._streamed_deltas += 1
                     self._streamed_bytes += len(text.encode(errors="replace"))
             # Counts are cumulative, and a later event may leave some out.
             inputs = ("input", "cache_reads", "cache_writes")
@@ -123,15 +125,15 @@ class TokenMeter(Meter):
                     counts = {name: count(usage, vendor[name]) for name in names}
                     self._reported |= {name: found for name, found in counts.items() if found is not None}
 
-    def result(self, status: int, is_stream: bool, is_complete: bool) -> Charge:
-        was_refused = self.refusal_delay is not None and not (self._streamed_pieces or self._reported)
+    def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
+        was_refused = self.refusal_delay is not None and not (self._streamed_deltas or self._reported)
         if status >= 300 or was_refused:
-            return self._charge(Tokens())
+            return self._cost_of(Tokens())
         tokens = self._used(is_stream)
         # A stream that was stopped says nothing about the length of outputs.
         if self._prompt.output_limit != 0 and (is_complete or "output" in self._reported):
             self._recent.append(tokens.output / self._prompt.choices)
-        return self._charge(tokens)
+        return self._cost_of(tokens)
 
     def _used(self, is_stream: bool) -> Tokens:
         reported = self._reported
@@ -144,22 +146,22 @@ class TokenMeter(Meter):
             output = reported["output"]
         elif is_stream:
             by_size = math.ceil(self._streamed_bytes / RULES["inputs"]["bytes_per_token"])
-            output = max(self._streamed_pieces, by_size)
+            output = max(self._streamed_deltas, by_size)
         else:
             output = self._likely.output
         if self._vendor["input_includes_cache"]:
             inputs = max(0, inputs - reads - writes)
         return Tokens(inputs, reads, writes, output)
 
-    def _charge(self, tokens: Tokens) -> Charge:
-        charge = Charge(self._fixed | tokens.units())
+    def _cost_of(self, tokens: Tokens) -> PresetCost:
+        preset_cost = PresetCost(self._base_cost | tokens.units())
         if self._price is not None:
             money = sum(amount * self._price[kind] for kind, amount in vars(tokens).items())
-            charge.units[MONEY] = math.floor(min(money + 0.5, COST_MAX))
+            preset_cost.units[MONEY] = math.floor(min(money + 0.5, COST_MAX))
         if self._vendor["limiter"] == "reserves_output":
             # The limiter keeps its reservation, even for a request that fails.
-            charge.short_term["tokens"] = max(self._reserved, charge.units["tokens"])
+            preset_cost.short_term["tokens"] = max(self._reserved, preset_cost.units["tokens"])
         elif self._vendor["limiter"] == "exempts_cache_reads":
             for unit in ("tokens", "input_tokens"):
-                charge.short_term[unit] = charge.units[unit] - tokens.cached_input
-        return charge
+                preset_cost.short_term[unit] = preset_cost.units[unit] - tokens.cached_input
+        return preset_cost

@@ -41,10 +41,12 @@ class _Quota:
         self, operation: Callable[[Cluster, Options], Coroutine[Any, Any, T]], options: Options
     ) -> Coroutine[Any, Any, T]:
         options = options.in_context()
-        return _declared.using(self._cluster, self.name, lambda: operation(self._cluster, options))
+        return _declared.with_quota(self._cluster, self.name, lambda: operation(self._cluster, options))
 
     def _get(self) -> Coroutine[Any, Any, dict[str, Any]]:
-        return _declared.using(self._cluster, self.name, lambda: self._cluster.send(Call("GET", self._path)))
+        return _declared.with_quota(
+            self._cluster, self.name, lambda: self._cluster.send(Call("GET", self._path))
+        )
 
 
 class Quota(_Quota):

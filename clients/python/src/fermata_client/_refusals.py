@@ -7,9 +7,9 @@ import math
 import re
 import time
 from collections.abc import Iterator, Mapping
-from datetime import datetime
 from typing import Any
 
+from ._call import unix_time
 from ._messages import PERMANENT, Refusal, Response
 from ._vendors import RULES, find
 
@@ -36,9 +36,8 @@ def retry_after(response: Response) -> float | None:
 
 def default_refusal(response: Response) -> Refusal:
     """A 429, or a 503 that names a delay."""
-    if response.status == 429:
-        return _backoff(response, 1)
-    return _backoff(response, 1) if response.status == 503 and retry_after(response) is not None else None
+    is_refusal = response.status == 429 or (response.status == 503 and retry_after(response) is not None)
+    return _backoff(response, 1) if is_refusal else None
 
 
 def model_refusal(response: Response) -> Refusal:
@@ -68,7 +67,9 @@ def stream_delay(event: Any) -> float | None:
     errors = [error for error in find(event, ["error", "response.error"]) if error]
     if not errors and find(event, ["type"]) == ["error"]:
         errors = [event]
-    text = json.dumps(errors) if errors else ""
+    if not errors:
+        return None
+    text = json.dumps(errors)
     if not re.search(_RULES["in_stream"], text) or re.search(_RULES["permanent"], text):
         return None
     delay = _delay_in(text) or 1
@@ -112,7 +113,7 @@ def _until(reset: str) -> float | None:
             return number
         return max(0, (number if number < 1e12 else number / 1000) - time.time())
     with contextlib.suppress(ValueError, OverflowError):
-        return max(0, datetime.fromisoformat(reset.replace("Z", "+00:00")).timestamp() - time.time())
+        return max(0, unix_time(reset) - time.time())
     return _duration(reset)
 
 

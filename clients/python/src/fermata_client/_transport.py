@@ -63,7 +63,7 @@ def _denied(library: Any, error: FermataError) -> Any:
 def _note_failure(library: Any, exchange: Exchange, error: BaseException) -> None:
     unsent = (library.ConnectError, library.ConnectTimeout, library.PoolTimeout, library.ProxyError)
     if isinstance(error, (*unsent, library.UnsupportedProtocol)):
-        exchange.was_not_sent()
+        exchange.refund_unsent()
 
 
 def _relayed(library: Any, exchange: Exchange, response: Any, stream: Any) -> Any:
@@ -97,7 +97,6 @@ class Transport(_Transport, httpx2.BaseTransport):
                 body = Body(exchange, response)
                 body.peek()
                 if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
-                    exchange.begin_body(response.status_code, response.headers)
                     body.begin()
                     return _relayed(
                         library, exchange, response, _subclass(Stream, library.SyncByteStream)(body)
@@ -136,7 +135,6 @@ class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
                 body = AsyncBody(exchange, response)
                 await body.peek()
                 if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
-                    exchange.begin_body(response.status_code, response.headers)
                     body.begin()
                     stream = _subclass(AsyncStream, library.AsyncByteStream)(body)
                     return _relayed(library, exchange, response, stream)

@@ -38,8 +38,8 @@ class Preset:
     """Gets the cost so far, and the JSON body or each event of a stream. Returns the new cost, or None."""
 
 
-# The functions of the built-in presets give the vendor's limiter, for users' presets to build on. An HTTP
-# client recognizes them, and applies all of the vendor's rules instead.
+# Users' presets may call these functions, which return what the vendor's limiter counts. `Limiter` does not
+# call them: it recognizes them and uses a `TokenMeter`, which also counts the bill.
 
 
 @dataclass(frozen=True, eq=False)

@@ -19,7 +19,10 @@ export class Completion {
   ) {}
 
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
-  async complete(job: JobView, { outcome, cost, charge, throttledMs }: Report): Promise<boolean> {
+  async complete(
+    job: JobView,
+    { outcome, cost, actualCost, throttledMs }: Report,
+  ): Promise<boolean> {
     const code = outcome === "succeeded" ? 0 : 1;
     const throttled = throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000 };
     const send = async (cost?: Cost) => {
@@ -34,7 +37,7 @@ export class Completion {
         if (!isCostError(error)) throw error;
         this.warning = error.message;
         const definition = await this.cluster.definitions.read(this.quota);
-        const known = counted(charge ?? { units: actual }, definition);
+        const known = counted(actualCost ?? { units: actual }, definition);
         return send(known).catch(() => send());
       });
     } catch (error) {

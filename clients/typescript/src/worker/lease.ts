@@ -13,11 +13,11 @@ import type { Delivery } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { Completion } from "./completion";
 import { groupOf } from "./line";
-import { abortIfHopeless, Hopeless } from "./outlook";
+import { abortIfTooLate, EarlyTimeout } from "./early-timeout";
 import { Renewal } from "./renewal";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
-import { check, counted, fit, isCostError } from "./units";
+import { checkUnits, counted, fit, isCostError } from "./units";
 
 /** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
 const ROUNDING_MS_MAX = 250;
@@ -113,11 +113,11 @@ export class Lease {
 
   async #fitted(report: Report): Promise<Report> {
     const { quota, estimate } = this.#demand;
-    const charge = report.charge ?? estimate;
-    if (!charge || Object.keys(charge.units).length === 0) return report;
-    const adjust = counted.bind(undefined, charge);
-    const definition = await this.#cluster.definitions.current(quota, charge, adjust);
-    return { ...report, charge, cost: definition ? adjust(definition) : charge.units };
+    const actualCost = report.actualCost ?? estimate;
+    if (!actualCost || Object.keys(actualCost.units).length === 0) return report;
+    const adjust = counted.bind(undefined, actualCost);
+    const definition = await this.#cluster.definitions.current(quota, actualCost, adjust);
+    return { ...report, actualCost, cost: definition ? adjust(definition) : actualCost.units };
   }
 
   #forget(): Launch | undefined {
@@ -139,7 +139,7 @@ export class Lease {
       const isRefused =
         error instanceof ApiError
           ? error.code !== "final"
-          : error instanceof QuotaTimeout && !(error instanceof Hopeless);
+          : error instanceof QuotaTimeout && !(error instanceof EarlyTimeout);
       if (error instanceof QuotaTimeout) {
         error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
       }
@@ -232,7 +232,7 @@ export class Lease {
     const { estimate, deadline } = this.#demand;
     const started = this.#cluster.watch().wait(id, "start", signal);
     if (!estimate || deadline === Infinity) return started;
-    return started.finally(abortIfHopeless(this.#cluster, id, deadline, signal));
+    return started.finally(abortIfTooLate(this.#cluster, id, deadline, signal));
   }
 
   async #prepare(mayQueue: boolean): Promise<Launch> {
@@ -243,7 +243,7 @@ export class Lease {
       const adjust = fit.bind(undefined, estimate, this.#demand);
       const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
       cost = definition ? adjust(definition) : estimate.units;
-      warnings = definition && check(quota, estimate, definition);
+      warnings = definition && checkUnits(quota, estimate, definition);
     }
     const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
     const expiresAt = now() + timeoutS * 1000;

@@ -1,7 +1,7 @@
 // Fits a preset's cost to a quota, which rejects unknown units and costs above its capacity.
 import { isDeepStrictEqual } from "node:util";
 import { ApiError } from "../errors";
-import { type Charge, CLEANUP_MS, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
+import { type PresetCost, CLEANUP_MS, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
 import { now } from "../time";
 import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
@@ -10,7 +10,7 @@ import { until } from "./tasks";
 
 /** How long an edit that adds a unit or raises a limit can go unnoticed. */
 const FRESH_MS = 2000;
-/** How long any other edit can. */
+/** How long any other edit can go unnoticed. */
 const KEEP_MS = 60_000;
 /** A shorter rate stands for the vendor's limiter, and any other for a budget. */
 const SHORT_TERM_S = 86_400;
@@ -50,7 +50,7 @@ export class Definitions {
   }
 
   /** Returns the definition if it can be read. If `adjust` changes the cost, it is a recent one. */
-  async current(quota: string, { units }: Charge, adjust: (definition: Definition) => Cost) {
+  async current(quota: string, { units }: PresetCost, adjust: (definition: Definition) => Cost) {
     const { definition, readAt = 0 } = this.#cache.get(quota) ?? {};
     const age = now() - readAt;
     if (definition && age < KEEP_MS) {
@@ -92,7 +92,7 @@ const windowsOf = ({ rates = [], usage }: Definition) =>
   rates.map((rate, at) => ({ ...rate, window: usage?.rates?.[at]?.window }));
 
 /** Drops the units that no rate counts, and gives each short rate its amount by window ID. */
-export function counted({ units, shortTerm = {} }: Charge, definition: Definition): Cost {
+export function counted({ units, shortTerm = {} }: PresetCost, definition: Definition): Cost {
   const known = ["requests", ...unitsOf(definition)];
   const isKnown = ([unit]: [string, number]) => known.includes(unit) || unit.includes(":");
   const cost = Object.fromEntries(Object.entries(units).filter(isKnown));
@@ -105,7 +105,11 @@ export function counted({ units, shortTerm = {} }: Charge, definition: Definitio
 }
 
 /** Also lowers each amount to the most that can ever be granted. Settlement charges the rest. */
-export function fit(estimate: Charge, { tenant, priority = 0 }: Demand, definition: Definition) {
+export function fit(
+  estimate: PresetCost,
+  { tenant, priority = 0 }: Demand,
+  definition: Definition,
+) {
   const cost = counted(estimate, definition);
   const limit = (rates: (Rate & { window?: string })[] = [], percent: number) => {
     for (const { unit, window, count, burst } of rates) {
@@ -120,7 +124,7 @@ export function fit(estimate: Charge, { tenant, priority = 0 }: Demand, definiti
 }
 
 /** A limit that the preset cannot count must not look enforced. Returns warnings, or throws. */
-export function check(quota: string, estimate: Charge, definition: Definition): string[] {
+export function checkUnits(quota: string, estimate: PresetCost, definition: Definition): string[] {
   const units = unitsOf(definition).filter((unit) => unit !== "requests");
   if (estimate.unpriced && units.includes(MONEY)) {
     throw new ApiError(

@@ -16,10 +16,10 @@ interface Why {
 }
 
 /** Unlike after the cluster's own timeout, the job is still queued. */
-export class Hopeless extends QuotaTimeout {}
+export class EarlyTimeout extends QuotaTimeout {}
 
 /** Aborts `signal` once the job cannot start by `deadline`. Returns a function that stops this. */
-export function abortIfHopeless(cluster: Cluster, job: string, deadline: number, signal: Signal) {
+export function abortIfTooLate(cluster: Cluster, job: string, deadline: number, signal: Signal) {
   const stopped = new Signal();
   let pauseMs = FIRST_CHECK_MS;
   const check = () => {
@@ -41,7 +41,10 @@ export function abortIfHopeless(cluster: Cluster, job: string, deadline: number,
   };
 }
 
-function timeoutOf({ gates = [], times_out_at = "" }: Why, leftMs: number): Hopeless | undefined {
+function timeoutOf(
+  { gates = [], times_out_at = "" }: Why,
+  leftMs: number,
+): EarlyTimeout | undefined {
   // Both times are the cluster's, so this machine's clock does not matter.
   const [last] = gates
     .map((gate) => ({
@@ -52,5 +55,5 @@ function timeoutOf({ gates = [], times_out_at = "" }: Why, leftMs: number): Hope
     .sort((a, b) => b.lateMs - a.lateMs);
   if (!last) return undefined;
   const message = `${last.id} has no room until ${last.opens_at}, which is after the timeout`;
-  return new Hopeless(message, Math.ceil(Math.max(0, leftMs) + last.lateMs));
+  return new EarlyTimeout(message, Math.ceil(Math.max(0, leftMs) + last.lateMs));
 }

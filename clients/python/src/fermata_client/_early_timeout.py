@@ -2,9 +2,8 @@
 
 import asyncio
 import contextlib
-from datetime import datetime
 
-from ._call import Call, Json, path
+from ._call import Call, Json, path, unix_time
 from ._cluster import Cluster
 from ._errors import FermataError, QuotaTimeout
 from ._runtime import now
@@ -15,7 +14,7 @@ FIRST_CHECK_S = 0.25
 CHECK_PAUSE_MAX_S = 30
 
 
-async def fail_if_hopeless(cluster: Cluster, job: str, deadline: float, report: Report) -> None:
+async def fail_if_too_late(cluster: Cluster, job: str, deadline: float, report: Report) -> None:
     """Runs until it is cancelled, or fails the report."""
     pause = FIRST_CHECK_S
     while not report.done():
@@ -32,12 +31,8 @@ def _timeout(why: Json, left: float) -> QuotaTimeout | None:
     gates = [gate for gate in why.get("gates", []) if not gate["open"] and gate.get("opens_at")]
     if not (gates and why.get("times_out_at")):
         return None
-    gate = max(gates, key=lambda gate: _seconds(gate["opens_at"]))
+    gate = max(gates, key=lambda gate: unix_time(gate["opens_at"]))
     # Both times are the cluster's, so this machine's clock does not matter.
-    late = _seconds(gate["opens_at"]) - _seconds(why["times_out_at"])
+    late = unix_time(gate["opens_at"]) - unix_time(why["times_out_at"])
     message = f"{gate.get('id')} has no room until {gate['opens_at']}, which is after the timeout"
     return QuotaTimeout(message, max(0, left) + late) if late > 0 else None
-
-
-def _seconds(timestamp: str) -> float:
-    return datetime.fromisoformat(timestamp.replace("Z", "+00:00")).timestamp()

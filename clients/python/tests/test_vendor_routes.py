@@ -1,22 +1,15 @@
 """Every endpoint of the installed SDKs has a rule in vendors.json."""
 
 import importlib.util
-import json
 import re
 from pathlib import Path
 
 import pytest
 
-from harness.installed import CLIENTS
+from fermata_client._vendors import RULES, route_kind
 
-RULES = json.loads((CLIENTS / "python/src/fermata_client/vendors.json").read_text())["vendors"]
 # Other methods never run a model.
 POST = re.compile(r'self\._post\(\s*(?:path_template\(\s*)?f?"([^"?]+)')
-
-
-def kind_of(sdk, path):
-    routes = RULES[sdk]["routes"]
-    return next((kind for kind in routes if any(re.search(it, path) for it in routes[kind])), None)
 
 
 def endpoints(sdk):
@@ -38,6 +31,6 @@ def endpoints(sdk):
     ],
 )
 def test_every_endpoint_is_classified(sdk, generating):
-    kinds = {path: kind_of(sdk, path) for path in endpoints(sdk)}
+    kinds = {path: route_kind(RULES["vendors"][sdk], path) for path in endpoints(sdk)}
     assert [path for path, kind in kinds.items() if kind is None] == []
     assert {path for path, kind in kinds.items() if kind == "generates"} == generating
