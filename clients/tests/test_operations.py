@@ -3,6 +3,8 @@
 import subprocess
 import time
 
+import pytest
+
 from harness.scenario import Case, Each
 from harness.wait import wait_for
 
@@ -76,6 +78,28 @@ def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
         cluster.api("DELETE", f"/v1/windows/cap:{quota}")
         driver.result()
         assert cluster.used(quota) == {"requests": 1}
+
+
+def test_take_reports_what_remains(each: Each, cluster, request):
+    if request.config.getoption("--released"):
+        pytest.skip("0.3.0 does not report it")
+
+    @each
+    def _(case: Case):
+        driver, quota = case.driver(), case.name()
+        rates = [
+            {"unit": unit, "count": count, "per_seconds": 3600, "style": "sliding"}
+            for unit, count in [("requests", 10), ("tokens", 1000)]
+        ]
+        cluster.api("PUT", f"/v1/quotas/{quota}", {"rates": rates})
+        for tokens, expected in [
+            (1, [True, "requests", 10, 9]),
+            (599, [True, "tokens", 1000, 400]),
+            (599, [False, "tokens", 1000, 400]),
+        ]:
+            take = driver.call("take_result", quota=quota, cost={"tokens": tokens})
+            assert take["rate"] == expected
+            assert 3300 < take["s"] <= 3600
 
 
 def start_worker(case: Case, program: str) -> str:

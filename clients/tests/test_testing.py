@@ -77,7 +77,8 @@ class Project:
         self.write(dict(re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL)))
 
     def pytest(self, *arguments):
-        return [self.installed.python, "-m", "pytest", "-q", "-W", "error", *arguments]
+        options = ["-q", "-W", "error", "-p", "no:langsmith_plugin"]
+        return [self.installed.python, "-m", "pytest", *options, *arguments]
 
     def node(self, *arguments):
         modules = self.directory / "node_modules"
@@ -404,8 +405,10 @@ for (const round of [1, 2, 3]) {
     execFileSync(process.execPath, ["-e", child]);
     await expect(node.client.quota("crm").take({ timeoutMs: 0 })).rejects.toThrow(QuotaTimeout);
     await early.defineQuota("crm", { rate: "9/1h" });
+    const late = await early.quota("crm").acquire();
     await node.stop();
     await node.stop();
+    await late.release();
     await expect(early.quota("crm").take()).rejects.toThrow("the test node has stopped");
     runner.useRealTimers();
     expect(JSON.stringify(Object.entries(process.env).sort())).toBe(before);

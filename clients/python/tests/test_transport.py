@@ -116,6 +116,14 @@ def test_retries_are_bounded(node, call):
     assert all("throttled" in body for body in node.bodies("completed"))
 
 
+def test_overload_pauses_only_its_request_and_keeps_its_status(node, call):
+    began = time.monotonic()
+    response = call([(529, {"retry-after-ms": "50"}, b"busy")], "anthropic", retries=2)
+    assert time.monotonic() - began >= 0.1
+    assert (response.status_code, response.text, call.calls) == (529, "busy", 3)
+    assert ["throttled" in body for body in node.bodies("completed")] == [False] * 3
+
+
 def test_delay_beyond_the_timeout_is_not_awaited(call):
     response = call([(429, {"retry-after": "3600"}, b"own")], timeout=60)
     assert (response.status_code, response.headers["retry-after"], response.text) == (429, "3600", "own")

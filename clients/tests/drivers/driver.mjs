@@ -90,6 +90,10 @@ const operations = {
     const { ok, retryAfterMs } = await fermata.quota(command.quota).tryTake(chargeOptions(command));
     return { ok, retry_after_s: seconds(retryAfterMs) };
   },
+  async take_result(command) {
+    const take = await fermata.quota(command.quota).tryTake(chargeOptions(command));
+    return { rate: [take.ok, take.unit, take.limit, take.remaining], s: seconds(take.resetAfterMs) };
+  },
   charge: (command) => fermata.quota(command.quota).charge(chargeOptions(command)),
   submit: async ({ event, id, params, dedup_key }) =>
     jobReply(await fermata.submit(event, { id, params, dedupKey: dedup_key })),

@@ -234,6 +234,10 @@ class Driver:
         take = await result(self.fermata.quota(quota).try_take(**arguments))
         return {"ok": bool(take), "retry_after_s": take.retry_after}
 
+    async def take_result(self, quota, **arguments):
+        take = await result(self.fermata.quota(quota).try_take(**arguments))
+        return {"rate": [take.ok, take.unit, take.limit, take.remaining], "s": take.reset_after}
+
     async def charge(self, quota, **arguments):
         await result(self.fermata.quota(quota).charge(**arguments))
 

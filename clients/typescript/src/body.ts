@@ -78,6 +78,20 @@ export class ResponseBody {
   }
 }
 
+/** Fails the reads after an abort, even of chunks that were read ahead. */
+export function abortable(body: ReadableStream<Uint8Array>, signal: AbortSignal | undefined) {
+  if (!signal) return body;
+  const reader = body.getReader();
+  const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
+    signal.throwIfAborted();
+    const { value } = await reader.read();
+    if (value) controller.enqueue(value);
+    else controller.close();
+  };
+  const cancel = (reason: unknown) => reader.cancel(reason);
+  return new ReadableStream<Uint8Array>({ pull, cancel }, { highWaterMark: 0 });
+}
+
 /** Returns an observer that finds the JSON messages in a body, if its type has any. */
 export function messageObserver(
   headers: Headers,

@@ -1,6 +1,7 @@
 // A `fetch` that holds a permit for each request. Only the estimated cost reaches the cluster.
+import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "./abort";
-import { isJson, isStream, messageObserver, ResponseBody } from "./body";
+import { abortable, isJson, isStream, messageObserver, ResponseBody } from "./body";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
 import { parseJson, pick } from "./json";
 import type { Limiter } from "./limiter";
@@ -85,17 +86,20 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         permit.settleActual(
           refusal === "permanent" ? refund(meter, true) : meter.result(429, false, true),
         );
-        if (refusal !== "permanent") permit.throttled(refusal);
+        const backsOff = refusal !== "permanent" && !limiter.isOverload(status);
+        if (backsOff) permit.throttled(refusal);
         const isInTime = refusal !== "permanent" && now() + refusal < deadline;
         // Without the cluster there is no backoff to wait for.
         if (!isInTime || retries === 0 || !permit.fencingToken) {
           // The backoff must not wait for the caller to read the body.
           await permit.end("failed");
-          const final = { status: refusal === "permanent" ? status : 429, isFinal: true };
+          const final = { status: backsOff ? 429 : status, isFinal: true };
           return await relay(response, body.stream(undefined, hold.end), hold, final);
         }
         body.discard();
-        next = hold.requeue();
+        const acquireAgain = () =>
+          acquire(plan.quota, meter.estimate, Math.max(0, deadline - now()), signal);
+        next = backsOff ? hold.requeue() : hold.pause(refusal).then(acquireAgain);
       } catch (error) {
         // Otherwise the estimate stands, because the vendor may have done the work.
         if (UNSENT.test(String(pick(error, "cause", "code"))))
@@ -109,6 +113,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
 
 /** One attempt's use of a permit. The attempt is aborted if the permit is lost or held too long. */
 class Hold {
+  readonly callerSignal: AbortSignal | undefined;
   readonly #permit: Permit;
   readonly #controller = new AbortController();
   readonly #unfollow: (() => void)[];
@@ -116,6 +121,7 @@ class Hold {
   #settle: ((isComplete: boolean) => void) | undefined;
 
   constructor(permit: Permit, signal: AbortSignal | undefined) {
+    this.callerSignal = signal;
     this.#permit = permit;
     this.#unfollow = [follow(signal, this.#controller), follow(permit.signal, this.#controller)];
   }
@@ -152,6 +158,12 @@ class Hold {
   requeue(): Promise<Permit> {
     this.#stop();
     return this.#permit.requeue();
+  }
+
+  /** Releases the permit and waits, without delaying anyone else. */
+  async pause(ms: number): Promise<void> {
+    await this.end(false);
+    await sleep(ms, undefined, { signal: this.callerSignal });
   }
 
   #stop(): void {
@@ -194,9 +206,14 @@ async function relay(
   const headers = new Headers(response.headers);
   if (isFinal) headers.set("x-should-retry", "false");
   const statusText = status === response.status ? response.statusText : "Too Many Requests";
-  const copy = new Response(response.body && body, { status, statusText, headers });
-  const { url, redirected, type } = response;
+  const copied = response.body && abortable(body, hold.callerSignal);
+  return withOrigin(new Response(copied, { status, statusText, headers }), response);
+}
+
+/** The constructor of `Response` cannot set these properties, and its `clone` would lose them. */
+function withOrigin(copy: Response, { url, redirected, type }: Response): Response {
   return Object.defineProperties(copy, {
+    clone: { value: () => withOrigin(Response.prototype.clone.call(copy), copy) },
     url: { value: url },
     redirected: { value: redirected },
     type: { value: type },

@@ -1,4 +1,5 @@
 // Chooses the quota and the meter of each request of a limited `fetch`.
+import { unescape } from "node:querystring";
 import { checkCost } from "./cost";
 import { ApiError, shown } from "./errors";
 import { pick } from "./json";
@@ -7,6 +8,7 @@ import { type Meter, NO_PROMPT, presetMeter, promptOf, TokenMeter } from "./mete
 import { type Preset, vendorOf } from "./presets";
 import { checkPrices, forModel, type Price } from "./prices";
 import { type Cost, MONEY } from "./protocol";
+import { modelRefusal, OVERLOADED } from "./refusals";
 import { routeKind, RULES } from "./vendors";
 
 /** A quota's name, names by model with `*` for the rest, or a function of the request. */
@@ -44,6 +46,11 @@ export class Limiter {
     }
   }
 
+  /** Whether a refusal is about the vendor's own load, and says nothing of the account's limits. */
+  isOverload(status: number): boolean {
+    return status === OVERLOADED && this.preset.refusal === modelRefusal;
+  }
+
   /** The request's quota, and what makes a meter for each of its attempts. */
   plan(request: VendorRequest, form?: FormData): { quota: string; newMeter: () => Meter } {
     const { estimate, usage } = this.preset;
@@ -51,7 +58,9 @@ export class Limiter {
     const body = vendor || typeof this.quota === "object" ? request.json() : undefined;
     const path = request.url.replace(/^\w+:\/\/[^/]*|[?#].*/g, "");
     const inPath = new RegExp(RULES.model_in_path).exec(path)?.[1];
-    const model = [pick(body, "model"), form?.get("model"), inPath].find(isName);
+    const model = [pick(body, "model"), form?.get("model"), inPath && unescape(inPath)].find(
+      isName,
+    );
     const quota = this.#chooseQuota(request, model);
     if (!vendor) {
       const units = { ...this.#cost, ...estimate?.(request) };

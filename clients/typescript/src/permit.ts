@@ -118,7 +118,7 @@ export class Permit {
   end(outcome: Report["outcome"]): Promise<void> {
     const { session, lease } = this.#origin;
     return (this.#released ??= session
-      .call("release", [lease, this.#detach(outcome)])
+      .release(lease, this.#detach(outcome))
       .catch((error: Error) => error.message)
       .then((warning) => {
         if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);

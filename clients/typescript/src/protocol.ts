@@ -137,8 +137,15 @@ export interface Operations {
 export interface Outcomes {
   /** Only the state, if the launch says all the rest. */
   submit: JobState | JobView | Failed;
-  /** Nothing after a grant. */
-  tryTake: undefined | Failed;
+  tryTake: Partial<Failed> & { rate?: TightestRate };
+}
+
+/** The rate that allows the fewest more takes like the last one. */
+export interface TightestRate {
+  unit: string;
+  limit: number;
+  remaining: number;
+  resets_in_ms?: number;
 }
 
 export interface Failed {

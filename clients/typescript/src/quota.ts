@@ -11,7 +11,6 @@ import {
   decodeError,
   type Demand,
   type ErrorData,
-  type Failed,
   quotaPath,
 } from "./protocol";
 import type { Session } from "./session";
@@ -47,6 +46,12 @@ export interface TakeResult {
   ok: boolean;
   /** After a denial, a lower bound for the time until a retry can succeed, if known. */
   retryAfterMs?: number;
+  /** What is left of the rate that allows the fewest more such takes. Absent if there is no rate. */
+  remaining?: number;
+  limit?: number;
+  unit?: string;
+  /** The time until that rate's whole limit is available again. */
+  resetAfterMs?: number;
 }
 
 /** A named quota of the cluster. */
@@ -87,8 +92,8 @@ export class Quota {
   async take(options: TakeOptions = {}): Promise<void> {
     const demand = this.#demand(options);
     if (!demand.waits) {
-      const failed = await this.#takeNow(demand, options.signal);
-      const denial = failed && this.#denial(failed, options.signal);
+      const { error } = await this.#takeNow(demand, options.signal);
+      const denial = error && this.#denial(error, options.signal);
       if (denial) throw decodeError(denial);
       return;
     }
@@ -101,9 +106,18 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    const failed = await this.#takeNow(this.#demand(options), options.signal);
-    const denial = failed && this.#denial(failed, options.signal);
-    return denial ? { ok: false, retryAfterMs: denial.retryAfterMs } : { ok: true };
+    const { error, rate } = await this.#takeNow(this.#demand(options), options.signal);
+    const denial = error && this.#denial(error, options.signal);
+    const result: TakeResult = denial
+      ? { ok: false, retryAfterMs: denial.retryAfterMs }
+      : { ok: true };
+    if (rate) {
+      result.remaining = rate.remaining;
+      result.limit = rate.limit;
+      result.unit = rate.unit;
+      result.resetAfterMs = rate.resets_in_ms;
+    }
+    return result;
   }
 
   /** Records usage that has already happened, even beyond the limit. */
@@ -142,15 +156,15 @@ export class Quota {
     const take = () => this.#session.takeNow(path, body, signal);
     if (!this.#session.declared.has(this.name)) return take();
     const takeOrThrow = async () => {
-      const failed = await take();
-      if (failed?.error.code === "unknown_pool") throw decodeError(failed.error);
-      return failed;
+      const outcome = await take();
+      if (outcome.error?.code === "unknown_pool") throw decodeError(outcome.error);
+      return outcome;
     };
     return this.#session.declared.withQuota(this.name, takeOrThrow);
   }
 
   /** A denial is common, so it is returned. Any other error is thrown, unless the take fails open. */
-  #denial({ error }: Failed, signal: AbortSignal | undefined): ErrorData | undefined {
+  #denial(error: ErrorData, signal: AbortSignal | undefined): ErrorData | undefined {
     if (error.name === "QuotaTimeout" || error.name === "QueueFull") return error;
     signal?.throwIfAborted();
     this.#failOpen(decodeError(error));

@@ -4,6 +4,7 @@ import type { Refusal, VendorResponse } from "./messages";
 import { find, RULES } from "./vendors";
 
 const rules = RULES.refusals;
+export const OVERLOADED = 529;
 const DELAY_MS_DEFAULT = 1000;
 const DELAY_MS_MAX = rules.delay_s_max * 1000;
 const GITHUB_DELAY_MS = 60_000;
@@ -18,10 +19,11 @@ export function standardRefusal(response: VendorResponse): Refusal {
 
 /** Also an overload. A spend limit, or a request above the whole limit, is permanent. */
 export async function modelRefusal(response: VendorResponse): Promise<Refusal> {
-  if (response.status !== 429 && response.status !== 529) return standardRefusal(response);
+  const { status, headers } = response;
+  if (status !== 429 && status !== OVERLOADED) return standardRefusal(response);
   const text = JSON.stringify((await response.json()) ?? null);
-  if (new RegExp(rules.permanent).test(text)) return "permanent";
-  return backoff(delayMs(response.headers, text), DELAY_MS_DEFAULT);
+  if (status === 429 && new RegExp(rules.permanent).test(text)) return "permanent";
+  return backoff(delayMs(headers, text), DELAY_MS_DEFAULT);
 }
 
 export async function githubRefusal(response: VendorResponse): Promise<Refusal> {
@@ -34,7 +36,8 @@ export async function githubRefusal(response: VendorResponse): Promise<Refusal> 
   } else if (status === 403) {
     // Any other 403 is a missing permission.
     isLimited =
-      delayMs(headers, "") !== undefined ||
+      headers.get("x-ratelimit-remaining") === "0" ||
+      (retryAfterMs(headers) ?? rateLimitMs(headers)) !== undefined ||
       /rate limit/i.test(String(pick(await response.json(), "message")));
   } else if (status !== 429) {
     return standardRefusal(response);

@@ -3,7 +3,7 @@ import { type FermataOptions, readConnection } from "./config";
 import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
 import { FermataError, Unavailable } from "./errors";
-import type { ApiRequest, Operations } from "./protocol";
+import type { ApiRequest, Operations, Report } from "./protocol";
 import { type Route, routing } from "./routing";
 import { call } from "./thread";
 import { now } from "./time";
@@ -71,6 +71,11 @@ export class Session {
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
     return call(this.#settings, type, args, signal);
+  }
+
+  /** A lease keeps its own cluster, so this works even after its test node has stopped. */
+  release(lease: number, report: Report) {
+    return call(this.#routed?.settings ?? this.#ownSettings, "release", [lease, report]);
   }
 
   launch(body: string) {

@@ -60,6 +60,32 @@ test("delay beyond the timeout returns the vendor's refusal", async (t) => {
   assert.deepEqual(completions()[0].throttled, { retry_after_s: 601 });
 });
 
+test("overload pauses only its request and keeps its status", async (t) => {
+  const overload = () => [529, "busy", { "retry-after-ms": "50" }];
+  const { vendor, quota, completions } = await setUp(t, overload, counting("tokens"));
+  const began = performance.now();
+  const response = await quota.fetch("anthropic", { maxRetries: 2 })(vendor.url);
+  assert.ok(performance.now() - began >= 95);
+  assert.deepEqual([response.status, await response.json()], [529, "busy"]);
+  assert.deepEqual(
+    completions().map(({ throttled }) => throttled),
+    [undefined, undefined, undefined],
+  );
+});
+
+test("clone keeps the URL, and an abort fails a body that was read ahead", async (t) => {
+  const { vendor, quota, completions } = await setUp(t, () => [200, "done"]);
+  const response = await quota.fetch()(vendor.url);
+  assert.equal(response.clone().clone().url, `${vendor.url}/`);
+  assert.equal(await response.json(), "done");
+
+  const controller = new AbortController();
+  const aborted = await quota.fetch()(vendor.url, { signal: controller.signal });
+  await eventually(() => completions().length === 2);
+  controller.abort();
+  await assert.rejects(aborted.text(), { name: "AbortError" });
+});
+
 test("rejection is a final response that names fermata", async (t) => {
   const { vendor, quota } = await setUp(t, endless, () => problem(404, "unknown_pool"));
   const response = await quota.fetch()(vendor.url);

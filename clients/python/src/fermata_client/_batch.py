@@ -91,7 +91,7 @@ class Batcher:
         task, sent_at = asyncio.current_task(), now()
         for call, _, _ in items:
             call.batch, call.sent_at, call.may_be_applied = task, sent_at, True
-        outcomes = await self._attempt(batch, len(items))
+        outcomes = await self._attempt(batch, [call for call, _, _ in items])
         if outcomes is None or not batch.may_be_applied:
             for call in new:
                 call.may_be_applied = False
@@ -105,9 +105,9 @@ class Batcher:
                 call.status = outcome[0]
             resolve(future, outcome)
 
-    async def _attempt(self, batch: Call, count: int) -> list[Outcome] | None:
+    async def _attempt(self, batch: Call, calls: list[Call]) -> list[Outcome] | None:
         """Returns None if the batch is malformed or too large."""
-        url = self._http.nodes.current
+        url, count = self._http.nodes.current, len(calls)
         try:
             status, body = await self._http.attempt(batch, is_urgent=True)
         except Failure as failure:
@@ -125,8 +125,8 @@ class Batcher:
         if not isinstance(responses, list) or len(responses) != count:
             raise ApiError(status, {"detail": f"{url} did not respond like a fermata node"})
         outcomes: list[Outcome] = []
-        for response in responses:
-            status, body = response["status"], response["body"]
+        for call, response in zip(calls, responses, strict=True):
+            status, body, call.rate = response["status"], response["body"], response.get("rate")
             if is_transient(status, body):
                 self._http.nodes.failed(url, is_silent=False)
                 outcomes.append(Failure(url, str(error_of(status, body))))

@@ -57,6 +57,8 @@ class Call:
     may_be_applied: bool = False
     status: int | None = None
     """Set by a batch, even after a cancellation."""
+    rate: Json | None = None
+    """The tightest rate after a take, which only a batch reports."""
 
     def content(self) -> bytes:
         if isinstance(self.body, dict):

@@ -83,13 +83,15 @@ class Exchange:
             return False
         self.lease.actual_cost = self._meter.result(429, is_stream=False, is_complete=True)
         delay = self.lease.retry_after = float(min(max(0, refusal), DURATION_MAX_S))
+        is_overload = self._limiter.is_overload(response.status)
+        self.lease.shares_backoff = not is_overload
         if not self._is_replayable:
             return False
         self._retries -= 1
         if self._retries >= 0 and now() + delay < self.lease.deadline:
             self._meter, self._is_settled = self._new_meter(), False
             return True
-        self.status_override = 429
+        self.status_override = None if is_overload else 429
         self.added_headers = {**_NO_RETRY, "retry-after": str(math.ceil(delay))}
         return False
 
@@ -118,7 +120,7 @@ class Exchange:
             self.lease.actual_cost = self._meter.result(self._status, self._is_sse, is_complete)
         except (TypeError, ValueError) as error:
             log.warning("the preset returned an invalid usage: %s", error)
-        self.lease.retry_after = self._meter.refusal_delay
+        self.lease.retry_after, self.lease.shares_backoff = self._meter.refusal_delay, True
 
 
 def _media_type(headers: Headers) -> str:

@@ -54,6 +54,8 @@ class Lease:
         self.actual_cost: PresetCost | None = None
         """A preset's actual cost."""
         self.retry_after: float | None = None
+        self.shares_backoff = True
+        """Whether `retry_after` pauses the whole quota, or only this caller."""
         self.is_released = False
         self._estimate = estimate
         self._hold_timer: asyncio.TimerHandle | None = None
@@ -186,7 +188,7 @@ class Lease:
         self._throttled_attempt = self._attempt
         self._attempt, self.retry_after, self.settled, self.actual_cost = None, None, {}, None
         if job is None or job["state"] in _FINAL_STATES:
-            # The cluster may not know of the refusal, so back off here.
+            # The cluster is not backing off for this refusal, or may not be.
             self._launch = None
             await asyncio.sleep(delay)
         elif self._launch:
@@ -362,7 +364,8 @@ class Lease:
         cost = preset_cost.units
         if self._estimate:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
-        throttled = None if self.retry_after is None else {"retry_after_s": self.retry_after}
+        is_throttled = self.retry_after is not None and self.shares_backoff
+        throttled = {"retry_after_s": self.retry_after} if is_throttled else None
         while True:
             body = present(attempt=self._attempt, code=self._code, cost=cost or None, throttled=throttled)
             try:

@@ -15,6 +15,7 @@ from ._messages import Request
 from ._meters import NO_PROMPT, Meter, Prompt, TokenMeter
 from ._options import DURATION_MAX_S, HttpOptions, Options, seconds
 from ._prices import checked_prices, for_model
+from ._refusals import OVERLOADED, model_refusal
 from ._vendors import RULES, Vendor, find, route_kind
 from .presets import Preset
 
@@ -58,6 +59,10 @@ class Limiter:
             raise ValueError(f"retries: expected at least 0, got {self.retries!r}")
         if not 0 < seconds("max_hold", self.max_hold) <= DURATION_MAX_S:
             raise ValueError(f"max_hold: expected more than 0 seconds, up to 366 days, got {self.max_hold!r}")
+
+    def is_overload(self, status: int) -> bool:
+        """Whether a refusal is about the vendor's own load, and says nothing of the account's limits."""
+        return status == OVERLOADED and self.preset.refusal is model_refusal
 
     def plan(self, request: Request, form: Mapping[str, str]) -> tuple[Options, Callable[[], Meter]]:
         """The options of a request's permit, and what makes a meter for each of its attempts."""

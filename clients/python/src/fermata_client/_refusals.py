@@ -13,6 +13,8 @@ from ._call import unix_time
 from ._messages import PERMANENT, Refusal, Response
 from ._vendors import RULES, find
 
+OVERLOADED = 529
+
 _RULES = RULES["refusals"]
 _UNITS_S = {"ms": 0.001, "h": 3600, "m": 60, "s": 1}
 _DURATION = r"([0-9]+(?:\.[0-9]+)?)(ms|h|m|s)"
@@ -37,14 +39,17 @@ def retry_after(response: Response) -> float | None:
 def default_refusal(response: Response) -> Refusal:
     """A 429, or a 503 that names a delay."""
     is_refusal = response.status == 429 or (response.status == 503 and retry_after(response) is not None)
-    return _backoff(response, 1) if is_refusal else None
+    return _backoff(_delay(response), 1) if is_refusal else None
 
 
 def model_refusal(response: Response) -> Refusal:
     """Also an overload. A spend limit, or a request above the whole limit, is permanent."""
-    if response.status == 429 and re.search(_RULES["permanent"], _text(response)):
+    if response.status not in (429, OVERLOADED):
+        return default_refusal(response)
+    text = _text(response)
+    if response.status == 429 and re.search(_RULES["permanent"], text):
         return PERMANENT
-    return _backoff(response, 1) if response.status == 529 else default_refusal(response)
+    return _backoff(_delay(response, text), 1)
 
 
 def github_refusal(response: Response) -> Refusal:
@@ -54,12 +59,16 @@ def github_refusal(response: Response) -> Refusal:
         is_limited = "RATE_LIMITED" in find(body, ["errors.*.type"]) and not body.get("data")
     elif response.status == 403:
         # Any other 403 is a missing permission.
-        is_limited = _delay(response) is not None or "rate limit" in _text(response).lower()
+        is_limited = (
+            response.headers.get("x-ratelimit-remaining") == "0"
+            or retry_after(response) is not None
+            or "rate limit" in _text(response).lower()
+        )
     elif response.status == 429:
         is_limited = True
     else:
         return default_refusal(response)
-    return _backoff(response, 60) if is_limited else None
+    return _backoff(_delay(response), 60) if is_limited else None
 
 
 def stream_delay(event: Any) -> float | None:
@@ -76,18 +85,17 @@ def stream_delay(event: Any) -> float | None:
     return delay if delay <= _RULES["delay_s_max"] else None
 
 
-def _backoff(response: Response, fallback: float) -> Refusal:
-    delay = _delay(response)
+def _backoff(delay: float | None, fallback: float) -> Refusal:
     if delay is None:
         return fallback
     # One request, or one wrong header, must not stop everyone for a day.
     return delay if delay <= _RULES["delay_s_max"] else PERMANENT
 
 
-def _delay(response: Response) -> float | None:
+def _delay(response: Response, message: str = "") -> float | None:
     if (delay := retry_after(response)) is not None:
         return delay
-    if (delay := _delay_in(_text(response))) is not None:
+    if (delay := _delay_in(message)) is not None:
         return delay
     delays = [reset for reset, _ in _exhausted(response.headers, _RULES["window_headers"])]
     # A bucket's reset is when it is full. Waiting for one unit, or a tenth of a minute's, is enough.

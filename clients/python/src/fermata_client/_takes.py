@@ -3,7 +3,7 @@
 import asyncio
 import functools
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ._call import Call, Json, error_of, path, retry_after
 from ._cluster import Cluster
@@ -24,12 +24,17 @@ class TakeResult:
     ok: bool
     retry_after: float | None = None
     """After a denial, a lower bound in seconds, if time alone helps."""
+    remaining: int | None = field(default=None, compare=False)
+    """What is left of the rate that allows the fewest more such takes. None if there is no rate."""
+    limit: int | None = field(default=None, compare=False)
+    unit: str | None = field(default=None, compare=False)
+    reset_after: float | None = field(default=None, compare=False)
+    """The seconds until that rate's whole limit is available again."""
 
     def __bool__(self) -> bool:
         return self.ok
 
 
-_GRANTED = TakeResult(True)
 _path = functools.lru_cache(maxsize=256)(path)
 
 
@@ -53,16 +58,24 @@ async def charge(cluster: Cluster, options: Options) -> None:
 
 
 async def try_take(cluster: Cluster, options: Options) -> TakeResult:
+    call = _call("take", options)
     try:
-        status, body = await cluster.sender.request(_call("take", options))
+        status, body = await cluster.sender.request(call)
     except Unavailable as error:
         cluster.fail_open(options.quota, error)
-        return _GRANTED
-    if status == 429:
-        return TakeResult(False, retry_after(body))
-    if status >= 300:
+        return TakeResult(True)
+    if status >= 300 and status != 429:
         raise error_of(status, body)
-    return _GRANTED
+    ok, rate = status != 429, call.rate or {}
+    resets_in_ms = rate.get("resets_in_ms")
+    return TakeResult(
+        ok,
+        None if ok else retry_after(body),
+        rate.get("remaining"),
+        rate.get("limit"),
+        rate.get("unit"),
+        None if resets_in_ms is None else resets_in_ms / 1000,
+    )
 
 
 async def take(cluster: Cluster, options: Options) -> None:

@@ -1,6 +1,6 @@
 // Interprets the response to a request, or to one item of a batch.
 import { pick } from "../json";
-import { decodeError, type ErrorData } from "../protocol";
+import { decodeError, type ErrorData, type TightestRate } from "../protocol";
 
 /** Server errors that are the leader's decision. All others may pass. */
 const FINAL_CODES: unknown[] = ["no_server", "cluster_full"];
@@ -11,6 +11,8 @@ export interface Answer {
   body: unknown;
   /** The start of the attempt that got it. */
   sentAt: number;
+  /** Only a take in a batch has it. */
+  rate?: TightestRate;
 }
 
 /** Whether a retry cannot help. */

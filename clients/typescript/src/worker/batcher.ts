@@ -163,8 +163,8 @@ export class Batcher {
     const failed: Item[] = [];
     let cause: string | undefined;
     items.forEach((item, at) => {
-      const { status = 502, body } = responses[at] ?? {};
-      if (isFinal(status, body)) return item.resolve({ status, body, sentAt });
+      const { status = 502, body, rate } = responses[at] ?? {};
+      if (isFinal(status, body)) return item.resolve({ status, body, sentAt, rate });
       cause ??= rejection(status, body).message;
       failed.push(item);
     });

@@ -76,9 +76,9 @@ export function tryTake(
     const send = (body: string, from: number, to: number, isRest = false) => {
       const onAnswer = (answer: Answer) => {
         const granted = grantedOf(answer, to - from);
-        if (granted === 0)
-          return settle(from, to, { error: rejection(answer.status, answer.body) });
-        settle(from, from + granted, undefined);
+        const { status, rate } = answer;
+        if (granted === 0) return settle(from, to, { error: rejection(status, answer.body), rate });
+        settle(from, from + granted, { rate });
         // The others ask again, to get their denial. Against a rate that keeps refilling, a group
         // would in effect wait, so the third round is one of single takes.
         const rest = from + granted;
