@@ -1,0 +1,59 @@
+// The mixed load of test_vendor_bill.py, which describes the protocol.
+import { createInterface } from "node:readline";
+import Anthropic from "@anthropic-ai/sdk";
+import { Fermata } from "fermata-client";
+import OpenAI from "openai";
+
+const fermata = new Fermata();
+const outcomes = {};
+let isStopped = false;
+
+const reply = (value) => console.log(JSON.stringify(value));
+const camelCase = ({ cached_input, ...price }) => ({ ...price, cachedInput: cached_input });
+
+async function send(sdk, call) {
+  const path = call.method.split(".");
+  const method = path.pop();
+  const resource = path.reduce((parent, name) => parent[name], sdk);
+  const response = await resource[method](call.id ?? call.body);
+  if (!("events" in call)) return;
+  let count = 0;
+  for await (const _ of response) {
+    if (++count === call.events) break;
+  }
+}
+
+async function runLane({ vendor, quota, prices, options, calls }, workers) {
+  const entries = Object.entries(prices).map(([model, price]) => [model, camelCase(price)]);
+  const sdk = new { openai: OpenAI, anthropic: Anthropic }[vendor]({
+    baseURL: options.base_url,
+    apiKey: options.api_key,
+    maxRetries: options.max_retries,
+    timeout: options.timeout * 1000,
+    fetch: fermata.fetch(vendor, { quota, prices: Object.fromEntries(entries) }),
+  });
+  let index = 0;
+  async function work() {
+    while (!isStopped || index < calls.length) {
+      const call = calls[index++ % calls.length];
+      let status = 200;
+      let message = "";
+      try {
+        await fermata.context({ tenant: call.tenant }, () => send(sdk, call));
+      } catch (error) {
+        status = error.status;
+        message = `${error} ${error.cause ?? ""}`;
+      }
+      const outcome = status === call.status ? "expected" : `${call.name}: ${status} ${message}`;
+      outcomes[outcome] = (outcomes[outcome] ?? 0) + 1;
+    }
+  }
+  await Promise.all(Array.from({ length: workers }, work));
+}
+
+const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+reply({ ready: true });
+const { lanes, workers } = JSON.parse((await lines.next()).value);
+lines.next().then(() => (isStopped = true));
+await Promise.all(lanes.map((lane) => runLane(lane, workers)));
+reply(outcomes);
