@@ -2,12 +2,26 @@
 //
 // A listener replaces a signal's default action, and a blocked event loop delays it. So the
 // listeners exist only while there is something to clean up.
-import { setImmediate } from "node:timers/promises";
+import { MessageChannel } from "node:worker_threads";
 import { now } from "./time";
 
 const SIGNALS: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM"];
 /** Node.js drops a signal that arrives just as its listener is removed, so removals are rationed. */
 const REMOVALS_PER_SECOND_MAX = 5;
+
+/** Marks the listeners of every copy of this package in the process. */
+const GUARD = Symbol.for("fermata-client.signal-guard");
+
+/** Version 0.3.0 has no mark, and is recognized by its code unless that is minified. */
+const isGuard = (listener: object) =>
+  GUARD in listener || Function.prototype.toString.call(listener).includes("this.#wasHandled");
+
+/** Waits for the event loop to poll. Fake timers would hold up `setImmediate` for good. */
+function nextPoll(): Promise<void> {
+  const { port1, port2 } = new MessageChannel();
+  port2.postMessage(0);
+  return new Promise((resolve) => port1.once("message", () => resolve(port1.close())));
+}
 
 export class SignalGuard {
   readonly #cleanUp: () => void;
@@ -17,10 +31,12 @@ export class SignalGuard {
   #wasHandled = false;
   #removals: number[] = [];
   #timer: NodeJS.Timeout | undefined;
+  #poll: Promise<void> | undefined;
 
   constructor(cleanUp: () => void, isNeeded: () => boolean) {
     this.#cleanUp = cleanUp;
     this.#isNeeded = isNeeded;
+    Object.assign(this.#onSignal, { [GUARD]: true });
   }
 
   arm(): void {
@@ -33,7 +49,7 @@ export class SignalGuard {
   async relax(): Promise<void> {
     if (!this.#isArmed || this.#isNeeded() || this.#timer) return;
     // Lets a signal that has already arrived reach the listener.
-    await setImmediate();
+    await (this.#poll ??= nextPoll().finally(() => (this.#poll = undefined)));
     if (!this.#isArmed || this.#isNeeded() || this.#timer) return;
     this.#removals = this.#removals.filter((time) => time > now() - 1000);
     if (this.#removals.length < REMOVALS_PER_SECOND_MAX) {
@@ -62,8 +78,7 @@ export class SignalGuard {
   };
 
   readonly #onSignal = (signal: NodeJS.Signals) => {
-    const others = process.listenerCount(signal) - 1;
-    if (others > 0) {
+    if (!process.listeners(signal).every(isGuard)) {
       // Libraries such as signal-exit end the process only if theirs is the last listener.
       process.off(signal, this.#onSignal);
       process.nextTick(this.#listen);
@@ -71,13 +86,14 @@ export class SignalGuard {
       // Still listening, because a wrapper such as npm forwards the signal, so it arrives twice.
       this.#cleanUp();
       this.#disarm();
+      // If another copy still listens, it cleans up in turn, and the last one ends the process.
       process.kill(process.pid, signal);
     }
   };
 
   /** A listener may remove itself and raise the signal again, which must not skip the cleanup. */
-  readonly #onRemoved = (event: NodeJS.Signals, listener: unknown) => {
-    if (!SIGNALS.includes(event) || listener === this.#onSignal) return;
+  readonly #onRemoved = (event: NodeJS.Signals, listener: object) => {
+    if (!SIGNALS.includes(event) || isGuard(listener)) return;
     this.#wasHandled = true;
     process.nextTick(() => (this.#wasHandled = false));
     if (process.listenerCount(event) === 0) this.#listen();

@@ -4,11 +4,12 @@
 // an `exit` listener, which cannot await anything, can block until the worker has released them.
 import { Worker } from "node:worker_threads";
 import { onAbort } from "./abort";
-import { messageOf } from "./errors";
+import { FermataError, messageOf } from "./errors";
 import { CLEANUP_MS, decodeError } from "./protocol";
 import type { Call, Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
 import { SignalGuard } from "./signals";
 import { Table } from "./table";
+import { clockLeadMs } from "./time";
 
 /** The bundled code of `worker/main.ts`, which the build inserts. */
 declare const WORKER_SOURCE: string;
@@ -112,10 +113,23 @@ function flush(): void {
   if (outbox.length > 0) worker?.postMessage(outbox.splice(0));
 }
 
+function createThread(): Worker {
+  try {
+    // The application's loaders and preloaded modules have no business in this thread.
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const options = { eval: true, execArgv: [], env, name: "fermata", workerData: clockLeadMs() };
+    const thread = new Worker(workerSource, options);
+    // The polyfills of edge runtimes accept messages and never respond.
+    if (!thread.threadId) throw new Error("node:worker_threads is only a stub");
+    return thread;
+  } catch (cause) {
+    const problem = "fermata-client needs a worker thread, and this runtime cannot start one";
+    throw new FermataError(`${problem}: ${messageOf(cause)}`, { cause });
+  }
+}
+
 function start(): Worker {
-  // The application's loaders and preloaded modules have no business in this thread.
-  const env = { ...process.env, NODE_OPTIONS: "" };
-  const thread = new Worker(workerSource, { eval: true, execArgv: [], env, name: "fermata" });
+  const thread = createThread();
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
       if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);

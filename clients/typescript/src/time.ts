@@ -1,14 +1,26 @@
-import { hrtime } from "node:process";
+import { runInNewContext } from "node:vm";
 import { shown } from "./errors";
 
 /** Timers overflow shortly after this. */
 export const DURATION_MS_MAX = 24 * 86_400_000;
 
-// Bound at load, so that an application's fake timers do not move this clock.
-const nanoseconds = hrtime.bigint.bind(hrtime);
+// Fake timers replace `hrtime` and `performance`, even before this module loads, but not `uptime`.
+const uptime = process.uptime.bind(process);
+let offsetMs = 0;
 
-/** Monotonic milliseconds, with the same origin on every thread. */
-export const now = () => Number(nanoseconds()) / 1e6;
+/** Monotonic milliseconds. After `alignClock`, both threads have the same origin. */
+export const now = () => uptime() * 1000 + offsetMs;
+
+/** How far `now()` is ahead of the wall clock. A new context has a `Date` that is not faked. */
+export const clockLeadMs = () => -(runInNewContext("Date.now()") as number) + now();
+
+/**
+ * Adopts the clock of the thread that measured `leadMs`, since Bun and Deno start a clock for each
+ * thread. Rounding puts this one slightly ahead, so that no timeout appears longer than it is.
+ */
+export function alignClock(leadMs: number): void {
+  offsetMs += -now() + Date.now() + 1 + leadMs;
+}
 
 /** Validates an option that is a duration. */
 export function checkMs(name: string, value: number, min = 0): number {

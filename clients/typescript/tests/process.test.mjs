@@ -1,8 +1,8 @@
 // However a process ends, it releases its permit, and it ends as it would without the client.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +19,13 @@ const HOLD = `
   permit.settle({ tokens: 5 });`;
 const raise = (signal) => `setInterval(() => {}, 1000); process.kill(process.pid, "${signal}");`;
 
-async function endOf(t, args) {
+function temporaryDirectory(t) {
+  const directory = mkdtempSync(join(tmpdir(), "fermata-client-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+async function endOf(t, args, permits = 1) {
   const cluster = await node(t);
   const options = { cwd: PACKAGE, env: { FERMATA_URL: cluster.url }, stdio: "ignore" };
   const child = spawn(process.execPath, args, options);
@@ -27,7 +33,7 @@ async function endOf(t, args) {
   const [code, signal] = await once(child, "exit");
   assert.deepEqual(
     cluster.bodies("/completed").map(({ cost }) => cost),
-    [{ tokens: 5 }],
+    Array(permits).fill({ tokens: 5 }),
   );
   return signal ?? code;
 }
@@ -66,6 +72,34 @@ for (const [name, code, expected] of cases) {
   });
 }
 
+const current = () => readFileSync(join(PACKAGE, "dist/index.js"));
+const RELEASED = join(PACKAGE, "../tests/released/0.3.0/fermata-client-0.3.0.tgz");
+const released = () => execFileSync("tar", ["-xzOf", RELEASED, "package/dist/index.js"]);
+const minified = () =>
+  buildSync({ entryPoints: [join(PACKAGE, "dist/index.js")], minify: true, write: false })
+    .outputFiles[0].text;
+const pairs = {
+  "two copies": [minified, minified],
+  "0.3.0 and a later copy": [released, current],
+  "a copy and a later 0.3.0": [current, released],
+};
+
+for (const [pair, sources] of Object.entries(pairs)) {
+  for (const [name, code, expected] of cases.filter(([, code]) => /SIGTERM/.test(code))) {
+    test(`${pair}: ${name}`, { timeout: 30_000 }, async (t) => {
+      const directory = temporaryDirectory(t);
+      const holds = sources.map((source, at) => {
+        const file = join(directory, `${at}.cjs`);
+        writeFileSync(file, source());
+        return `permit = await new (require("${file}").Fermata)().quota("q").acquire();
+          permit.settle({ tokens: 5 });`;
+      });
+      const script = `(async () => { let permit; ${holds.join("")} ${code} })()`;
+      assert.equal(await endOf(t, ["--eval", script], 2), expected);
+    });
+  }
+}
+
 test("second signal does not cut the cleanup short", async (t) => {
   let isRepeated = false;
   const cluster = await node(t, ({ path }) => {
@@ -81,9 +115,7 @@ test("second signal does not cut the cleanup short", async (t) => {
 });
 
 test("minified bundle needs no other file", async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), "fermata-client-"));
-  t.after(() => rmSync(directory, { recursive: true }));
-  const outfile = join(directory, "app.mjs");
+  const outfile = join(temporaryDirectory(t), "app.mjs");
   const stdin = { contents: HOLD, resolveDir: PACKAGE };
   buildSync({ stdin, outfile, bundle: true, minify: true, platform: "node", format: "esm" });
   assert.equal(await endOf(t, [outfile]), 0);

@@ -1,9 +1,10 @@
 // The worker thread: runs the application's calls, and cleans up when the process ends.
-import { parentPort } from "node:worker_threads";
+import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
 import { encodeError, jobPath } from "../protocol";
 import type { Call, Connection, FromWorker, JobView, Report, ToWorker } from "../protocol";
 import { Table } from "../table";
+import { alignClock } from "../time";
 import { bodyOf } from "./answer";
 import { submit, tryTake } from "./bulk";
 import { Cluster } from "./cluster";
@@ -11,6 +12,8 @@ import { Lease } from "./lease";
 import { ABORTED, Signal } from "./signal";
 import { charge, take } from "./take";
 import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
+
+alignClock(workerData as number);
 
 /** Clients with the same settings share connections and the known leader. */
 const clients = new Map<number, { connection: Connection; cluster?: Cluster }>();
