@@ -100,6 +100,25 @@ pub struct ItemResponse<'a> {
     #[serde(borrow)]
     #[schema(value_type = Object)]
     pub body: &'a RawValue,
+    /// For a granted or denied take from a quota without a timeout: the rate that allows the fewest
+    /// more such takes. Absent if the quota has no rate.
+    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<TightestRate<'a>>,
+}
+
+/// The state of one rate when a response was built.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TightestRate<'a> {
+    /// What the rate counts.
+    pub unit: &'a str,
+    /// The capacity in effect, including an override; the burst for a token bucket.
+    pub limit: u64,
+    /// The units that are left; 0 during a backoff.
+    pub remaining: u64,
+    /// Milliseconds until the whole limit is available again. Absent if there is no such time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resets_in_ms: Option<u64>,
 }
 
 /// The fields of a job that its launcher or executor acts on.

@@ -46,11 +46,12 @@ pub(crate) struct Binary {
 }
 
 impl Binary {
-    /// Even seeds start on a released format, so that their upgrades cross a real format change.
+    /// Most seeds start on a released format, so that their upgrades cross a real format change.
     pub(crate) fn for_seed(seed: u64) -> Binary {
         let initial = match seed % 4 {
             0 => 2,
             2 => 1,
+            3 => 3,
             _ => FORMAT_LATEST,
         };
         Binary {

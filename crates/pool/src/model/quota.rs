@@ -120,10 +120,10 @@ impl LaunchOptions {
         Self::named_cost(&self.costs, window, unit).unwrap_or(1)
     }
 
-    /// The cost for a window's ID, or else for its unit.
-    pub(crate) fn named_cost(costs: &[Cost], window: &str, unit: &str) -> Option<u64> {
+    /// The cost under the first of two names that has one. Each is a window ID or a unit.
+    pub(crate) fn named_cost(costs: &[Cost], preferred: &str, fallback: &str) -> Option<u64> {
         let named = |name: &str| costs.iter().find(|cost| *cost.window == *name);
-        Some(named(window).or_else(|| named(unit))?.amount)
+        Some(named(preferred).or_else(|| named(fallback))?.amount)
     }
 
     /// Validates everything that does not depend on the job's limits.

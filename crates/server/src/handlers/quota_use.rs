@@ -23,6 +23,7 @@ use fermata_pool::outcome::{Outcome, Refusal, Standing};
 use http::{HeaderMap, StatusCode};
 
 use super::operation::{Operation, Pending, Reply, Runner, Step};
+use super::rate_headers::Rate;
 use super::take::contended_if_zero;
 use super::{full_queue, rate_headers};
 use crate::convert::from_api::invalid;
@@ -142,9 +143,22 @@ pub(super) struct SharedUse {
     pub(super) request: QuotaUse,
     is_ruled_out: bool,
     denial: OnceLock<Arc<ProblemDetails>>,
+    tightest_rate: OnceLock<Option<Rate>>,
 }
 
 impl SharedUse {
+    /// Only a take that does not wait reports what is left.
+    pub(super) fn tightest_rate(&self, app: &AppState) -> Option<&Rate> {
+        let request = &self.request;
+        if request.is_charge || request.timeout_s > 0 {
+            return None;
+        }
+        let rate = self
+            .tightest_rate
+            .get_or_init(|| app.tightest_rate_of_use(request));
+        rate.as_ref()
+    }
+
     fn covers(&self, other: &QuotaUse) -> bool {
         let it = &self.request;
         (&it.quota, &it.costs, &it.tenant) == (&other.quota, &other.costs, &other.tenant)
@@ -196,6 +210,7 @@ impl Runner<'_> {
             request: request.clone(),
             is_ruled_out,
             denial: OnceLock::new(),
+            tightest_rate: OnceLock::new(),
         });
         if self.uses.len() == SHARED_USES_MAX {
             self.uses.remove(0);
@@ -389,14 +404,17 @@ impl AppState {
         request: &QuotaUse,
         mut response: Response,
     ) -> Response {
-        let at = self.replica.now();
-        let rate = self.replica.read(|pool| {
-            let needs = pool.quota_use_rates(request, at);
-            rate_headers::tightest_of(pool, needs, at, &self.calendar())
-        });
-        if let Some(rate) = rate {
+        if let Some(rate) = self.tightest_rate_of_use(request) {
             rate.write(response.headers_mut());
         }
         response
+    }
+
+    fn tightest_rate_of_use(&self, request: &QuotaUse) -> Option<Rate> {
+        let at = self.replica.now();
+        self.replica.read(|pool| {
+            let needs = pool.quota_use_rates(request, at);
+            rate_headers::tightest_of(pool, needs, at, &self.calendar())
+        })
     }
 }

@@ -10,9 +10,11 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::fmt::Write;
 
+use fermata_api::batch::TightestRate;
 use fermata_api::routes::encode;
 use fermata_pool::Pool;
 use fermata_pool::limits::Style;
+use fermata_pool::named_quota::UNIT_DEFAULT;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::quota;
 use fermata_pool::time::{Calendar, Instant};
@@ -37,6 +39,8 @@ pub(crate) struct Rate {
     /// Units that are left; 0 during a backoff.
     remaining: u64,
     backoff_until: Option<Instant>,
+    /// Time until the whole limit is available.
+    full_in_ms: Option<u64>,
     /// Time until the full quota is available. If no units are left, the time until the next one,
     /// as in `Retry-After`. Both take override expiry into account.
     resets_in_s: Option<u64>,
@@ -147,9 +151,10 @@ impl Rate {
     ) -> Self {
         let backoff_until = pool.backoff_until(&name, at);
         let remaining = backoff_until.map_or(remaining, |_| 0);
+        let full_at = pool.rate_resets_at(&name, at, calendar);
         let resets_at = match remaining {
             0 => pool.rate_opens_at(&name, at, calendar),
-            _ => pool.rate_resets_at(&name, at, calendar),
+            _ => full_at,
         };
         Self {
             name,
@@ -158,12 +163,22 @@ impl Rate {
             need: (1, 0),
             remaining,
             backoff_until,
+            full_in_ms: full_at.max(backoff_until).map(|end| millis_until(end, at)),
             resets_in_s: resets_at.map(|end| millis_until(end, at).div_ceil(1_000)),
         }
     }
 
     pub(crate) fn remaining(&self) -> u64 {
         self.remaining
+    }
+
+    pub(crate) fn summary(&self) -> TightestRate<'_> {
+        let mut summary = TightestRate::default();
+        summary.unit = self.label.unit.as_deref().unwrap_or(UNIT_DEFAULT);
+        summary.limit = self.settings.capacity();
+        summary.remaining = self.remaining;
+        summary.resets_in_ms = self.full_in_ms;
+        summary
     }
 
     /// Sorts the tightest rate limit first. A quota's rates have different units, so they compare by

@@ -107,7 +107,47 @@ async fn minimal_bodies_are_summaries_of_the_jobs() {
         item("rates/r/take", json!({"count": 1, "per_seconds": 60})),
     ];
     let granted = json!({"status": 200, "body": {}});
-    assert_eq!(send(&node, uses).await, vec![granted; 3]);
+    let mut responses = send(&node, uses).await;
+    let rate = responses[0].as_object_mut().unwrap().remove("rate");
+    assert_eq!(rate.unwrap()["unit"], "tokens");
+    assert_eq!(responses, vec![granted; 3]);
+}
+
+#[tokio::test]
+async fn take_reports_the_rate_that_allows_the_fewest_more_takes() {
+    let node = harness::single_node().await;
+    let rate = |unit: &str, count: u64| json!({"unit": unit, "count": count, "per_seconds": 3600, "style": "sliding"});
+    let rates = [rate("requests", 10), rate("tokens", 1_000)];
+    let per_tenant = json!({"rates": [rate("requests", 2)]});
+    node.put(
+        "/v1/quotas/q",
+        json!({"rates": rates, "per_tenant": per_tenant}),
+    )
+    .await;
+    for (body, status, expected) in [
+        (json!({}), 200, json!(["requests", 10, 9])),
+        (
+            json!({"cost": {"tokens": 599}}),
+            200,
+            json!(["tokens", 1_000, 400]),
+        ),
+        (
+            json!({"cost": {"tokens": 599}}),
+            429,
+            json!(["tokens", 1_000, 400]),
+        ),
+        (json!({"tenant": "a"}), 200, json!(["requests", 2, 1])),
+    ] {
+        let response = &send(&node, [item("quotas/q/take", body)]).await[0];
+        let rate = &response["rate"];
+        assert_eq!(response["status"], status);
+        assert_eq!(
+            json!([rate["unit"], rate["limit"], rate["remaining"]]),
+            expected
+        );
+        let resets_in_ms = rate["resets_in_ms"].as_u64().unwrap();
+        assert!((3_300_000..=3_600_000).contains(&resets_in_ms), "{rate}");
+    }
 }
 
 #[tokio::test]

@@ -50,7 +50,7 @@ const SEED_RANGES: [(&str, &str); 5] = [
 ];
 const CASES_DIRECTORY: &str = "crates/pool/tests/cases";
 /// A copy of the pool's `FORMAT_LATEST`, because xtask imports no workspace crate.
-const FORMAT_LATEST: u32 = 3;
+const FORMAT_LATEST: u32 = 4;
 const CHAOS_SECONDS: &str = "20";
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);

@@ -1,5 +1,6 @@
 //! Turns starts, reports, failures and throttles into the activity of a series (S102).
 
+use crate::model::format::Features;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::named_quota::{RATES_MAX, UNIT_DEFAULT};
 use crate::model::quota::{Cost, LaunchOptions, Report, Take};
@@ -147,7 +148,7 @@ impl Pool {
             )]
         };
         if let Some(stored) = &it.quota {
-            let (units, count) = quota_units(it, stored, actual, amount);
+            let (units, count) = quota_units(it, stored, self.features(), actual, amount);
             let units = &units[..count];
             self.record(it.pool, when, &Activity { units, ..activity });
         } else {
@@ -195,19 +196,28 @@ impl Pool {
     }
 }
 
-/// The amount of each unit of a quota, and their number. A cost by window ID counts if it is for
-/// the unit's first rate.
+/// The amount of each unit of a quota, and their number.
+///
+/// A cost by window ID can be a reservation that mirrors a vendor's limiter, so it counts only if the
+/// unit itself has no cost, and only for the unit's first rate. Format 3 prefers it.
 fn quota_units<'a>(
     it: &Applicant,
     stored: &'a StoredQuota,
+    features: Features,
     actual: &[Cost],
     amount: Amount<'_>,
 ) -> ([(&'a str, i64); UNITS_MAX], usize) {
     let (mut units, mut count) = ([("", 0); UNITS_MAX], 0);
     let mut add = |unit: &'a str, window: &str| {
         if count < UNITS_MAX && units[..count].iter().all(|(known, _)| *known != unit) {
-            let estimate = it.cost_of_rate(window, unit);
-            let actual = LaunchOptions::named_cost(actual, window, unit);
+            let (preferred, fallback) = if features.records_usage_by_unit() {
+                (unit, window)
+            } else {
+                (window, unit)
+            };
+            let cost_in = |costs: &[Cost]| LaunchOptions::named_cost(costs, preferred, fallback);
+            let estimate = cost_in(&it.options().costs).unwrap_or(1) * u64::from(it.count);
+            let actual = cost_in(actual);
             units[count] = (unit, amount(estimate, actual));
             count += 1;
         }

@@ -3,7 +3,7 @@
 use super::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET,
     MISSED_START, NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
-    STOPPED_EXIT_CODE, TRACE_CONTEXT, USAGE_HISTORY, WORKER_CHURN,
+    STOPPED_EXIT_CODE, TRACE_CONTEXT, USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -66,6 +66,11 @@ impl Features {
     #[must_use]
     pub fn records_usage(self) -> bool {
         self.format >= USAGE_HISTORY
+    }
+
+    /// The usage history prefers a unit's cost to that of one of its rates (S102).
+    pub(crate) fn records_usage_by_unit(self) -> bool {
+        self.format >= USAGE_BY_UNIT
     }
 
     /// A queued job in `skip` mode waits during a backoff (S96).

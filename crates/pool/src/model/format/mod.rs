@@ -19,7 +19,7 @@ pub use features::Features;
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 3;
+pub const FORMAT_LATEST: u32 = 4;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
@@ -75,6 +75,9 @@ pub const USAGE_HISTORY: u32 = 3;
 /// From this format on, failed jobs are kept longer and can be rerun, launches can be deduplicated,
 /// and bulk actions are audited (S98, S100, S101).
 pub const FAILED_JOBS: u32 = 3;
+
+/// From this format on, the usage history prefers a unit's cost to that of one of its rates (S102).
+const USAGE_BY_UNIT: u32 = 4;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;

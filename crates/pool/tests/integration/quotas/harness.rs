@@ -21,17 +21,20 @@ pub(crate) struct Formats {
     commands: u32,
 }
 
-pub(crate) const LATEST: Formats = Formats {
-    state: FORMAT_LATEST,
-    commands: FORMAT_LATEST,
-};
+impl Formats {
+    pub(crate) const fn of(format: u32) -> Self {
+        Self {
+            state: format,
+            commands: format,
+        }
+    }
+}
+
+pub(crate) const LATEST: Formats = Formats::of(FORMAT_LATEST);
 
 /// Format 2, and the newest format with the commands of format 2 and with its own.
 pub(crate) const FORMATS: [Formats; 3] = [
-    Formats {
-        state: 2,
-        commands: 2,
-    },
+    Formats::of(2),
     Formats {
         state: FORMAT_LATEST,
         commands: 2,

@@ -1,6 +1,7 @@
 //! What each number of the history means (S102, S103).
 
 use super::*;
+use crate::quotas::harness::Formats;
 use crate::quotas::harness::{FORMATS, bucket, slots};
 use fermata_pool::command::Override;
 use fermata_pool::limits::JobLimit;
@@ -46,6 +47,25 @@ fn actual_cost_replaces_the_estimate_in_the_period_of_the_start() {
         cluster.apply(charge(None, 50));
         let totals = cluster.pool.usage_totals("cap:q").expect("totals");
         assert_eq!(totals.units().next(), Some(("tokens", expected)));
+    }
+}
+
+#[test]
+fn reservation_in_one_rate_is_not_usage() {
+    let with_reservation = |tokens| [costs("cap:q", 900), costs("tokens", tokens)].concat();
+    for (format, expected) in [(3, [900, 900]), (4, [100, 30])] {
+        let mut cluster = Cluster::new(Formats::of(format));
+        cluster.apply(put_quota(None, &[rate("tokens", 1_000, 600, Style::Fixed)]));
+        let job = job("j").with([Limit::quota("q")]).cost("cap:q", 900);
+        cluster.apply(job.cost("tokens", 100).launch());
+        confirm(&mut cluster, "j");
+        let tokens =
+            |cluster: &Cluster| by_minute(cluster, |figures| figures.counts.units_of("tokens"))[0];
+        let estimated = tokens(&cluster);
+        let report = vec![Attribute::Costs(with_reservation(30))];
+        complete(&mut cluster, "j", 0, report);
+        assert_eq!([estimated, tokens(&cluster)], expected, "format {format}");
+        assert_eq!(by_minute(&cluster, peak), [(900, 1_000)]);
     }
 }
 

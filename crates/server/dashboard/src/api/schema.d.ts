@@ -2034,6 +2034,7 @@ export interface components {
              *     and the response to a take or charge is `{}`.
              */
             body: Record<string, never>;
+            rate?: components["schemas"]["TightestRate"] | null;
             /**
              * Format: int32
              * @description The HTTP status.
@@ -3764,6 +3765,26 @@ export interface components {
             retry_after_s: number;
             /** @description The window that backs off. Defaults to all of the job's windows, or else its pool. */
             window?: string | null;
+        };
+        /** @description The state of one rate when a response was built. */
+        TightestRate: {
+            /**
+             * Format: int64
+             * @description The capacity in effect, including an override; the burst for a token bucket.
+             */
+            limit: number;
+            /**
+             * Format: int64
+             * @description The units that are left; 0 during a backoff.
+             */
+            remaining: number;
+            /**
+             * Format: int64
+             * @description Milliseconds until the whole limit is available again. Absent if there is no such time.
+             */
+            resets_in_ms?: number | null;
+            /** @description What the rate counts. */
+            unit: string;
         };
         /** @description The `time` limit (S50). */
         TimeLimit: {

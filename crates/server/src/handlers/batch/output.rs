@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use fermata_api::batch::TightestRate;
 use fermata_api::headers::JSON;
 use fermata_api::problem::ProblemDetails;
 use http::header::CONTENT_TYPE;
@@ -13,6 +14,8 @@ use crate::convert::summary;
 use crate::convert::visibility::Visibility;
 use crate::handlers::launch::response::{Form, mark_minimal};
 use crate::handlers::operation::Reply;
+use crate::handlers::quota_use::SharedUse;
+use crate::handlers::rate_headers::Rate;
 use crate::protocol::response::{ApiError, denial_body};
 use crate::state::AppState;
 
@@ -24,6 +27,8 @@ const ITEM_BYTES_TYPICAL: usize = 160;
 struct Written<'a, T> {
     status: u16,
     body: &'a T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rate: Option<TightestRate<'a>>,
 }
 
 /// The minimal body of a take or charge.
@@ -106,10 +111,16 @@ impl<'a> Output<'a> {
                 .write_job(StatusCode::ACCEPTED, &id)
                 .map_err(|_| ApiError::unknown())?,
             Reply::Attempt(answer) => self.write(ok, &answer),
-            Reply::Charged(_, granted) if is_minimal => self.write(ok, &Granted { granted }),
-            Reply::Charged(it, granted) => self.write(ok, &app.receipt(&it.request, granted)),
+            Reply::Charged(shared, granted) if is_minimal => {
+                self.write_use(ok, &Granted { granted }, &shared)
+            }
+            Reply::Charged(shared, granted) => {
+                self.write_use(ok, &app.receipt(&shared.request, granted), &shared)
+            }
             Reply::Rate(_, Ok(())) if is_minimal => self.write(ok, &Granted::default()),
-            Reply::Denied(_, problem) => self.write_problem(&problem),
+            Reply::Denied(shared, problem) => {
+                self.write_use(problem.code.status(), &*problem, &shared)
+            }
             Reply::Rate(take, result) => {
                 let view = app.rate_body(&take, result).0?;
                 self.write(ok, &view)
@@ -139,10 +150,26 @@ impl<'a> Output<'a> {
         self.write(problem.code.status(), problem)
     }
 
+    fn write_use<T: Serialize>(
+        &mut self,
+        status: impl Into<u16>,
+        body: &T,
+        shared: &SharedUse,
+    ) -> u16 {
+        let rate = shared.tightest_rate(self.app).map(Rate::summary);
+        let status = status.into();
+        self.write_item(&Written { status, body, rate })
+    }
+
     fn write<T: Serialize>(&mut self, status: impl Into<u16>, body: &T) -> u16 {
-        let (status, start) = (status.into(), self.json.len());
-        let Err(error) = serde_json::to_writer(&mut self.json, &Written { status, body }) else {
-            return status;
+        let (status, rate) = (status.into(), None);
+        self.write_item(&Written { status, body, rate })
+    }
+
+    fn write_item<T: Serialize>(&mut self, item: &Written<'_, T>) -> u16 {
+        let start = self.json.len();
+        let Err(error) = serde_json::to_writer(&mut self.json, item) else {
+            return item.status;
         };
         tracing::error!(%error, "cannot serialize the response");
         self.json.truncate(start);

@@ -162,7 +162,10 @@ async fn items_are_answered_as_if_sent_alone() {
         for (place, item) in requests.iter().enumerate() {
             let mut expected = send_alone(&alone, &key, item).await;
             mask(&mut expected);
-            assert_eq!(batch["responses"][place], expected, "{sender}: {item}");
+            // A request that is sent alone has its rate in headers.
+            let mut response = batch["responses"][place].clone();
+            response.as_object_mut().expect("an item").remove("rate");
+            assert_eq!(response, expected, "{sender}: {item}");
             statuses.extend(expected["status"].as_u64());
         }
     }

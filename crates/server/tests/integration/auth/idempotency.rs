@@ -1,7 +1,7 @@
 //! Each owner has its own idempotency keys (S111).
 
 use fermata_pool::command::Command;
-use fermata_server::member::UpgradePolicy;
+use fermata_server::member::{FORMAT_LATEST, UpgradePolicy};
 use http::Method;
 
 use super::*;
@@ -72,7 +72,7 @@ async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
 
 #[tokio::test]
 async fn retry_takes_effect_once_across_an_upgrade_and_a_first_key() {
-    let binary = (3, UpgradePolicy::Hold);
+    let binary = (FORMAT_LATEST, UpgradePolicy::Hold);
     let optional = options(AuthMode::Optional);
     let node = Node::configured_binary(1, Start::Bootstrap, optional, binary).await;
     node.replica

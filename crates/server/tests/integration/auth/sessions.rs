@@ -3,7 +3,7 @@
 use axum::body::Body;
 use fermata_pool::command::Command;
 use fermata_pool::session::ENDED_SESSIONS_MAX;
-use fermata_server::member::UpgradePolicy;
+use fermata_server::member::{FORMAT_LATEST, UpgradePolicy};
 use http::Method;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
@@ -75,7 +75,7 @@ async fn logout_ends_one_session_and_its_streams_on_every_node() {
 
 #[tokio::test]
 async fn logout_on_format_2_says_that_copies_still_work() {
-    let binary = (3, UpgradePolicy::Hold);
+    let binary = (FORMAT_LATEST, UpgradePolicy::Hold);
     let node = Node::configured_binary(1, Start::Bootstrap, required(), binary).await;
     node.replica
         .propose(Command::RaiseFormat { to: 2 })
