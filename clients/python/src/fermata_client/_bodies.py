@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
+from . import _green
 from ._exchange import PEEK_BYTES, Exchange
 from ._runtime import loop
 
@@ -60,6 +61,7 @@ class Body(_Buffer):
         self._source = response.iter_bytes() if self._is_decoded else iter(response.stream)
         self._reading = threading.Lock()
         self._is_ahead = False
+        self._hub = _green.current_hub()
 
     def peek(self) -> None:
         while self._peeks and len(self.start) < PEEK_BYTES:
@@ -97,7 +99,7 @@ class Body(_Buffer):
             return
         if self._should_read_ahead() and not (self._is_ahead or self._reading.locked()):
             self._is_ahead = True
-            threading.Thread(target=self._read_ahead, name="fermata-read-ahead", daemon=True).start()
+            self._start(self._read_ahead, "fermata-read-ahead")
         self._is_idle = True
         loop().call_later(IDLE_S, _call_if_alive, weakref.WeakMethod(self._check_idle))
 
@@ -125,7 +127,14 @@ class Body(_Buffer):
     def drop(self) -> None:
         """A finalizer may run on any thread and hold any lock, so it must not close the connection itself."""
         if not self._has_ended and not self._exchange.lease.is_inherited():
-            loop().post(threading.Thread(target=self.close, daemon=True).start)
+            loop().post(self._start, self.close, "fermata-close")
+
+    def _start(self, function: _green.Function, name: str) -> None:
+        # A monkey-patched socket can be used only in the thread that opened it.
+        if self._hub:
+            self._hub.spawn(function)
+        else:
+            _green.start_thread(function, name)
 
 
 def _call_if_alive(method: weakref.WeakMethod[Any]) -> None:

@@ -5,7 +5,6 @@ import contextlib
 import functools
 import math
 import os
-import threading
 from dataclasses import dataclass
 
 from . import _costs, _declared, _definitions, _early_timeout
@@ -14,7 +13,7 @@ from ._cluster import Cluster
 from ._costs import PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._options import DURATION_MAX_S, Options
-from ._runtime import Blocked, Caller, log, loop, now, resolve, spawn, wait_until
+from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._watch import Report
 
 # The work sees a loss after this share of the lease, and has the rest to stop.
@@ -93,7 +92,7 @@ class Lease:
         loop().post(self._close)
         self.is_released = True
         # The garbage collector may close a generator that holds a permit on the loop's own thread.
-        return threading.current_thread() is not loop().thread
+        return not is_on_loop()
 
     def release(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
         if self.start_release(failed):

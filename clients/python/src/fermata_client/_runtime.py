@@ -11,14 +11,16 @@ import functools
 import logging
 import math
 import os
+import select
 import selectors
-import socket
 import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
+
+from . import _green
 
 T = TypeVar("T")
 
@@ -28,45 +30,80 @@ IDS_PER_READ = 64
 
 log = logging.getLogger("fermata_client")
 
+
+def _log_in_hub(record: logging.LogRecord) -> bool:
+    """With monkey-patching, the handlers' locks and sockets belong to the main thread's hub."""
+    if _green.main_hub is None or not is_on_loop():
+        return True
+    _green.main_hub.spawn(functools.partial(log.handle, record))
+    return False
+
+
+log.addFilter(_log_in_hub)
+
 # Monotonic seconds. On Linux they include a suspension of the machine, as a lease does.
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", None)
 now: Callable[[], float] = time.monotonic if _CLOCK is None else functools.partial(time.clock_gettime, _CLOCK)
 
-# A forked child would share an epoll instance with its parent.
-if sys.platform == "win32":
-    _BaseSelector = selectors.SelectSelector
-else:
-    _BaseSelector = selectors.PollSelector
 
+class _Selector(selectors.SelectSelector):
+    """Uses `poll`, because a forked child would share an epoll instance with its parent.
 
-class _Selector(_BaseSelector):
-    idle_s = 0.0
+    `PollSelector` will not do: gevent patches it, and eventlet removes it.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.idle_s = 0.0
+        self._new_poll = None if sys.platform == "win32" else _green.original("select", "poll")
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         began = now()
-        events = super().select(timeout)
+        events = self._poll(self._new_poll(), timeout) if self._new_poll else super().select(timeout)
         if timeout != 0:
             self.idle_s += now() - began
         return events
 
+    def _poll(self, poll: Any, timeout: float | None) -> list[tuple[selectors.SelectorKey, int]]:
+        keys = self.get_map()
+        for key in keys.values():
+            reads, writes = key.events & selectors.EVENT_READ, key.events & selectors.EVENT_WRITE
+            poll.register(key.fd, (reads and select.POLLIN) | (writes and select.POLLOUT))
+        ready = []
+        for fd, flags in poll.poll(None if timeout is None else math.ceil(timeout * 1000)):
+            # An error or a hangup wakes both the reader and the writer.
+            reads, writes = flags & ~select.POLLOUT, flags & ~select.POLLIN
+            events = (reads and selectors.EVENT_READ) | (writes and selectors.EVENT_WRITE)
+            ready.append((keys[fd], events & keys[fd].events))
+        return ready
+
 
 class Blocked:
-    """A future for one thread to block on, at a tenth of the cost of `concurrent.futures.Future`."""
+    """A future for one thread or greenlet, at a tenth of the cost of `concurrent.futures.Future`."""
 
     def __init__(self) -> None:
         self.is_done = False
         self._result: Any = None
         self._error: BaseException | None = None
-        self._pending = threading.Lock()
-        self._pending.acquire()
+        self._hub = _green.current_hub()
+        if self._hub:
+            self._pending = self._hub.semaphore()
+        else:
+            self._pending = _green.original("_thread", "allocate_lock")()
+            self._pending.acquire()
 
     def complete(self, result: object, error: BaseException | None) -> None:
         self._result, self._error, self.is_done = result, error, True
-        self._pending.release()
+        if self._hub:
+            self._hub.call(self._pending.release)
+        else:
+            self._pending.release()
 
-    def result(self, timeout: float = -1) -> Any:
+    def result(self, timeout: float | None = None) -> Any:
         """Returns None after the timeout."""
-        self._pending.acquire(timeout=timeout)
+        # gevent takes a wait without a timer for a deadlock, because it cannot see the loop's thread.
+        while not self._pending.acquire(timeout=3600 if timeout is None else timeout) and timeout is None:
+            pass
         if self._error:
             raise self._error
         return self._result
@@ -89,8 +126,7 @@ class Loop(asyncio.SelectorEventLoop):
         self._waker: asyncio.AbstractEventLoop | None = None
         self._replies: dict[asyncio.AbstractEventLoop, list[_Reply]] = {}
         self._ids: list[str] = []
-        self.thread = threading.Thread(target=self.run_forever, name="fermata", daemon=True)
-        self.thread.start()
+        _green.start_thread(self.run_forever, "fermata")
 
     def post(self, callback: Callable[..., object], *args: object) -> None:
         """Runs a callback on this loop, in the order of posting. It takes no lock, as finalizers need."""
@@ -167,15 +203,26 @@ class Loop(asyncio.SelectorEventLoop):
         if not task.cancelled():
             task.exception()
 
-    async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        """Uses no executor, whose threads may be greenlets, and stop when the main thread ends."""
+        lookup = functools.partial(_green.original("socket", "getaddrinfo"), host, port, **options)
+        addresses = self.create_future()
+
+        def look_up() -> None:
+            try:
+                self.call_soon_threadsafe(_complete, [(addresses, lookup(), None)])
+            except Exception as error:
+                self.call_soon_threadsafe(_complete, [(addresses, None, error)])
+
         try:
-            return await super().getaddrinfo(*args, **kwargs)
+            _green.start_thread(look_up, "fermata-resolver")
         except RuntimeError:
-            # Executors stop when the main thread ends, but other threads and atexit still need names.
-            return socket.getaddrinfo(*args, **kwargs)
+            # Since Python 3.12 no thread starts at exit, but releases still need names.
+            return lookup()
+        return await addresses
 
 
-def _complete(replies: list[_Reply]) -> None:
+def _complete(replies: Sequence[_Reply]) -> None:
     for future, result, error in replies:
         if error is None:
             resolve(future, result)
@@ -213,6 +260,10 @@ def loop() -> Loop:
         with _lock:
             _loop = _loop or Loop()
     return _loop
+
+
+def is_on_loop() -> bool:
+    return isinstance(asyncio._get_running_loop(), Loop)
 
 
 def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
