@@ -1,21 +1,29 @@
 import { randomUUID } from "node:crypto";
-import type { FermataOptions } from "./config";
+import { CLIENT_OPTIONS, type FermataOptions } from "./config";
 import { type Context, inContext, runInContext } from "./context";
 import { encodeDefinition, type QuotaDefinition } from "./definition";
 import type { FetchOptions } from "./fetch";
-import { encodeLaunch, Job, type SubmitOptions } from "./job";
+import { checkSubmitOptions, encodeLaunch, Job, type SubmitOptions } from "./job";
 import type { QuotaChoice } from "./limiter";
+import { checkNames, checkNoOptions, checkOptions, isLiteral } from "./options";
 import type { PresetChoice } from "./presets";
 import { decodeError, jobPath, type JobView, quotaPath } from "./protocol";
-import { checkOptions, Quota } from "./quota";
+import { FETCH_OPTIONS, Quota } from "./quota";
 import { Session } from "./session";
 
 /** A client for one cluster. It connects on first use and does not need to be closed. */
 export class Fermata {
   readonly #session: Session;
 
-  constructor(options: string | readonly string[] | FermataOptions = {}) {
+  constructor(options?: string | readonly string[] | FermataOptions);
+  constructor(options: string | readonly string[] | FermataOptions = {}, misplaced?: unknown) {
+    const [name] = isLiteral(misplaced)
+      ? (Object.entries(misplaced).find(([, value]) => value !== undefined) ?? [])
+      : [];
+    if (name)
+      throw new TypeError(`misplaced option "${name}": expected new Fermata({ url, ${name} })`);
     const isUrl = typeof options === "string" || Array.isArray(options);
+    if (!isUrl) checkNames(options, CLIENT_OPTIONS);
     this.#session = new Session(isUrl ? { url: options } : (options as FermataOptions));
   }
 
@@ -29,6 +37,7 @@ export class Fermata {
 
   /** Like `Quota.fetch`, with a quota that may differ by model or by request. */
   fetch(preset: PresetChoice, options: FetchOptions & { quota: QuotaChoice }): typeof fetch {
+    checkOptions(options ?? {}, ["quota", ...FETCH_OPTIONS]);
     const { quota, ...rest } = options ?? {};
     return Quota.fetchFor(this.#session, quota, preset, rest);
   }
@@ -50,6 +59,7 @@ export class Fermata {
 
   /** Launches an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
+    checkSubmitOptions(options);
     const id = options.id ?? randomUUID();
     const body = JSON.stringify(encodeLaunch(id, event, inContext(options)));
     return this.#session.declared.withQuota(options.quota ?? "", async () => {
@@ -61,7 +71,9 @@ export class Fermata {
   }
 
   /** Reads a job. */
-  async job(id: string): Promise<Job> {
+  job(id: string): Promise<Job>;
+  async job(id: string, options?: unknown): Promise<Job> {
+    checkNoOptions(options);
     const view = await this.#session.request<JobView>({ method: "GET", path: jobPath(id) });
     return new Job(this.#session, view);
   }

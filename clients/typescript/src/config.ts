@@ -23,6 +23,17 @@ export interface FermataOptions {
 }
 
 /** @internal */
+export const CLIENT_OPTIONS = [
+  "url",
+  "apiKey",
+  "apiKeyFile",
+  "caCert",
+  "unavailableTimeoutMs",
+  "failOpen",
+  "logger",
+];
+
+/** @internal */
 export function readConnection(options: FermataOptions, env: NodeJS.ProcessEnv): Connection {
   // An empty variable counts as unset.
   const variable = (name: string) => env[`FERMATA_${name}`] || undefined;

@@ -1,5 +1,6 @@
 // Converts a quota's definition to the HTTP API's form. The cluster validates the numbers.
 import { shown } from "./errors";
+import { checkNames } from "./options";
 import { parseSeconds } from "./time";
 
 export interface QuotaLimits {
@@ -18,12 +19,18 @@ export interface QuotaDefinition extends QuotaLimits {
   reservePercent?: number;
 }
 
+const LIMITS = ["max", "queue", "rate"];
+/** The other fields of the HTTP API's quota, which are passed on. */
+const API_FIELDS = ["rates", "per_tenant", "reserve_percent", "revision", "name", "pool", "usage"];
+
 /** @internal */
 export function encodeDefinition(definition: QuotaDefinition) {
   // No default, because an empty definition would remove the limits of an existing quota.
   const { perTenant, reservePercent, ...limits } = checkObject("definition", definition);
+  checkNames(definition, [...LIMITS, "perTenant", "reservePercent"], API_FIELDS);
+  if (perTenant) checkNames(checkObject("perTenant", perTenant), LIMITS, ["rates"], "perTenant.");
   return {
-    per_tenant: perTenant && encodeLimits(checkObject("perTenant", perTenant), "perTenant."),
+    per_tenant: perTenant && encodeLimits(perTenant, "perTenant."),
     reserve_percent: reservePercent,
     ...encodeLimits(limits),
   };
@@ -34,7 +41,6 @@ function checkObject<T>(name: string, value: T): T {
   throw new TypeError(`invalid ${name}: got ${shown(value)}, expected limits such as { max: 5 }`);
 }
 
-// Unknown fields are passed on, so that the cluster rejects a misspelt limit.
 function encodeLimits({ rate = [], ...rest }: QuotaLimits, prefix = "") {
   for (const [name, value] of Object.entries({ max: rest.max, queue: rest.queue })) {
     // JSON would turn NaN into null, which means unlimited.

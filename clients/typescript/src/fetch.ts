@@ -142,6 +142,7 @@ class Hold {
       this.#permit.settleActual(meter.result(status, isStream(headers), isComplete));
       if (meter.refusalMs !== undefined) this.#permit.throttled(meter.refusalMs);
     };
+    this.#permit.beforeExit = () => this.#settle?.(false);
   }
 
   readonly end = (isComplete: boolean): Promise<void> => {

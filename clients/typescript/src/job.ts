@@ -1,5 +1,6 @@
 import { checkCost } from "./cost";
 import { ApiError } from "./errors";
+import { checkNames, checkNoOptions } from "./options";
 import { type Cost, jobPath, type JobResult, type JobState, type JobView } from "./protocol";
 import type { Session } from "./session";
 import { checkMs } from "./time";
@@ -19,6 +20,19 @@ export interface SubmitOptions {
   /** Aborts the job if it has not started by then. Rounded up to whole seconds. */
   queueTimeoutMs?: number;
 }
+
+const SUBMIT_OPTIONS = "id dedupKey params quota cost tenant priority delayMs queueTimeoutMs".split(
+  " ",
+);
+/** The other fields of the HTTP API's launch, which are passed on. */
+const API_FIELDS =
+  "event limits targets workflow executor confirm inherit_rates lease_s delay_s queue_timeout_s dedup_key".split(
+    " ",
+  );
+
+/** @internal */
+export const checkSubmitOptions = (options: SubmitOptions) =>
+  checkNames(options, SUBMIT_OPTIONS, API_FIELDS);
 
 /** A job as it was when it was read. */
 export class Job {
@@ -60,12 +74,16 @@ export class Job {
   }
 
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
-  async wait({ signal }: { signal?: AbortSignal } = {}): Promise<Job> {
+  async wait(options: { signal?: AbortSignal } = {}): Promise<Job> {
+    checkNames(options, ["signal"]);
+    const { signal } = options;
     return new Job(this.#session, await this.#session.call("wait", [this.id], signal));
   }
 
   /** Cancels the job unless it has ended. A running job ends once its worker has stopped it. */
-  async cancel(): Promise<Job> {
+  cancel(): Promise<Job>;
+  async cancel(options?: unknown): Promise<Job> {
+    checkNoOptions(options);
     const view = await this.#session.call("cancel", [this.id]).catch((error) => {
       if (!(error instanceof ApiError && error.code === "final")) throw error;
       return this.#session.request<JobView>({ method: "GET", path: jobPath(this.id) });
@@ -74,7 +92,9 @@ export class Job {
   }
 
   /** Reruns a job that did not succeed, and returns the new job. A repeat returns the same one. */
-  async retry(): Promise<Job> {
+  retry(): Promise<Job>;
+  async retry(options?: unknown): Promise<Job> {
+    checkNoOptions(options);
     const path = `${jobPath(this.id)}/retry`;
     return new Job(this.#session, await this.#session.request({ method: "POST", path }));
   }
@@ -88,7 +108,6 @@ export function encodeLaunch(id: string, event: string, options: SubmitOptions) 
     dedup_key: dedupKey,
     delay_s: seconds("delayMs", delayMs),
     queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
-    // The cluster rejects unknown fields, such as parameters outside `params`.
     ...rest,
     id,
     event,

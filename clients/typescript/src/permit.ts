@@ -1,7 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { onAbort } from "./abort";
 import { checkCost } from "./cost";
-import { FermataError, LeaseLost, shown } from "./errors";
+import { FermataError, LeaseLost, messageOf, shown } from "./errors";
+import { checkNoOptions } from "./options";
 import type {
   PresetCost,
   Cost,
@@ -29,6 +30,11 @@ export class Permit {
   readonly id: string;
   /** Absent if the client failed open. */
   readonly fencingToken: FencingToken | undefined;
+  /**
+   * Settles what is known so far, if the process ends first.
+   * @internal
+   */
+  declare beforeExit: (() => void) | undefined;
   readonly #origin: Origin;
   readonly #validUntil: SharedTime | undefined;
   readonly #unfollow: (() => void) | undefined;
@@ -70,7 +76,11 @@ export class Permit {
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
       lose: (reason) => this.#lose(reason),
-      report: () => ({ ...this.#report, outcome: "failed" }),
+      warnUnrenewed: (reason) => origin.session.warnUnrenewed(origin.demand.quota, reason),
+      report: () => {
+        this.beforeExit?.();
+        return { ...this.#report, outcome: "failed" };
+      },
     });
     for (const warning of grant.warnings ?? []) origin.session.warnRarely(warning);
   }
@@ -106,7 +116,14 @@ export class Permit {
   }
 
   /** Frees the slot. It never rejects, and further calls do nothing. */
-  release(): Promise<void> {
+  release(): Promise<void>;
+  release(options?: unknown): Promise<void> {
+    try {
+      checkNoOptions(options);
+    } catch (error) {
+      // Throwing would leave the slot taken.
+      this.#origin.session.warnRarely(`release(): ${messageOf(error)}; use settle() for a cost`);
+    }
     return this.end("succeeded");
   }
 

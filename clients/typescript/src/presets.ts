@@ -1,6 +1,7 @@
 // How vendors count requests and refuse them.
 import type { Refusal, VendorRequest, VendorResponse } from "./messages";
 import { likely, promptOf, reserved, unitsOf } from "./meters";
+import { checkNames, isLiteral } from "./options";
 import type { Cost } from "./protocol";
 import { githubRefusal, modelRefusal, standardRefusal } from "./refusals";
 import { count, find, RULES, type Vendor } from "./vendors";
@@ -75,8 +76,13 @@ export function findPreset(preset: PresetChoice): Preset {
     throw new TypeError(`unknown preset "${preset}": expected ${Object.keys(presets).join(", ")}`);
   }
   const { estimate, refusal, usage } = preset;
-  if (!estimate && !refusal && !usage && Object.keys(preset).length > 0) {
-    throw new TypeError("invalid preset: expected estimate, refusal or usage; options come second");
+  const [name] = Object.entries(preset).find(([, value]) => value !== undefined) ?? [];
+  if (!estimate && !refusal && !usage && name) {
+    throw new TypeError(
+      `invalid preset: got "${name}", expected estimate, refusal, usage; options come second`,
+    );
   }
+  // An instance of a class may have fields of its own.
+  if (isLiteral(preset)) checkNames(preset, ["estimate", "refusal", "usage"]);
   return { estimate, usage, refusal: refusal ?? standardRefusal };
 }

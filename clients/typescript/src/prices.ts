@@ -27,7 +27,8 @@ export function checkPrices(prices: Readonly<Record<string, Price>>): void {
   }
   for (const [model, price] of Object.entries(prices)) {
     const isDollars = ([kind, dollars]: [string, unknown]) =>
-      KINDS.includes(kind) && Number.isFinite(dollars) && (dollars as number) >= 0;
+      dollars === undefined ||
+      (KINDS.includes(kind) && Number.isFinite(dollars) && (dollars as number) >= 0);
     if (price?.input === undefined || !Object.entries(price).every(isDollars)) {
       throw new RangeError(
         `invalid prices.${model}: got ${shown(price)}, expected dollars per million tokens for ` +

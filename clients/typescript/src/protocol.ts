@@ -167,7 +167,10 @@ export type FromWorker =
   | [type: "error", id: number, ErrorData]
   // The outcome of a range of an operation's calls, before its result.
   | [type: "settled", id: number, from: number, to: number, outcome: unknown]
-  | [type: "lost", lease: number, reason: string];
+  | [type: "warning", id: number, message: string]
+  | [type: "lost", lease: number, reason: string]
+  // The work goes on without a lease, because the client fails open.
+  | [type: "unrenewed", lease: number, reason: string];
 
 /** An error as plain data, because a structured clone drops its class and fields. */
 export type ErrorData = Pick<Error, "name" | "message"> & Partial<ApiError & QueueFull>;

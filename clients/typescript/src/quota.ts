@@ -1,8 +1,8 @@
 import { inContext } from "./context";
 import { checkCost } from "./cost";
-import { shown } from "./errors";
 import { type FetchOptions, limitedFetch } from "./fetch";
 import { Limiter, type QuotaChoice } from "./limiter";
+import { checkOptions } from "./options";
 import { Permit } from "./permit";
 import { findPreset, type PresetChoice } from "./presets";
 import {
@@ -19,8 +19,18 @@ import { checkMs, now } from "./time";
 const LEASE_MS_DEFAULT = 30_000;
 const SHARED_OPTIONS = ["tenant", "priority", "timeoutMs", "cost"];
 const TAKE_OPTIONS = [...SHARED_OPTIONS, "signal"];
+const TRY_OPTIONS = TAKE_OPTIONS.filter((name) => name !== "timeoutMs");
+const CHARGE_OPTIONS = ["tenant", "cost"];
 const PERMIT_OPTIONS = [...TAKE_OPTIONS, "leaseMs"];
-const FETCH_OPTIONS = [...SHARED_OPTIONS, "leaseMs", "maxRetries", "maxHoldMs", "fetch", "prices"];
+/** @internal */
+export const FETCH_OPTIONS = [
+  ...SHARED_OPTIONS,
+  "leaseMs",
+  "maxRetries",
+  "maxHoldMs",
+  "fetch",
+  "prices",
+];
 
 export interface ChargeOptions {
   /** Each unit that is not named costs 1. */
@@ -106,7 +116,7 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    const { error, rate } = await this.#takeNow(this.#demand(options), options.signal);
+    const { error, rate } = await this.#takeNow(this.#demand(options, TRY_OPTIONS), options.signal);
     const denial = error && this.#denial(error, options.signal);
     const result: TakeResult = denial
       ? { ok: false, retryAfterMs: denial.retryAfterMs }
@@ -122,7 +132,7 @@ export class Quota {
 
   /** Records usage that has already happened, even beyond the limit. */
   async charge(options: ChargeOptions = {}): Promise<void> {
-    const { cost, tenant } = this.#demand(options);
+    const { cost, tenant } = this.#demand(options, CHARGE_OPTIONS);
     const path = `${quotaPath(this.name)}/charge`;
     const body = JSON.stringify({ cost, tenant });
     const charge = () => this.#session.call("charge", [path, body]);
@@ -131,6 +141,7 @@ export class Quota {
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
   fetch(preset: PresetChoice = "default", options: FetchOptions = {}): typeof fetch {
+    checkOptions(options, FETCH_OPTIONS);
     return Quota.fetchFor(this.#session, this.name, preset, options);
   }
 
@@ -141,7 +152,6 @@ export class Quota {
     preset: PresetChoice,
     options: FetchOptions,
   ) {
-    checkOptions(options, FETCH_OPTIONS);
     const { tenant, priority, leaseMs, cost, prices } = options;
     const limiter = new Limiter(findPreset(preset), quota, cost, prices);
     return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
@@ -182,7 +192,8 @@ export class Quota {
   }
 
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {
-    checkOptions(options, known);
+    // One object may serve `take`, `tryTake` and `charge`.
+    checkOptions(options, known, TAKE_OPTIONS);
     const { cost, tenant, priority, timeoutMs = Infinity } = inContext(options);
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
     return {
@@ -193,21 +204,5 @@ export class Quota {
       waits: timeoutMs > 0,
       deadline: timeoutMs === Infinity ? Infinity : now() + timeoutMs,
     };
-  }
-}
-
-/**
- * A misplaced cost, as in `take({ tokens: 5 })`, must not silently count as 1.
- * @internal
- */
-export function checkOptions(options: TakeOptions, known: string[]): void {
-  if (typeof options !== "object") throw new TypeError("invalid options: expected an object");
-  const unknown = Object.keys(options).find((name) => !known.includes(name));
-  if (unknown) throw new TypeError(`unknown option "${unknown}": expected ${known.join(", ")}`);
-  if (typeof (options.tenant ?? "") !== "string") {
-    throw new TypeError(`invalid tenant: got ${shown(options.tenant)}, expected a string`);
-  }
-  if (typeof (options.priority ?? 0) !== "number") {
-    throw new TypeError(`invalid priority: got ${shown(options.priority)}, expected an integer`);
   }
 }

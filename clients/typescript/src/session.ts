@@ -70,7 +70,7 @@ export class Session {
   }
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
-    return call(this.#settings, type, args, signal);
+    return call(this.#settings, type, args, signal, this);
   }
 
   /** A lease keeps its own cluster, so this works even after its test node has stopped. */
@@ -107,5 +107,10 @@ export class Session {
     if (!this.#failsOpen || !(error instanceof Unavailable)) throw error;
     const message = `failing open, so quota "${quota}" is not enforced: ${error.message}`;
     this.warnRarely(message, quota, FAIL_OPEN_WARNING_INTERVAL_MS);
+  }
+
+  warnUnrenewed(quota: string, reason: string): void {
+    const message = `failing open, so work under quota "${quota}" goes on although ${reason}`;
+    this.warnRarely(message, message, FAIL_OPEN_WARNING_INTERVAL_MS);
   }
 }

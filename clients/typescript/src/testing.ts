@@ -9,6 +9,7 @@ import { delimiter, resolve } from "node:path";
 import { runInThisContext } from "node:vm";
 // The build leaves this import as it is, so that each class exists once.
 import { Fermata, FermataError } from "./index.js";
+import { checkNoOptions } from "./options";
 import { enableRouting, type Route, type Routing } from "./routing";
 
 /** The shell script that runs and removes a node, which the build inserts. */
@@ -33,7 +34,9 @@ export interface TestNode extends AsyncDisposable {
  * Starts a private node. Until it stops, clients without a URL and child processes use it.
  * It gets the quotas that such clients defined on earlier nodes, with no usage.
  */
-export async function startNode(): Promise<TestNode> {
+export function startNode(): Promise<TestNode>;
+export async function startNode(options?: unknown): Promise<TestNode> {
+  checkNoOptions(options);
   const { url, end } = await run(findBinary());
   const routing = enableRouting();
   const route = { url, id: randomUUID() };

@@ -19,11 +19,12 @@ const workerSource = WORKER_SOURCE;
 /** The owner of a granted permit. */
 export interface Holder {
   lose(reason: string): void;
+  warnUnrenewed(reason: string): void;
   /** The report to send if the process ends first. */
   report(): Report;
 }
 
-export type Reply = Exclude<FromWorker, ["lost", ...unknown[]]>;
+export type Reply = Exclude<FromWorker, ["lost" | "unrenewed", ...unknown[]]>;
 
 /** The operations that hold a permit or a place in a queue. */
 const GUARDED: ReadonlySet<keyof Operations> = new Set(["take", "acquire", "release"]);
@@ -40,6 +41,8 @@ let lastId = 0;
 let guardedCalls = 0;
 const needsGuard = () => guardedCalls + holders.size > 0;
 const guard = new SignalGuard(releaseAll, needsGuard);
+
+const isLast = (reply: Reply) => reply[0] === "result" || reply[0] === "error";
 
 export const nextId = () => ++lastId;
 
@@ -64,7 +67,7 @@ export function begin<K extends keyof Operations>(
   if (!signal) return pending.set(id, onReply);
   const unsubscribe = onAbort(signal, () => post(["abort", id]));
   pending.set(id, (reply) => {
-    if (reply[0] !== "settled") unsubscribe();
+    if (isLast(reply)) unsubscribe();
     onReply(reply);
   });
 }
@@ -75,9 +78,12 @@ export async function call<K extends keyof Operations>(
   type: K,
   args: Operations[K][0],
   signal?: AbortSignal,
+  logger?: { warn(message: string): void },
 ): Promise<Operations[K][1]> {
   let onReply!: (reply: Reply) => void;
-  const replied = new Promise<Reply>((resolve) => (onReply = resolve));
+  const replied = new Promise<Reply>((resolve) => {
+    onReply = (reply) => (reply[0] === "warning" ? logger?.warn(reply[2]) : resolve(reply));
+  });
   begin(settings, type, args, signal, onReply);
   const isGuarded = GUARDED.has(type);
   if (isGuarded) {
@@ -133,8 +139,9 @@ function start(): Worker {
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
       if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
-      else if (message[0] === "settled") pending.get(message[1])?.(message);
-      else pending.take(message[1])?.(message);
+      else if (message[0] === "unrenewed") holders.get(message[1])?.warnUnrenewed(message[2]);
+      else if (isLast(message)) pending.take(message[1])?.(message);
+      else pending.get(message[1])?.(message);
     }
     if (pending.size === 0) thread.unref();
   });

@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
 import { Fermata } from "fermata-client";
-import { node, problem } from "./stand-in.mjs";
+import { metered, node, problem, serve } from "./stand-in.mjs";
 
 const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const HOLD = `
@@ -112,6 +112,22 @@ test("second signal does not cut the cleanup short", async (t) => {
   t.after(() => child.kill("SIGKILL"));
   assert.deepEqual(await once(child, "exit"), [null, "SIGINT"]);
   assert.equal(cluster.bodies("/completed").length, 2);
+});
+
+test("stream that is open at exit reports its usage so far", async (t) => {
+  const cluster = await node(t, metered);
+  const vendor = await serve(t, (_, response) => {
+    response.writeHead(200, { "content-type": "text/event-stream" });
+    response.write(`data: {"usage": {"prompt_tokens": 70, "completion_tokens": 7}}\n\n`);
+  });
+  const script = `import { Fermata } from "fermata-client";
+    const fetch = new Fermata().quota("q").fetch("openai", { prices: { m: { input: 1 } } });
+    const init = { method: "POST", body: '{"model": "m", "max_tokens": 5000}' };
+    await (await fetch("${vendor.url}/v1/chat/completions", init)).body.getReader().read();
+    process.exit();`;
+  const options = { cwd: PACKAGE, env: { FERMATA_URL: cluster.url }, stdio: "ignore" };
+  await once(spawn(process.execPath, ["--input-type=module", "--eval", script], options), "exit");
+  assert.equal(cluster.bodies("/completed")[0].cost.microusd, 77);
 });
 
 test("minified bundle needs no other file", async (t) => {

@@ -86,7 +86,7 @@ export function tryTake(
         else if (rest < to) send(body, rest, to, true);
       };
       cluster.calls.add(keyed(path, withCount(body, to - from)), options, onAnswer, (error) => {
-        cluster.noteOutage(error);
+        cluster.outage?.callFailed(error);
         settle(from, to, { error: encodeError(error) });
       });
     };

@@ -1,16 +1,17 @@
 // Sends requests to the leader, and repeats them until one gets a final response.
 import { setTimeout as sleep } from "node:timers/promises";
 import { readKey } from "../config";
-import { FermataError, messageOf, QuotaTimeout, Unavailable } from "../errors";
+import { FermataError, messageOf, QuotaTimeout, type Unavailable } from "../errors";
 import { pick } from "../json";
 import type { ApiRequest, Connection } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
-import { type Answer, isFinal, rejection } from "./answer";
+import { type Answer, isFinal, isServed, rejection } from "./answer";
 import { Batcher } from "./batcher";
 import { HandshakeError, Http } from "./http";
 import { Line } from "./line";
 import { Nodes } from "./nodes";
+import { Outage, unavailable } from "./outage";
 import type { Schedule } from "./renewal";
 import { Semaphore } from "./semaphore";
 import { Signal } from "./signal";
@@ -90,6 +91,8 @@ export class Cluster {
   /** The renewals in progress, by the length of their lease. */
   readonly schedules = new Map<number, Schedule>();
   readonly definitions: Definitions = new Definitions(this);
+  /** Absent unless the client fails open. */
+  readonly outage: Outage | undefined;
   readonly #renewals = new Map<number, Batcher>();
   readonly #watches: Watch[] = [];
   readonly #lines = new Map<string, Line>();
@@ -107,15 +110,14 @@ export class Cluster {
   #respondedAt = -Infinity;
   /** The failures since a node last responded. */
   #failure: { message: string; firstAt: number; lastAt: number } | undefined;
-  /** Why a call failed open, until a node responds again. */
-  #outage: Unavailable | undefined;
-  #isAwaitingRecovery = false;
 
   constructor(connection: Connection) {
     this.#connection = connection;
     this.#nodes = new Nodes(connection.urls);
     this.#http = new Http(connection.caCert);
     this.#apiKey = connection.apiKey;
+    const probe = (isLong: boolean) => this.#probeRecovery(isLong);
+    if (connection.failsOpen) this.outage = new Outage(connection.unavailableTimeoutMs, probe);
   }
 
   /** Renewals share a batch only if they are equally urgent. */
@@ -154,21 +156,9 @@ export class Cluster {
     });
   }
 
-  /** Runs a call that may fail open. After one has, the others fail at once until a node responds. */
-  unlessDown<T>(call: () => Promise<T>): Promise<T> {
-    if (!this.#connection.failsOpen) return call();
-    if (this.#outage) return Promise.reject(this.#outage);
-    return call().catch((error) => {
-      this.noteOutage(error);
-      throw error;
-    });
-  }
-
-  /** Records the error of a call that may fail open. */
-  noteOutage(error: unknown): void {
-    if (!this.#connection.failsOpen || !(error instanceof Unavailable)) return;
-    this.#outage = error;
-    void this.#awaitRecovery();
+  /** Runs a call that may fail open. */
+  unlessDown<T>(signal: Signal, call: () => Promise<T>): Promise<T> {
+    return this.outage ? this.outage.guard(signal, call) : call();
   }
 
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
@@ -179,7 +169,7 @@ export class Cluster {
   }
 
   #unavailable(cause = this.#failure?.message ?? TIMED_OUT.message): Unavailable {
-    return new Unavailable(`the cluster is unavailable: ${cause}`);
+    return unavailable(cause);
   }
 
   /** Starts the count for a call. One that spent the outage in a line does not wait for it again. */
@@ -232,6 +222,7 @@ export class Cluster {
       if (status !== 421) this.#nodes.learn(url, response.header);
       if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
       this.#responded();
+      if (this.outage && isServed(body)) this.outage.end();
       if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
       return { status, body, sentAt, url };
     } catch (error) {
@@ -269,7 +260,6 @@ export class Cluster {
   #responded(): void {
     this.#respondedAt = now();
     this.#failure = undefined;
-    this.#outage = undefined;
   }
 
   /** Records a failure and moves on to another node. */
@@ -280,10 +270,12 @@ export class Cluster {
       // A wrong CA is not an outage, so it must not fail open.
       this.#untrusted.add(url);
       if (this.#nodes.seeds.every((seed) => this.#untrusted.has(seed))) {
+        this.outage?.end();
         throw new FermataError(`TLS handshake failed; check the URL and the CA: ${message}`);
       }
     }
     this.#failure = { message, firstAt: this.#failure?.firstAt ?? now(), lastAt: now() };
+    this.outage?.requestFailed(message);
     return new Failure(url, message, workedAt);
   }
 
@@ -339,26 +331,22 @@ export class Cluster {
     this.#isSeeking = false;
   }
 
-  /** Probes even without calls, so that the first call after an outage is limited again. */
-  async #awaitRecovery(): Promise<void> {
-    if (this.#isAwaitingRecovery) return;
-    this.#isAwaitingRecovery = true;
-    const unbindAt = now() + this.#connection.unavailableTimeoutMs;
-    while (this.#outage) {
-      const url = this.#nodes.current;
-      const status = await this.#probe(url);
-      // A rejected key must not fail open.
-      if (status >= 400 && status < 500 && status !== 421) this.#responded();
-      if (!this.#outage) break;
-      this.#nodes.failed(url, false);
-      if (now() > unbindAt) this.#nodes.unbind();
-      await sleep(PAUSE_MS_MAX);
+  /** Returns whether an outage is over, and otherwise moves on to another node. */
+  async #probeRecovery(isLong: boolean): Promise<boolean> {
+    const url = this.#nodes.current;
+    const { status, isWorking } = await this.#probe(url);
+    // A rejected key must not fail open.
+    if (isWorking || (status >= 400 && status < 500 && status !== 421)) {
+      this.#responded();
+      return true;
     }
-    this.#isAwaitingRecovery = false;
+    this.#nodes.failed(url, false);
+    if (isLong) this.#nodes.unbind();
+    return false;
   }
 
-  /** Restarts the requests of a node that is silent or knows no leader. Returns its status, or 0. */
-  async #probe(url: string): Promise<number> {
+  /** Restarts the requests of a node that is silent or knows no leader. The status may be 0. */
+  async #probe(url: string): Promise<{ status: number; isWorking: boolean }> {
     const request = { method: "GET", path: "/v1/cluster/leader" } as const;
     const response = await this.#exchange(url, request, PROBE_TIMEOUT_MS).catch(() => undefined);
     const isWorking = response?.status === 200 && Boolean(pick(response.body, "leader"));
@@ -367,12 +355,12 @@ export class Cluster {
       this.#responded();
     }
     // Another status says nothing about the node's other requests.
-    if (response && response.status !== 200) return response.status;
+    if (response && response.status !== 200) return { status: response.status, isWorking };
     for (const attempt of this.#attempts.values()) {
       if (attempt.url !== url) continue;
       if (isWorking) attempt.probedAt = now();
       else attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
     }
-    return response?.status ?? 0;
+    return { status: response?.status ?? 0, isWorking };
   }
 }

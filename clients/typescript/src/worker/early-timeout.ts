@@ -1,19 +1,13 @@
 // Ends a wait early if a rate or backoff will outlast its timeout.
 import { QuotaTimeout } from "../errors";
-import { jobPath } from "../protocol";
 import { now } from "../time";
-import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
 import { ABORTED, Signal } from "./signal";
+import { readWhy, type Why } from "./why";
 
 /** Most waits end before the first check, and thus need no request. */
 const FIRST_CHECK_MS = 250;
 const CHECK_PAUSE_MS_MAX = 30_000;
-
-interface Why {
-  times_out_at?: string;
-  gates?: { id?: string; open: boolean; opens_at?: string }[];
-}
 
 /** Unlike after the cluster's own timeout, the job is still queued. */
 export class EarlyTimeout extends QuotaTimeout {}
@@ -23,9 +17,8 @@ export function abortIfTooLate(cluster: Cluster, job: string, deadline: number, 
   const stopped = new Signal();
   let pauseMs = FIRST_CHECK_MS;
   const check = () => {
-    void cluster
-      .send({ method: "GET", path: `${jobPath(job)}/why` }, { signal: stopped })
-      .then((answer) => timeoutOf(bodyOf<Why>(answer), deadline - now()))
+    void readWhy(cluster, job, stopped)
+      .then((why) => timeoutOf(why, deadline - now()))
       // The watch reports an outage.
       .catch(() => undefined)
       .then((error) => {

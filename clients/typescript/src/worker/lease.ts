@@ -14,7 +14,8 @@ import { type Cluster, FAILOVER_MS } from "./cluster";
 import { Completion } from "./completion";
 import { groupOf } from "./line";
 import { abortIfTooLate, EarlyTimeout } from "./early-timeout";
-import { Renewal } from "./renewal";
+import type { Wait } from "./long-waits";
+import { type Holder, Renewal } from "./renewal";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 import { checkUnits, counted, fit, isCostError } from "./units";
@@ -42,16 +43,18 @@ interface Launch extends Delivery {
 export class Lease {
   readonly #cluster: Cluster;
   readonly #demand: PermitDemand;
-  readonly #onLost: (reason: string) => void;
+  readonly #holder: Holder;
+  #waiting: Wait | undefined;
   #launch: Launch | undefined;
 
-  constructor(cluster: Cluster, demand: PermitDemand, onLost: (reason: string) => void) {
+  constructor(cluster: Cluster, demand: PermitDemand, holder: Holder) {
     this.#cluster = cluster;
     this.#demand = demand;
-    this.#onLost = onLost;
+    this.#holder = holder;
   }
 
-  acquire(signal: Signal): Promise<Grant> {
+  acquire(signal: Signal, waiting: Wait): Promise<Grant> {
+    this.#waiting = waiting;
     return this.#orWithdraw(signal, () => this.#enter(signal, now()));
   }
 
@@ -64,7 +67,8 @@ export class Lease {
   }
 
   /** Reports a throttle, which returns the job to its place in the queue, and waits again. */
-  async requeue(report: Report, signal: Signal): Promise<Grant> {
+  async requeue(report: Report, signal: Signal, waiting: Wait): Promise<Grant> {
+    this.#waiting = waiting;
     const began = now();
     try {
       return await this.#orWithdraw(signal, async () => {
@@ -123,6 +127,7 @@ export class Lease {
   #forget(): Launch | undefined {
     const launch = this.#launch;
     this.#launch = undefined;
+    if (this.#waiting) this.#waiting.job = undefined;
     launch?.renewal.stop();
     return launch;
   }
@@ -191,7 +196,7 @@ export class Lease {
         await sleep(100);
       } else if (job.state === "active" && launch.renewal.isFresh) {
         launch.job = job;
-        const validUntil = launch.renewal.hold(job.attempt, this.#onLost);
+        const validUntil = launch.renewal.hold(job.attempt, this.#holder);
         return { id: job.id, fencingToken: job.start_index, validUntil, warnings: launch.warnings };
       }
     }
@@ -221,6 +226,7 @@ export class Lease {
       launch.renewal.renewed(answer.sentAt);
       if (launched.state !== "queued" && launched.state !== "delayed") return launched;
       onQueued?.();
+      if (this.#waiting) this.#waiting.job = launch.id;
       const job = await until(deadline, signal, (signal) => this.#watch(launch, signal));
       // If a limit aborted the job, the repeat gets the error, but without the delay.
       if (job && (!job.reason || UNEXPLAINED_REASONS.includes(job.reason))) return job;

@@ -9,6 +9,7 @@ import { bodyOf } from "./answer";
 import { submit, tryTake } from "./bulk";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
+import { LongWaits } from "./long-waits";
 import { ABORTED, Signal } from "./signal";
 import { charge, take } from "./take";
 import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
@@ -16,7 +17,7 @@ import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
 alignClock(workerData as number);
 
 /** Clients with the same settings share connections and the known leader. */
-const clients = new Map<number, { connection: Connection; cluster?: Cluster }>();
+const clients = new Map<number, { connection: Connection; cluster?: Cluster; waits?: LongWaits }>();
 const calls = new Table<Signal>();
 /** The leases that the application holds. */
 const leases = new Table<Lease>();
@@ -28,6 +29,8 @@ function post(message: FromWorker): void {
   outbox.push(message);
   flush();
 }
+
+const warn = (id: number, message: string) => post(["warning", id, message]);
 
 /** Neighbouring calls with the same outcome share a message. */
 const settler = (id: number) => (from: number, to: number, outcome: unknown) => {
@@ -57,6 +60,7 @@ async function respond(call: Call): Promise<void> {
     post(["error", id, encodeError(error)]);
   }
   calls.take(id);
+  clients.get(call[2])?.waits?.delete(id);
   onFinished();
 }
 
@@ -65,6 +69,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   const client = clients.get(call[2])!;
   // It reads the CA file, so an error belongs to a call.
   const cluster = (client.cluster ??= new Cluster(client.connection));
+  const waits = (client.waits ??= new LongWaits(cluster, warn));
   switch (call[0]) {
     case "request":
       return cluster.send(call[3]).then(bodyOf);
@@ -75,26 +80,32 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     case "wait":
       return waitForEnd(cluster, call[3], signal);
     case "charge":
-      return cluster.unlessDown(() => charge(cluster, call[3], call[4]));
+      return cluster.unlessDown(signal, () => charge(cluster, call[3], call[4]));
     case "tryTake":
-      return cluster.unlessDown(() =>
+      return cluster.unlessDown(signal, () =>
         tryTake(cluster, call[3], call[4], call[5], signal, settler(call[1])),
       );
     case "take":
-      return cluster.unlessDown(() => take(cluster, call[3], signal));
+      return cluster.unlessDown(signal, () =>
+        take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
+      );
     case "release":
       return leases.take(call[3])?.release(call[4]);
     case "acquire": {
       const [, , , id, demand, report] = call;
       const held = leases.take(id);
       const start = async () => {
-        const lease = held ?? new Lease(cluster, demand, (reason) => post(["lost", id, reason]));
-        const grant = await (report ? lease.requeue(report, signal) : lease.acquire(signal));
+        const lease =
+          held ?? new Lease(cluster, demand, (event, reason) => post([event, id, reason]));
+        const wait = waits.add(call[1], demand.quota);
+        const grant = await (report
+          ? lease.requeue(report, signal, wait)
+          : lease.acquire(signal, wait));
         leases.set(id, lease);
         return grant;
       };
       // A held lease must be ended, even in an outage.
-      return held ? start() : cluster.unlessDown(start);
+      return held ? start() : cluster.unlessDown(signal, start);
     }
   }
 }

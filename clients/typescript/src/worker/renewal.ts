@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError } from "../errors";
-import { jobPath, type SharedTime } from "../protocol";
+import { jobPath, type JobView, type SharedTime } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
 import { bodyOf } from "./answer";
@@ -15,6 +15,11 @@ const RETRY_MS = 250;
 const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
 /** Shared memory is costly to allocate and to send, so permits use slots of a page in turn. */
 const PAGE_SLOTS = 256;
+
+const FOREVER = 2n ** 62n;
+
+/** The application's side of a held permit. */
+export type Holder = (event: "lost" | "unrenewed", reason: string) => void;
 
 export const hasEnded = (error: unknown) =>
   error instanceof ApiError && ENDED_CODES.includes(error.code);
@@ -73,7 +78,7 @@ export class Schedule {
     if (isDue) this.#renewAt = time + this.#intervalMs;
     let next = this.#renewAt;
     for (const renewal of this.#renewals.values()) {
-      if (renewal.expiresAt <= time) renewal.lose("its lease could not be renewed");
+      if (renewal.expiresAt <= time) renewal.expire();
       if (isDue) void renewal.renew();
       next = Math.min(next, renewal.expiresAt);
     }
@@ -84,6 +89,7 @@ export class Schedule {
 
 /** Sends the heartbeats of a job, first while it waits and then while its permit is held. */
 export class Renewal {
+  readonly #cluster: Cluster;
   readonly #id: string;
   readonly #leaseMs: number;
   readonly #schedule: Schedule;
@@ -92,11 +98,16 @@ export class Renewal {
   /** When the last successful launch or heartbeat was sent. The lease counts from there. */
   #renewedAt = -Infinity;
   #isRenewing = false;
+  /** Whether the cluster rejected the last heartbeat, which is no outage. */
+  #isRejected = false;
+  /** Set while the work outlasts its lease, because the client fails open. */
+  #isOverdue = false;
   #attempt: number | undefined;
   /** Set while the work may run. */
-  #holder: { validUntil: SharedTime; onLost: (reason: string) => void } | undefined;
+  #holder: { validUntil: SharedTime; notify: Holder } | undefined;
 
   constructor(cluster: Cluster, id: string, leaseMs: number) {
+    this.#cluster = cluster;
     this.#id = id;
     this.#leaseMs = leaseMs;
     this.#schedule = cluster.schedules.get(leaseMs) ?? new Schedule(cluster, leaseMs);
@@ -111,28 +122,42 @@ export class Renewal {
 
   /** When the work must stop, if any runs. */
   get expiresAt(): number {
-    return this.#holder ? this.#renewedAt + this.#leaseMs * VALID_SHARE : Infinity;
+    const canExpire = this.#holder && !this.#isOverdue;
+    return canExpire ? this.#renewedAt + this.#leaseMs * VALID_SHARE : Infinity;
   }
 
   renewed(sentAt: number): void {
     this.#renewedAt = Math.max(this.#renewedAt, sentAt);
-    if (this.#holder) Atomics.store(...this.#holder.validUntil, BigInt(Math.floor(this.expiresAt)));
+    this.#isOverdue = this.#isRejected = false;
+    if (!this.#holder) return;
+    // If the client fails open, the time alone does not decide: `expire` does.
+    const validUntil = this.#cluster.outage ? FOREVER : BigInt(Math.floor(this.expiresAt));
+    Atomics.store(...this.#holder.validUntil, validUntil);
   }
 
-  /** Returns the time until which the work may run. `onLost` is called once if it must stop. */
-  hold(attempt: number, onLost: (reason: string) => void): SharedTime {
+  /** Returns the time until which the work may run. `notify` is told once if it must stop. */
+  hold(attempt: number, notify: Holder): SharedTime {
     this.#attempt = attempt;
-    this.#holder = { validUntil: nextSlot(), onLost };
+    this.#holder = { validUntil: nextSlot(), notify };
     this.renewed(this.#renewedAt);
     this.#schedule.wakeBy(this.expiresAt);
     return this.#holder.validUntil;
+  }
+
+  /** Stops the work, unless the client fails open and the cluster is not responding. */
+  expire(): void {
+    const reason = "its lease could not be renewed";
+    const isUnreachable = this.#isRenewing && !this.#isRejected;
+    if (!this.#cluster.outage || !isUnreachable) return this.lose(reason);
+    this.#isOverdue = true;
+    this.#holder?.notify("unrenewed", reason);
   }
 
   /** Heartbeats go on, so that the slot stays taken until the work has stopped. */
   lose(reason: string): void {
     if (!this.#holder) return;
     Atomics.store(...this.#holder.validUntil, 0n);
-    this.#holder.onLost(reason);
+    this.#holder.notify("lost", reason);
     this.#holder = undefined;
   }
 
@@ -165,10 +190,27 @@ export class Renewal {
       } catch (error) {
         // While the job waits, the watch finds out what happened.
         const isHeld = attempt !== undefined && attempt === this.#attempt;
-        if (isHeld && hasEnded(error)) return this.lose("its job has ended");
+        this.#isRejected = error instanceof ApiError;
+        if (isHeld && hasEnded(error)) {
+          const isExcused = this.#isOverdue && (await this.#hasOnlyExpired());
+          return isExcused ? undefined : this.lose("its job has ended");
+        }
         if (error !== ABORTED) await sleep(RETRY_MS);
       }
     }
     this.#isRenewing = false;
+  }
+
+  /** Whether the job ended for want of heartbeats, and no one cancelled it. */
+  async #hasOnlyExpired(): Promise<boolean> {
+    const request = { method: "GET", path: jobPath(this.#id) } as const;
+    try {
+      const options = { signal: this.#stopped, persistMs: Infinity };
+      const job = bodyOf<JobView>(await this.#cluster.send(request, options));
+      return job.reason === "lease_expired" && !job.cancel;
+    } catch (error) {
+      // After a long outage, the cluster may have forgotten the job.
+      return hasEnded(error);
+    }
   }
 }

@@ -8,6 +8,7 @@ import { type Answer, bodyOf } from "./answer";
 import type { Delivery, Post } from "./batcher";
 import { type Cluster, FAILOVER_MS } from "./cluster";
 import { groupOf } from "./line";
+import type { Wait } from "./long-waits";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 
@@ -30,7 +31,12 @@ export async function charge(cluster: Cluster, path: string, body: string): Prom
 }
 
 /** Waits for a take. Its key lets a retry rejoin it in its queue. */
-export async function take(cluster: Cluster, demand: Demand, signal: Signal): Promise<void> {
+export async function take(
+  cluster: Cluster,
+  demand: Demand,
+  signal: Signal,
+  waiting: Wait,
+): Promise<void> {
   const { quota, cost, tenant, priority, deadline } = demand;
   let post = keyed(`${quotaPath(quota)}/take`, JSON.stringify({ cost, tenant, priority }));
   const began = now();
@@ -52,7 +58,9 @@ export async function take(cluster: Cluster, demand: Demand, signal: Signal): Pr
       const { id } = bodyOf<JobView>(answer);
       if (answer.status !== 202) return;
       onQueued?.();
+      waiting.job = id;
       const job = await cluster.watch().wait(id, "end", signal);
+      waiting.job = undefined;
       if (job?.state === "complete") return;
       if (job?.reason === "cancelled") {
         throw new ApiError(409, "final", `take "${id}" was cancelled while it waited`);

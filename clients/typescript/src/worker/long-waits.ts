@@ -1,0 +1,77 @@
+// Logs why permits and takes wait long. One timer serves all of a client's waits.
+import { messageOf } from "../errors";
+import { Table } from "../table";
+import { now } from "../time";
+import { type Cluster, FAILOVER_MS } from "./cluster";
+import { Signal } from "./signal";
+import { until } from "./tasks";
+import { describe, readWhy } from "./why";
+
+const LONG_WAIT_MS = 30_000;
+const WARNING_INTERVAL_MS = 60_000;
+const CHECK_INTERVAL_MS = LONG_WAIT_MS / 30;
+
+export interface Wait {
+  /** The ID of its call. */
+  readonly id: number;
+  readonly quota: string;
+  readonly began: number;
+  /** Its job, once the cluster has queued it. */
+  job: string | undefined;
+}
+
+export class LongWaits {
+  /** Oldest first. */
+  readonly #waits = new Table<Wait>();
+  readonly #mutedUntil = new Map<string, number>();
+  #isChecking = false;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly warn: (call: number, message: string) => void,
+  ) {}
+
+  add(id: number, quota: string): Wait {
+    const wait = { id, quota, began: now(), job: undefined };
+    this.#waits.set(id, wait);
+    if (!this.#isChecking) setTimeout(this.#check, CHECK_INTERVAL_MS);
+    this.#isChecking = true;
+    return wait;
+  }
+
+  delete(id: number): void {
+    this.#waits.take(id);
+  }
+
+  readonly #check = () => {
+    const time = now();
+    this.#isChecking = this.#waits.size > 0;
+    if (this.#isChecking) setTimeout(this.#check, CHECK_INTERVAL_MS);
+    for (const [quota, end] of this.#mutedUntil) if (end <= time) this.#mutedUntil.delete(quota);
+    for (const wait of this.#waits.values()) {
+      if (time - wait.began < LONG_WAIT_MS) break;
+      if (!this.#mutedUntil.has(wait.quota)) void this.#report(wait);
+    }
+  };
+
+  async #report(oldest: Wait): Promise<void> {
+    const { id, quota, began } = oldest;
+    this.#mutedUntil.set(quota, Infinity);
+    const waits = this.#waits.values().filter((wait) => wait.quota === quota);
+    // A call in the process's own line has no job, and waits for the calls that have one.
+    const job = waits.find((wait) => wait.job)?.job;
+    const causes = oldest.job ? [] : ["it is in this process's line"];
+    if (job) causes.push(`job ${job}: ${await this.#explain(job)}`);
+    // The warning goes to the logger of a call that still waits.
+    if (!this.#waits.get(id)) return void this.#mutedUntil.delete(quota);
+    this.#mutedUntil.set(quota, now() + WARNING_INTERVAL_MS);
+    const waited = `has waited ${Math.round((now() - began) / 1000)} s for quota "${quota}"`;
+    this.warn(id, `a call ${waited} (${waits.length} waiting here): ${causes.join("; ")}`);
+  }
+
+  #explain(job: string): Promise<string> {
+    return until(now() + FAILOVER_MS, new Signal(), (signal) => readWhy(this.cluster, job, signal))
+      .then(describe)
+      .catch((error) => `the cluster gave no explanation: ${messageOf(error)}`);
+  }
+}

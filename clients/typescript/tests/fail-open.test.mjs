@@ -1,0 +1,140 @@
+// What `failOpen` does to running work, and to callers that give up early.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Fermata, LeaseLost } from "fermata-client";
+import { eventually, HANG, node, problem, QUEUED, serve } from "./stand-in.mjs";
+
+const NO_LEADER = problem(503, "no_leader");
+const LEASE_MS = 2000;
+
+/** A client, and a node whose responses `state.respond` replaces. */
+async function setUp(t, options) {
+  const state = { respond: () => undefined };
+  const cluster = await node(t, (request) => state.respond(request));
+  const warnings = [];
+  const logger = { warn: (message) => warnings.push(message) };
+  const fermata = new Fermata({ url: cluster.url, failOpen: true, logger, ...options });
+  const hasWarned = () => warnings.some((it) => /failing open.*"q".*not be renewed/.test(it));
+  return { state, cluster, quota: fermata.quota("q"), hasWarned };
+}
+
+const ended = (job) => (request) => {
+  if (request.path.endsWith("/heartbeat")) return problem(409, "final");
+  return request.method === "GET" && request.path.startsWith("/v1/jobs/") && job;
+};
+const aborted = (fields) => ended([200, { state: "aborted", ended_at: "2027", ...fields }]);
+const cancelling = ({ path }) => path.endsWith("/heartbeat") && [200, { cancel: true }];
+
+test("running work", { concurrency: true }, async (t) => {
+  const tests = [];
+  const add = (name, run) => tests.push(t.test(name, run));
+
+  for (const [name, respond, isLost] of [
+    ["only expired", aborted({ reason: "lease_expired" }), false],
+    ["is forgotten", ended(problem(404, "unknown_job")), false],
+    ["was cancelled", aborted({ reason: "cancelled" }), true],
+    ["was cancelled and expired", aborted({ reason: "lease_expired", cancel: true }), true],
+    ["is being cancelled", cancelling, true],
+  ]) {
+    add(`outlasts an outage, and ${isLost ? "stops" : "goes on"} if its job ${name}`, async (t) => {
+      const { state, cluster, quota, hasWarned } = await setUp(t);
+      const permit = await quota.acquire({ leaseMs: LEASE_MS });
+      state.respond = () => NO_LEADER;
+      await eventually(hasWarned);
+      assert.equal(permit.signal.aborted, false);
+      state.respond = respond;
+      if (isLost) {
+        await eventually(() => permit.signal.reason instanceof LeaseLost);
+      } else {
+        await eventually(() => cluster.requests.some(({ path }) => path.endsWith(permit.id)));
+        // Round trips through the worker, which a loss would have overtaken.
+        for (let round = 0; round < 3; round++)
+          await eventually(() => quota.run((it) => it.fencingToken));
+        assert.equal(permit.signal.aborted, false);
+      }
+      await permit.release();
+    });
+  }
+
+  for (const [name, respond, options] of [
+    ["its lease expires without an outage", aborted({ reason: "lease_expired" })],
+    ["its key is revoked", () => problem(401, "invalid_request")],
+    ["the client does not fail open", () => NO_LEADER, { failOpen: false }],
+  ]) {
+    add(`stops if ${name}`, async (t) => {
+      const { state, quota } = await setUp(t, options);
+      const permit = await quota.acquire({ leaseMs: 2 * LEASE_MS });
+      state.respond = respond;
+      await eventually(() => permit.signal.reason instanceof LeaseLost);
+      state.respond = () => undefined;
+      await permit.release();
+    });
+  }
+
+  add("reads its stream to the end while the cluster is silent", async (t) => {
+    const { state, quota, hasWarned } = await setUp(t);
+    let stream;
+    const vendor = await serve(t, (_, response) => void (stream = response).write("first "));
+    const response = await quota.fetch("default", { leaseMs: LEASE_MS })(vendor.url);
+    state.respond = () => HANG;
+    await eventually(hasWarned);
+    state.respond = () => undefined;
+    stream.end("last");
+    assert.equal(await response.text(), "first last");
+  });
+  await Promise.all(tests);
+});
+
+test("outage is measured across calls that give up early", { concurrency: true }, async (t) => {
+  const calls = {
+    take: (quota, signal) => quota.take({ signal }),
+    tryTake: (quota, signal) => quota.tryTake({ signal }),
+    run: (quota, signal) => quota.run(() => {}, { signal }),
+  };
+  const outages = {
+    "items fail": ({ method }) => method === "POST" && NO_LEADER,
+    "batches fail": () => [...NO_LEADER, {}],
+  };
+  const check = (call, respond) => async (t) => {
+    const { state, quota } = await setUp(t, { unavailableTimeoutMs: 1500 });
+    state.respond = respond;
+    const passes = () =>
+      call(quota, AbortSignal.timeout(300)).then(
+        () => true,
+        () => false,
+      );
+    await eventually(passes);
+    state.respond = () => undefined;
+    await eventually(() => quota.run((permit) => permit.fencingToken));
+  };
+  await Promise.all(
+    Object.entries(calls).flatMap(([name, call]) =>
+      Object.entries(outages).map(([how, respond]) =>
+        t.test(`${name}, ${how}`, check(call, respond)),
+      ),
+    ),
+  );
+});
+
+test("success restarts the measurement", async (t) => {
+  const { state, cluster, quota } = await setUp(t, { unavailableTimeoutMs: 2000 });
+  const end = performance.now() + 3000;
+  let count = 0;
+  state.respond = ({ path }) =>
+    path.endsWith("/take") && (count++ % 2 ? problem(429, "rate_limited") : NO_LEADER);
+  while (performance.now() < end) assert.equal((await quota.tryTake()).ok, false);
+  assert.ok(cluster.bodies("/take").length >= 2);
+});
+
+test("one call that fails open does not release the queue", async (t) => {
+  const { state, cluster, quota } = await setUp(t, { unavailableTimeoutMs: 60_000 });
+  state.respond = ({ path }) => path === "/v1/jobs" && QUEUED;
+  const waiter = quota.run((permit) => permit.fencingToken);
+  await eventually(() => cluster.requests.some(({ body }) => body?.start?.length));
+  const [{ id }] = cluster.bodies("/v1/jobs");
+  state.respond = ({ path }) => !path.startsWith("/v1/watches/") && NO_LEADER;
+  await quota.take({ timeoutMs: 10 });
+  state.respond = () => undefined;
+  cluster.report({ id, state: "active", attempt: 1, start_index: { index: 7, ordinal: 0 } });
+  assert.equal((await waiter).index, 7);
+});

@@ -1,0 +1,82 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { test } from "node:test";
+import { compileFunction } from "node:vm";
+import { eventually, node, problem, QUEUED } from "./stand-in.mjs";
+
+const LONG_WAIT_MS = 500;
+const INTERVAL_MS = 1000;
+
+/** The package, with its 30 s and 60 s shortened. */
+function loadShortened() {
+  const source = readFileSync(new URL("../dist/index.js", import.meta.url), "utf8")
+    .replace("var LONG_WAIT_MS = 3e4", `var LONG_WAIT_MS = ${LONG_WAIT_MS}`)
+    .replace("var WARNING_INTERVAL_MS = 6e4", `var WARNING_INTERVAL_MS = ${INTERVAL_MS}`);
+  const module = {};
+  compileFunction(source, ["module", "require"])(module, createRequire(import.meta.url));
+  return module.exports;
+}
+
+const { Fermata } = loadShortened();
+const gates = [
+  { gate: "slot", open: false, running: 1, amount: 1, holders: ["holder"] },
+  { gate: "rate", open: false, id: "cap:q", opens_at: "2027" },
+  { gate: "rate", open: true, id: "unrelated" },
+];
+
+async function setUp(t, why, override = () => {}) {
+  const cluster = await node(t, (request) => {
+    if (request.path.endsWith("/why")) return why;
+    if (request.url.includes("/take?")) return [202, { id: "take", state: "queued" }];
+    return override(request) || (request.path === "/v1/jobs" && QUEUED);
+  });
+  const warnings = [];
+  const logger = { warn: (message) => warnings.push({ message, at: performance.now() }) };
+  const controller = new AbortController();
+  t.after(() => controller.abort());
+  const fermata = new Fermata({ url: cluster.url, logger });
+  const wait = (name, method, options) => {
+    const quota = fermata.quota(name);
+    return quota[method]({ signal: controller.signal, ...options }).catch(() => {});
+  };
+  return { cluster, warnings, wait, controller };
+}
+
+test("long waits log the cluster's explanation, rarely for each quota", async (t) => {
+  const { cluster, warnings, wait, controller } = await setUp(t, [200, { gates, position: 2 }]);
+  const began = performance.now();
+  const calls = [wait("takes", "take"), ...Array.from({ length: 300 }, () => wait("q", "acquire"))];
+  const about = (quota) => warnings.filter(({ message }) => message.includes(`quota "${quota}"`));
+  await eventually(() => about("q").length >= 3 && about("takes").length > 0);
+  controller.abort();
+  await Promise.all(calls);
+  const cause =
+    "1 of 1 slots are taken (holder); rate cap:q has no room until 2027; 2 ahead in the queue";
+  const [{ id }] = cluster.bodies("/v1/jobs");
+  assert.ok(about("q")[0].message.endsWith(`(300 waiting here): job ${id}: ${cause}`));
+  assert.ok(about("takes")[0].message.endsWith(`job take: ${cause}`));
+  about("q").forEach(({ at }, count) =>
+    assert.ok(at - began >= LONG_WAIT_MS + count * INTERVAL_MS),
+  );
+});
+
+test("call in the process's line is explained by a job in the cluster", async (t) => {
+  const isFull = ({ body }) => body?.tenant === "late" && problem(429, "queue_full");
+  const { cluster, warnings, wait, controller } = await setUp(t, [200, { gates }], isFull);
+  const calls = [wait("q", "acquire", { tenant: "late" }), wait("q", "acquire")];
+  await eventually(() => warnings.length);
+  controller.abort();
+  await Promise.all(calls);
+  const { id } = cluster.bodies("/v1/jobs").find(({ tenant }) => !tenant);
+  assert.match(warnings[0].message, new RegExp(`process's line; job ${id}: 1 of 1 slots`));
+});
+
+test("long wait is logged even without an explanation", async (t) => {
+  const { warnings, wait, controller } = await setUp(t, problem(403, "forbidden"));
+  const call = wait("q", "acquire");
+  await eventually(() => warnings.length);
+  controller.abort();
+  await call;
+  assert.match(warnings[0].message, /quota "q".*no explanation: forbidden/);
+});

@@ -1,0 +1,82 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Fermata } from "fermata-client";
+import { startNode } from "fermata-client/testing";
+import { node } from "./stand-in.mjs";
+
+/** Methods that take a cost or a number, or are internal. `release` has its own test. */
+const WITHOUT_OPTIONS = ["settle", "throttled", "release", "settleActual", "end", "requeue"];
+
+const methodsOf = (object) =>
+  Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(object)))
+    .filter(([name, { value }]) => value && name !== "constructor")
+    .map(([name]) => `${object.constructor.name.replace(/^_/, "")}.${name}`);
+
+test("every constructor and method rejects an unknown option, unless it is undefined", async (t) => {
+  const ended = [200, { id: "j", state: "complete", ended_at: "2027" }];
+  const cluster = await node(t, ({ path }) => path.startsWith("/v1/jobs/j") && ended);
+  cluster.report(ended[1]);
+  const { url } = cluster;
+  const fermata = new Fermata(url);
+  const [quota, job] = [fermata.quota("q"), await fermata.job("j")];
+  const refusal = () => undefined;
+  // Each call, and an option that its error must suggest.
+  const calls = {
+    "new Fermata": [(it) => new Fermata({ url, ...it }), "failOpen"],
+    "new Fermata with a URL": [(it) => new Fermata(url, it), "url"],
+    "Fermata.quota": [(it) => fermata.quota("other", it), "perTenant"],
+    "Fermata.defineQuota": [(it) => fermata.defineQuota("q", it), "reservePercent"],
+    perTenant: [(it) => fermata.defineQuota("q", { perTenant: it }), "queue"],
+    "Fermata.fetch": [(it) => fermata.fetch("openai", { quota: "q", ...it }), "quota"],
+    "Fermata.context": [(it) => fermata.context(it, () => {}), "tenant"],
+    "Fermata.submit": [(it) => fermata.submit("e", it), "params"],
+    "Fermata.job": [(it) => fermata.job("j", it), "none"],
+    "Quota.run": [(it) => quota.run(() => {}, it), "leaseMs"],
+    "Quota.acquire": [async (it) => (await quota.acquire(it)).release(), "leaseMs"],
+    "Quota.take": [(it) => quota.take(it), "timeoutMs"],
+    "Quota.tryTake": [(it) => quota.tryTake(it), "signal"],
+    "Quota.charge": [(it) => quota.charge(it), "cost"],
+    "Quota.fetch": [(it) => quota.fetch("openai", it), "maxHoldMs"],
+    preset: [(it) => quota.fetch({ refusal, ...it }), "usage"],
+    price: [(it) => quota.fetch("openai", { prices: { m: { input: 1, ...it } } }), "cachedInput"],
+    "Job.wait": [(it) => job.wait(it), "signal"],
+    "Job.cancel": [(it) => job.cancel(it), "none"],
+    "Job.retry": [(it) => job.retry(it), "none"],
+  };
+  const methods = [fermata, quota, job, await quota.run((permit) => permit)].flatMap(methodsOf);
+  const isCovered = (name) => name in calls || WITHOUT_OPTIONS.includes(name.split(".")[1]);
+  assert.deepEqual(
+    methods.filter((name) => !isCovered(name)),
+    [],
+  );
+  for (const [name, [call, allowed]] of Object.entries(calls)) {
+    await assert.rejects(
+      async () => call({ typo: 1 }),
+      new RegExp(`typo.*expected.*${allowed}`),
+      name,
+    );
+    await call({ typo: undefined });
+  }
+  await assert.rejects(startNode({ typo: 1 }), /"typo": expected none/);
+});
+
+test("release warns of an option, and still frees the slot", async (t) => {
+  const cluster = await node(t);
+  const warn = t.mock.fn();
+  const permit = await new Fermata({ url: cluster.url, logger: { warn } }).quota("q").acquire();
+  await permit.release({ cost: { tokens: 1 } });
+  assert.match(warn.mock.calls[0].arguments[0], /unknown option "cost".*settle/);
+  assert.equal(cluster.bodies("/completed").length, 1);
+});
+
+test("undocumented options that 0.3.0 accepted still work", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  const shared = { priority: 1, timeoutMs: 5 };
+  await fermata.quota("q").tryTake(shared);
+  await fermata.quota("q").charge(shared);
+  await fermata.submit("e", { targets: ["gpu"] });
+  await fermata.defineQuota("q", { revision: 3 });
+  assert.deepEqual(cluster.bodies("/v1/jobs")[0].targets, ["gpu"]);
+  assert.equal(cluster.bodies("/v1/quotas/q")[0].revision, 3);
+});
