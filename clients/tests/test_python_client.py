@@ -1,4 +1,4 @@
-"""What only Python can get wrong: threads at exit, a fork among waiters, and a large gather."""
+"""What only Python can get wrong: threads at exit, forks, pickling, and a large gather."""
 
 import subprocess
 import uuid
@@ -6,7 +6,8 @@ import uuid
 import pytest
 
 from harness.driver import client_environment
-from harness.wait import TIMEOUT_S
+from harness.scenario import Case
+from harness.wait import TIMEOUT_S, wait_for
 
 PRELUDE = """
 import asyncio, os, sys, threading, time, warnings
@@ -138,3 +139,48 @@ except KeyboardInterrupt:
     pass
 """
     run(program, rates=[{"count": 1, "per_seconds": 3600}])
+
+
+def test_declared_quota_is_created_and_used_by_other_processes(cluster, installed):
+    name = uuid.uuid4().hex
+    command = [installed.python, installed.directory / "process_pools.py", name]
+    subprocess.run(command, env=client_environment(cluster.env()), timeout=TIMEOUT_S, check=True)
+    assert cluster.used(name) == {"requests": 6}
+
+
+def test_long_waits_log_the_clusters_explanation(run):
+    program = """
+import logging, queue
+from fermata_client import _long_waits
+_long_waits.WARN_AFTER_S = 0
+_long_waits.WARN_INTERVAL_S = 0
+messages, handler = queue.Queue(), logging.Handler()
+handler.emit = lambda record: messages.put(record.getMessage())
+logging.getLogger("fermata_client").addHandler(handler)
+def explain(operation, expected):
+    with Fermata() as fermata:
+        wait = getattr(fermata.quota(name), operation)
+        threading.excepthook = lambda _: None
+        threading.Thread(target=wait).start()
+        while expected not in (message := messages.get()):
+            assert "cannot explain" not in message, message
+        assert name in message
+permit = Fermata().quota(name).acquire()
+explain("acquire", f"no slot is free (1 of 1 in use, held by {permit.id})")
+explain("take", "(1 requests) has no room until 20")
+"""
+    run(program, max=1, rates=[{"count": 1, "per_seconds": 3600}])
+
+
+def test_fail_open_work_outlives_a_partition_and_its_lease(cluster, installed):
+    case = Case("sync", installed.driver_command("sync"), cluster)
+    with case.cleanup:
+        (driver, relay), quota = case.relayed_driver(fail_open=True), case.quota(max=1)
+        id = driver.call("permit", quota=quota, lease_s=3)["id"]
+        with relay.partitioned():
+            cluster.wait_for_usage(quota, running=0)
+            assert driver.call("lost") == {"lost": False}
+        wait_for(lambda: "expired during an outage" in driver.log(), "the next renewal")
+        assert driver.call("lost") == {"lost": False}
+        driver.call("leave")
+        assert cluster.job(id)["reason"] == "lease_expired"

@@ -7,7 +7,6 @@ from django.core.wsgi import get_wsgi_application
 from django.db import connection
 from django.http import HttpResponse
 from django.urls import path
-
 from fermata_client import Fermata
 
 settings.configure(

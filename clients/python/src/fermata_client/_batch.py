@@ -128,8 +128,7 @@ class Batcher:
         for call, response in zip(calls, responses, strict=True):
             status, body, call.rate = response["status"], response["body"], response.get("rate")
             if is_transient(status, body):
-                self._http.nodes.failed(url, is_silent=False)
-                outcomes.append(Failure(url, str(error_of(status, body))))
+                outcomes.append(self._http.note_failure(Failure(url, str(error_of(status, body)))))
             else:
                 outcomes.append((status, body))
         return outcomes

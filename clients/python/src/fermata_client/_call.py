@@ -41,8 +41,8 @@ class Call:
     is_batched: bool = False
     """Whether it goes in a batch, whose responses have only a summary of each job."""
     is_renewal: bool = False
-    may_fail_open: bool = False
-    """Whether it raises `Unavailable` at once during a known outage."""
+    fail_open_quota: str | None = None
+    """With `fail_open`, it raises `Unavailable` at once during an outage, and this quota is probed."""
     deadline: float = math.inf
     """When the caller stops waiting, which shortens the search for a leader."""
     hold: float = 0
@@ -77,6 +77,9 @@ class Failure(Exception):
         self.is_silent = is_silent
         # Set for a misconfiguration, which must not pass for an outage and fail open.
         self.error = error
+
+    def as_outage(self) -> str:
+        return f"cannot reach the cluster; {self.url}: {self}"
 
 
 def is_transient(status: int, body: Json) -> bool:

@@ -17,6 +17,7 @@ from ._limiter import Limiter, QuotaChoice
 from ._options import HttpOptions, integer
 from ._quota import AsyncQuota, Quota
 from ._rates import Rates, parse_rates
+from ._strict import check_names, strict
 from ._transport import AsyncTransport, Transport
 from .presets import Preset
 
@@ -37,6 +38,15 @@ class Definition(TypedDict, total=False):
     reserve_percent: int | None
 
 
+class StoredDefinition(Definition, total=False):
+    """Adds the fields of the HTTP API, so that the result of `Quota.get` can be edited and stored."""
+
+    rates: Rates | None
+    revision: int | None
+    pool: str | None
+    usage: Mapping[str, Any] | None
+
+
 def _limits(definition: Mapping[str, Any]) -> Json:
     body = present(**definition)
     for name in body.keys() & {"max", "queue", "reserve_percent"}:
@@ -48,10 +58,12 @@ def _limits(definition: Mapping[str, Any]) -> Json:
             raise TypeError(
                 f'per_tenant: expected a mapping such as {{"max": 2}}, got {body["per_tenant"]!r}'
             )
+        check_names("per_tenant", body["per_tenant"], ("max", "queue", "rate", "rates"))
         body["per_tenant"] = _limits(body["per_tenant"])
     return body
 
 
+@strict
 class _Client:
     def __init__(
         self,
@@ -86,12 +98,10 @@ class _Client:
         return _options.context(tenant, priority)
 
     def _declare(self, name: str, definition: Definition) -> None:
-        if unknown := definition.keys() - Definition.__annotations__.keys():
-            raise TypeError(f"quota() got an unexpected keyword argument {min(unknown)!r}")
         if definition:
             self._cluster.declared[name] = _limits(definition)
 
-    async def _define(self, name: str, definition: Definition) -> None:
+    async def _define(self, name: str, definition: StoredDefinition) -> None:
         body = _limits(definition)
         await self._cluster.send(Call("PUT", path("quotas", name), body))
         if self._cluster.test_node and (router := _testing.router()):
@@ -101,6 +111,7 @@ class _Client:
         return await self._cluster.sender.send(Call("GET", path("jobs", id)))
 
 
+@strict
 class Fermata(_Client):
     """A client for one cluster. It can be shared between threads, and survives a fork."""
 
@@ -126,7 +137,7 @@ class Fermata(_Client):
         """Like `Quota.http_client`, with a quota that may differ by model or by request."""
         return httpx2.Client(transport=self.transport(preset, quota=quota, **options))
 
-    def define_quota(self, name: str, **definition: Unpack[Definition]) -> Quota:
+    def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> Quota:
         """Creates or replaces a quota. This needs an admin key."""
         self._cluster.run(self._define(name, definition))
         return self.quota(name)
@@ -151,6 +162,7 @@ class Fermata(_Client):
         self.close()
 
 
+@strict
 class AsyncFermata(_Client):
     """An asyncio client for one cluster. It can be shared between event loops, and survives a fork."""
 
@@ -176,7 +188,7 @@ class AsyncFermata(_Client):
         """Like `AsyncQuota.http_client`, with a quota that may differ by model or by request."""
         return httpx2.AsyncClient(transport=self.transport(preset, quota=quota, **options))
 
-    async def define_quota(self, name: str, **definition: Unpack[Definition]) -> AsyncQuota:
+    async def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> AsyncQuota:
         """Creates or replaces a quota. This needs an admin key."""
         await self._cluster.arun(self._define(name, definition))
         return self.quota(name)

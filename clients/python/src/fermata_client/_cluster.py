@@ -4,14 +4,16 @@ import asyncio
 import atexit
 import os
 import weakref
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
 from . import _testing
-from ._call import Call, Json, path
-from ._config import Config
+from ._call import Call, Json
+from ._config import Config, Portable
 from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
 from ._line import Line
+from ._long_waits import LongWaits
 from ._renewals import Renewals
 from ._runtime import Blocked, Caller, log, loop, now, spawn, wait_until
 from ._sender import Sender
@@ -21,10 +23,13 @@ T = TypeVar("T")
 # How long closing waits for releases. It covers giving up on a frozen leader.
 CLOSE_WAIT_S = 5
 WARNINGS_MAX = 1000
+# How many unpickled clients stay connected while nothing refers to them.
+RECEIVED_MAX = 16
 
 
 class Cluster:
-    def __init__(self, config: Config, is_routable: bool) -> None:
+    def __init__(self, config: Config, is_routable: bool, id: bytes | None = None) -> None:
+        self.id = id or os.urandom(16)
         self.config = config
         self._is_routable = is_routable
         self.test_node: tuple[int, str] | None = None
@@ -32,10 +37,18 @@ class Cluster:
         self.declared: dict[str, Json] = {}
         self.reset()
         _clusters.add(self)
+        _by_id[self.id] = self
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _unpickle, (self.id, self.config.portable, self._is_routable, dict(self.declared))
+
+    def __deepcopy__(self, _: object) -> "Cluster":
+        return self
 
     def reset(self) -> None:
         """Starts with no connections, work or permits, as a forked child must."""
         self.sender = Sender(self.config)
+        self.long_waits = LongWaits(self.sender.send)
         self.renewals = Renewals()
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
@@ -97,6 +110,7 @@ class Cluster:
         self.sender.close()
         self.test_node, self.config = node, self.config.for_test_node(node[1])
         self.sender, self._finalizer = Sender(self.config), None
+        self.long_waits = LongWaits(self.sender.send)
         self.definitions.clear()
         self.compared.clear()
         self._warnings.clear()
@@ -156,7 +170,7 @@ class Cluster:
         """Raises the error unless the client fails open."""
         if not self.config.fail_open:
             raise error
-        self.sender.note_outage(error, path("quotas", quota))
+        self.sender.outage.confirm(str(error))
         log.warning("failing open: continuing without quota %r: %s", quota, error)
 
     async def in_turn(
@@ -170,6 +184,8 @@ class Cluster:
             return await wait(True)
         line = self._lines.get(quota) or self._lines.setdefault(quota, Line())
         ticket, is_granted = line.join(group), False
+        long_waits = self.long_waits
+        long_waits.begin(quota, ticket)
         try:
             while not is_granted:
                 if not (ticket.is_admitted or ticket.has_trial):
@@ -187,6 +203,7 @@ class Cluster:
                     if not line.step_back(ticket, error.is_tenant_limit):
                         raise
         finally:
+            long_waits.end(quota, ticket)
             line.leave(ticket, is_granted)
             if line.is_empty():
                 del self._lines[quota]
@@ -196,6 +213,7 @@ class Cluster:
         operations = [*self._operations.values(), *self.refreshes.values()]
         for operation in operations:
             loop().call_soon(operation.cancel)
+        self.long_waits.close()
         for release in list(self.releases):
             release()
         await asyncio.gather(*operations, return_exceptions=True)
@@ -210,6 +228,19 @@ class Cluster:
 
 
 _clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()
+_by_id: weakref.WeakValueDictionary[bytes, Cluster] = weakref.WeakValueDictionary()
+_received: deque[Cluster] = deque(maxlen=RECEIVED_MAX)
+
+
+def _unpickle(id: bytes, config: Portable, is_routable: bool, declared: dict[str, Json]) -> Cluster:
+    """A pool unpickles a client for each task. They share one, with its connections and known outage."""
+    cluster = _by_id.get(id)
+    if cluster is None or cluster.is_closed:
+        cluster = Cluster(config.load(), is_routable, id)
+        _received.append(cluster)
+    for quota, limits in declared.items():
+        cluster.declared.setdefault(quota, limits)
+    return cluster
 
 
 def leave_test_node() -> None:

@@ -7,6 +7,7 @@ import os
 import ssl
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from ._rates import parse_duration
@@ -15,6 +16,23 @@ FilePath = str | os.PathLike[str]
 
 URL_DEFAULT = "http://127.0.0.1:7400"
 PORT_DEFAULT = 7400
+
+
+class Portable(NamedTuple):
+    """What a pickled client holds: its arguments, but no secret from a file or the environment."""
+
+    url: str | Sequence[str] | None
+    api_key: str | None
+    api_key_file: str | None
+    ca_cert: str | None
+    fail_open: bool
+    unavailable_timeout: float | None
+    fallback_url: str
+    """For a process without `FERMATA_URL`, which must not use the default port instead."""
+
+    def load(self) -> "Config":
+        environment = {**os.environ, "FERMATA_URL": os.environ.get("FERMATA_URL") or self.fallback_url}
+        return Config(*self[:-1], environment)
 
 
 class Config:
@@ -31,7 +49,15 @@ class Config:
         def variable(name: str) -> str | None:
             return environment.get(f"FERMATA_{name}") or None
 
-        self._given_timeout = unavailable_timeout
+        self.portable = Portable(
+            url,
+            api_key,
+            os.path.abspath(api_key_file) if api_key_file else None,
+            os.path.abspath(ca_cert) if ca_cert else None,
+            fail_open,
+            unavailable_timeout,
+            variable("URL") or URL_DEFAULT,
+        )
         if api_key is None:
             api_key_file = api_key_file or variable("API_KEY_FILE")
             api_key = variable("API_KEY")
@@ -60,7 +86,7 @@ class Config:
 
     def for_test_node(self, url: str) -> "Config":
         """Keeps the caller's options, but no credentials and nothing from the environment."""
-        return Config(url, None, None, None, self.fail_open, self._given_timeout, {})
+        return Config(url, None, None, None, self.fail_open, self.portable.unavailable_timeout, {})
 
     def reread_key(self) -> None:
         # A pipe cannot be read again, and a file may be in the middle of a rotation.

@@ -37,7 +37,7 @@ async def _with_quota(cluster: Cluster, quota: str, use: Callable[[], Coroutine[
 
 async def _compare(cluster: Cluster, quota: str) -> None:
     try:
-        stored = await cluster.sender.send(Call("GET", path("quotas", quota), may_fail_open=True))
+        stored = await cluster.sender.send(Call("GET", path("quotas", quota), fail_open_quota=quota))
     except FermataError:
         # The operation reports it, and the next one compares.
         cluster.compared.discard(quota)

@@ -20,7 +20,9 @@ KEEP_S = 60
 
 async def load(cluster: Cluster, quota: str, patience: float | None = None) -> Json:
     async def read(url: str) -> Json:
-        return await cluster.sender.send(Call("GET", url, unavailable_timeout=patience, may_fail_open=True))
+        return await cluster.sender.send(
+            Call("GET", url, unavailable_timeout=patience, fail_open_quota=quota)
+        )
 
     definition = await read(path("quotas", quota))
     if _costs.tenant_rates(definition):

@@ -10,6 +10,7 @@ from ._config import Config
 from ._connections import ConnectError, Connections, RawResponse, Request
 from ._errors import ApiError, FermataError
 from ._nodes import Nodes
+from ._outage import Outage
 from ._runtime import Timeout, loop, now, spawn
 
 # A frozen node keeps its connections open, so a node with slow requests is checked. A request that
@@ -25,13 +26,12 @@ ASK_TIMEOUT_S = 0.5
 
 
 class Http:
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, outage: Outage) -> None:
         self.config = config
         self.nodes = Nodes(config.urls)
         self.has_responded = False
         self.healthy_at = -math.inf
-        self.outage: str | None = None
-        """Why the calls that may fail open do so at once."""
+        self.outage = outage
         self._connections = Connections(config.tls)
         self._checks: dict[str, asyncio.Task[int | None]] = {}
         self._exchanges: dict[asyncio.Task[RawResponse], str] = {}
@@ -47,7 +47,17 @@ class Http:
         self._connections.close()
 
     def note_success(self) -> None:
-        self.healthy_at, self.outage = now(), None
+        self.healthy_at = now()
+        self.outage.end()
+
+    def note_failure(self, failure: Failure) -> Failure:
+        self.nodes.failed(failure.url, failure.is_silent)
+        # A misconfiguration must not fail open.
+        if failure.error and failure.url in self.nodes.seeds:
+            self.outage.end()
+        else:
+            self.outage.note_failure(failure.as_outage())
+        return failure
 
     async def attempt(self, call: Call, is_urgent: bool = False) -> Response:
         """Sends a call on its own route. Raises `Failure` if another attempt may succeed."""
@@ -66,10 +76,9 @@ class Http:
         except OSError as error:
             if isinstance(error, ConnectError):
                 call.may_be_applied = was_applied
-            self.nodes.failed(url, is_silent=False)
-            raise _connection_failure(url, error) from error
+            raise self.note_failure(_connection_failure(url, error)) from error
         except Failure as failure:
-            self.nodes.failed(url, failure.is_silent)
+            self.note_failure(failure)
             raise
         finally:
             exchange.cancel()

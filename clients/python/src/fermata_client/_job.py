@@ -11,6 +11,7 @@ from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
 from ._options import Options
 from ._runtime import loop, now, wait_until
+from ._strict import strict
 
 # A shorter wait may end before the watch can report a job that has ended already.
 WATCH_MIN_S = 0.95
@@ -34,8 +35,6 @@ class SubmitOptions(TypedDict, total=False):
 
 
 async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
-    if unknown := options.keys() - SubmitOptions.__annotations__.keys():
-        raise TypeError(f"submit() got an unexpected keyword argument {min(unknown)!r}")
     body: Json = {"id": loop().new_id()} | present(event=event, **options)
     checked = Options("", options.get("cost"), options.get("tenant"), options.get("priority")).in_context()
     body |= present(
@@ -52,6 +51,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
         raise
 
 
+@strict
 class _Job:
     def __init__(self, cluster: Cluster, data: Json) -> None:
         self._cluster = cluster
@@ -130,6 +130,7 @@ class _Job:
         return await self._cluster.sender.send(Call("POST", path("jobs", self.id, "retry")))
 
 
+@strict
 class Job(_Job):
     """A job, as last read from the cluster."""
 
@@ -148,6 +149,7 @@ class Job(_Job):
         return Job(self._cluster, self._cluster.run(self._retry()))
 
 
+@strict
 class AsyncJob(_Job):
     """A job, as last read from the cluster."""
 

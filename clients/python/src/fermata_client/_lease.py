@@ -14,6 +14,7 @@ from ._costs import PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
+from ._strict import strict
 from ._watch import Report
 
 # The work sees a loss after this share of the lease, and has the rest to stop.
@@ -28,6 +29,7 @@ _FINAL_STATES = ("complete", "aborted")
 _ENDED_CODES = ("final", "stale_attempt", "unknown_job")
 
 
+@strict
 @dataclass(frozen=True, order=True)
 class FencingToken:
     """Higher for each later start in the cluster. Compare tokens, not their `INDEX.ORDINAL` strings."""
@@ -217,7 +219,7 @@ class Lease:
             # No one would execute an inherited retry.
             limits=[{"type": "retry", "amount": 0, "duration": 0}],
         )
-        call = Call("POST", "/v1/jobs", body, is_batched=True, may_fail_open=True)
+        call = Call("POST", "/v1/jobs", body, is_batched=True, fail_open_quota=options.quota)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, options.lease / 3))
         if options.timeout != 0:
             # The cluster counts whole seconds. If it ends the wait on time, await its cause and delay.
@@ -283,7 +285,8 @@ class Lease:
                     _early_timeout.fail_if_too_late(self.cluster, self.id, self.deadline, self._report)
                 )
             try:
-                job = await wait_until(self._report, launch.deadline)
+                with self.cluster.long_waits.queued(self.options.quota, self.id):
+                    job = await wait_until(self._report, launch.deadline)
             finally:
                 if early_timeout:
                     early_timeout.cancel()
@@ -299,8 +302,12 @@ class Lease:
     def _note_renewal(self, sent_at: float) -> None:
         self._renewed_at = sent_at
         if self._attempt:
-            self._usable_until = sent_at + self.options.lease * USABLE_SHARE
+            # With `fail_open`, only a response can stop the work.
+            self._usable_until = math.inf if self.cluster.config.fail_open else self._usable_end()
         self.cluster.renewals.schedule(self._start_renewing, sent_at, self.options.lease)
+
+    def _usable_end(self) -> float:
+        return self._renewed_at + self.options.lease * USABLE_SHARE
 
     def _start_renewing(self) -> None:
         self._renewing = spawn(self._renew())
@@ -317,6 +324,7 @@ class Lease:
         call = Call("POST", path("jobs", self.id, "heartbeat"), body, is_batched=True, is_renewal=True)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(0.5, lease / 6))
         call.unavailable_timeout = lease / 3
+        has_warned = False
         while True:
             try:
                 answer = await self.cluster.sender.send(call)
@@ -327,16 +335,31 @@ class Lease:
                     if not isinstance(error, Unavailable):
                         return resolve(self._report)
                 elif isinstance(error, ApiError) and error.code in _ENDED_CODES:
-                    self._loss = self._loss or error.detail
-                    log.warning("permit %s was lost: %s", self.id, error.detail)
-                    return
+                    return self._note_end(error)
+                elif isinstance(error, Unavailable) and self.cluster.config.fail_open:
+                    if not has_warned:
+                        log.warning("failing open: permit %s goes on without renewals: %s", self.id, error)
+                    has_warned = True
                 else:
+                    self._usable_until = self._usable_end()
                     log.warning("cannot renew permit %s: %s", self.id, error)
             await asyncio.sleep(min(1, lease / 10))
         if self._attempt and not self.loss() and answer.get("cancel"):
             self._loss = "its job was cancelled"
         self._renewing = None
         self._note_renewal(call.sent_at)
+
+    def _note_end(self, error: ApiError) -> None:
+        """The end of the job is a loss, unless an outage caused it and the client fails open."""
+        job = error.problem.get("job") or {}
+        # After a long outage, the cluster may have forgotten the expired job.
+        has_expired = error.code == "unknown_job" or job.get("reason") == "lease_expired"
+        had_outage = self.cluster.sender.outage.failed_at >= self._renewed_at
+        if self.cluster.config.fail_open and had_outage and has_expired and not job.get("cancel"):
+            log.warning("failing open: permit %s expired during an outage, and its work goes on", self.id)
+        else:
+            self._loss = self._loss or error.detail or "its job has ended"
+            log.warning("permit %s was lost: %s", self.id, self._loss)
 
     def _close(self) -> asyncio.Task[None]:
         if not self._closing:

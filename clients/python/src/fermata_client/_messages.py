@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Literal
 
+from ._strict import strict
+
 PERMANENT: Final = "permanent"
 """A refusal that waiting does not cure, such as a spend limit."""
 
@@ -12,6 +14,7 @@ Cost = Mapping[str, float]
 Refusal = float | Literal["permanent"] | None
 
 
+@strict
 @dataclass(frozen=True)
 class _Message:
     headers: Mapping[str, str]
@@ -26,6 +29,7 @@ class _Message:
             return None
 
 
+@strict
 @dataclass(frozen=True)
 class Request(_Message):
     """A request to the vendor. The body of a streamed upload is empty."""
@@ -34,6 +38,7 @@ class Request(_Message):
     url: str
 
 
+@strict
 @dataclass(frozen=True)
 class Response(_Message):
     """A response from the vendor. Only errors and GraphQL responses have the start of their body."""

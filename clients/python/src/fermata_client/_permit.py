@@ -6,7 +6,7 @@ import math
 import threading
 import weakref
 from collections.abc import AsyncGenerator, Callable, Generator, Mapping
-from typing import Any, TypeVar, cast
+from typing import Any, NoReturn, TypeVar, cast
 
 from . import _costs
 from ._cluster import Cluster
@@ -14,15 +14,23 @@ from ._errors import FermataError, LeaseLost
 from ._lease import FencingToken, Lease
 from ._options import DURATION_MAX_S, Options, seconds
 from ._runtime import log
+from ._strict import strict
 
 F = TypeVar("F", bound=Callable[..., Any])
 P = TypeVar("P", bound="_Permit")
 
 
+@strict
 class _Permit:
     def __init__(self, lease: Lease) -> None:
         self._lease = lease
         weakref.finalize(self, _release_forgotten, lease).atexit = False
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(
+            "a permit cannot be pickled or copied, because only this process renews its lease; "
+            "pass the quota instead, and get a permit where the work runs"
+        )
 
     @property
     def id(self) -> str:
@@ -66,6 +74,7 @@ def _release_forgotten(lease: Lease) -> None:
     lease.start_release(failed=True)
 
 
+@strict
 class Permit(_Permit):
     """A slot of a quota, whose lease is renewed in the background until it is released."""
 
@@ -74,6 +83,7 @@ class Permit(_Permit):
         self._lease.release()
 
 
+@strict
 class AsyncPermit(_Permit):
     """A slot of a quota, whose lease is renewed in the background until it is released."""
 
@@ -82,11 +92,15 @@ class AsyncPermit(_Permit):
         await self._lease.arelease()
 
 
+@strict
 class _Request:
     def __init__(self, cluster: Cluster, options: Options) -> None:
         self._cluster = cluster
         self._options = options
         self._used = threading.Lock()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._cluster, self._options)
 
     def _enter(self, kind: type[P]) -> P:
         # An exit could not tell which of several permits to release.

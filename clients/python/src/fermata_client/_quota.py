@@ -12,6 +12,7 @@ from ._cluster import Cluster
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
+from ._strict import strict
 from ._takes import TakeResult
 from ._transport import AsyncTransport, Transport
 from .presets import Preset
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
+@strict
 class _Quota:
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._cluster = cluster
@@ -49,6 +51,7 @@ class _Quota:
         )
 
 
+@strict
 class Quota(_Quota):
     """A named quota. It can be shared between threads, and survives a fork."""
 
@@ -96,6 +99,7 @@ class Quota(_Quota):
         return Adapter(Limiter(self._cluster, self.name, preset, options))
 
 
+@strict
 class AsyncQuota(_Quota):
     """A named quota for asyncio. It can be shared between event loops, and survives a fork."""
 

@@ -4,9 +4,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ._strict import check_names
+
 Rate = str | Mapping[str, Any]
 Rates = Rate | Sequence[Rate]
 
+_FIELDS = ("unit", "count", "per_seconds", "style", "burst", "period", "time_zone")
 _NUMBER = r"\+?[0-9]+"
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _DURATION = re.compile("".join(f"(?:({_NUMBER}){unit})?" for unit in _UNITS_MS))
@@ -40,7 +43,12 @@ def parse_duration(text: str, field: str) -> int:
 def parse_rates(rates: Rates) -> list[dict[str, Any]]:
     if isinstance(rates, str) or not isinstance(rates, Sequence):
         rates = [rates]
-    return [dict(rate) if isinstance(rate, Mapping) else _parse_rate(rate) for rate in rates]
+    return [_checked_rate(rate) if isinstance(rate, Mapping) else _parse_rate(rate) for rate in rates]
+
+
+def _checked_rate(rate: Mapping[str, Any]) -> dict[str, Any]:
+    check_names("rate", rate, _FIELDS)
+    return dict(rate)
 
 
 def _parse_rate(text: str) -> dict[str, Any]:

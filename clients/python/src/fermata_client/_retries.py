@@ -33,7 +33,7 @@ class Retries:
             self._gives_up_at = min(now() + patience, max(now() + FAILOVER_S, call.deadline))
         is_futile = not http.has_responded and self._misconfigured.keys() == http.nodes.seeds
         if is_futile or now() + self._pause >= self._gives_up_at:
-            outage = Unavailable(f"cannot reach the cluster; {url}: {failure}")
+            outage = Unavailable(failure.as_outage())
             # The calls of a batch share their failure, but each caller needs its own traceback.
             raise copy.copy(next(iter(self._misconfigured.values()), outage))
         await asyncio.sleep(self._pause * random.uniform(0.5, 1))

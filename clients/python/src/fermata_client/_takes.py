@@ -10,6 +10,7 @@ from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
 from ._options import Options
 from ._runtime import loop, now, wait_until
+from ._strict import strict
 
 # The longest that a take can keep its place.
 TIMEOUT_MAX_S = 3600
@@ -17,6 +18,7 @@ TIMEOUT_MAX_S = 3600
 WITHDRAW_AFTER_S = 0.1
 
 
+@strict
 @dataclass(frozen=True)
 class TakeResult:
     """The result of `try_take`, which is true if the take was granted."""
@@ -47,7 +49,7 @@ def _call(action: str, options: Options) -> Call:
     if options.priority and action == "take":
         body["priority"] = options.priority
     url = _path("quotas", options.quota, action)
-    return Call("POST", url, body, loop().new_id(), is_batched=True, may_fail_open=True)
+    return Call("POST", url, body, loop().new_id(), is_batched=True, fail_open_quota=options.quota)
 
 
 async def charge(cluster: Cluster, options: Options) -> None:
@@ -100,7 +102,8 @@ async def _wait(cluster: Cluster, options: Options, deadline: float, may_queue: 
                 raise error_of(status, body)
             if status != 202:
                 return
-            job = await wait_until(cluster.sender.watch.add(body["id"], "end"), deadline) or {}
+            with cluster.long_waits.queued(options.quota, body["id"]):
+                job = await wait_until(cluster.sender.watch.add(body["id"], "end"), deadline) or {}
             if job.get("state") == "complete":
                 return
             if job.get("reason") == "cancelled":

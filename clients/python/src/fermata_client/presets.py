@@ -7,6 +7,7 @@ from typing import Any, Final
 from ._messages import PERMANENT, Cost, Refusal, Request, Response
 from ._meters import Prompt, Tokens
 from ._refusals import default_refusal, github_refusal, model_refusal, retry_after
+from ._strict import strict
 from ._vendors import RULES, Vendor, count, find
 
 __all__ = [
@@ -26,6 +27,7 @@ __all__ = [
 ]
 
 
+@strict
 @dataclass(frozen=True)
 class Preset:
     """What an HTTP client needs to know about a vendor. Each function is optional."""

@@ -1,0 +1,102 @@
+"""Logs why a wait lasts long. A deadlock or an exhausted budget must not look like a hung process."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass, field
+
+from ._call import Call, Json, path
+from ._errors import FermataError
+from ._retries import FAILOVER_S
+from ._runtime import log, loop, now, spawn
+
+WARN_AFTER_S = 30
+WARN_INTERVAL_S = 60
+# One timer checks all waits, so that a short one costs no timer of its own.
+CHECK_INTERVAL_S = 1
+HOLDERS_MAX = 3
+
+
+@dataclass(slots=True)
+class _Waits:
+    """One quota's waits, oldest first."""
+
+    began_at: dict[object, float] = field(default_factory=dict)
+    jobs: dict[str, None] = field(default_factory=dict)
+    """Those in the cluster's queue. The others wait in this process."""
+
+
+class LongWaits:
+    def __init__(self, send: Callable[[Call], Awaitable[Json]]) -> None:
+        self._send = send
+        self._quotas: dict[str, _Waits] = {}
+        self._quiet_until: dict[str, float] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._warnings: set[asyncio.Task[None]] = set()
+
+    def close(self) -> None:
+        for warning in self._warnings:
+            warning.cancel()
+
+    def begin(self, quota: str, waiter: object) -> None:
+        waits = self._quotas.get(quota) or self._quotas.setdefault(quota, _Waits())
+        waits.began_at[waiter] = now()
+        self._timer = self._timer or loop().call_later(CHECK_INTERVAL_S, self._check)
+
+    def end(self, quota: str, waiter: object) -> None:
+        began_at = self._quotas[quota].began_at
+        del began_at[waiter]
+        if not began_at:
+            del self._quotas[quota]
+
+    @contextlib.contextmanager
+    def queued(self, quota: str, job: str) -> Iterator[None]:
+        """Names a job that the cluster can explain."""
+        jobs = self._quotas.get(quota, _Waits()).jobs
+        jobs[job] = None
+        try:
+            yield
+        finally:
+            del jobs[job]
+
+    def _check(self) -> None:
+        self._timer = loop().call_later(CHECK_INTERVAL_S, self._check) if self._quotas else None
+        self._quiet_until = {quota: end for quota, end in self._quiet_until.items() if end > now()}
+        for quota, waits in self._quotas.items():
+            waited = now() - next(iter(waits.began_at.values()))
+            if waited >= WARN_AFTER_S and quota not in self._quiet_until:
+                self._quiet_until[quota] = now() + WARN_INTERVAL_S
+                warning = spawn(self._warn(quota, waits, waited))
+                self._warnings.add(warning)
+                warning.add_done_callback(self._warnings.discard)
+
+    async def _warn(self, quota: str, waits: _Waits, waited: float) -> None:
+        counts = f"waiting calls: {len(waits.began_at)}, in the cluster's queue: {len(waits.jobs)}"
+        reason = "the cluster has not queued any of them yet"
+        if job := next(iter(waits.jobs), None):
+            try:
+                why = await self._send(Call("GET", path("jobs", job, "why"), unavailable_timeout=FAILOVER_S))
+                reason = f"job {job}: {_explain(why)}"
+            except FermataError as error:
+                reason = f"cannot explain job {job}: {error}"
+        log.warning("still waiting for quota %r after %.0f s (%s); %s", quota, waited, counts, reason)
+
+
+def _explain(why: Json) -> str:
+    reasons = [_closed_gate(gate) for gate in why.get("gates", []) if not gate.get("open")]
+    if why.get("position"):
+        reasons.append(f"jobs ahead of it: {why['position']}")
+    return "; ".join(reasons) or f"it is {why.get('state')}, and other jobs go first"
+
+
+def _closed_gate(gate: Json) -> str:
+    tenant = f" for tenant {gate['tenant']!r}" if gate.get("tenant") else ""
+    if gate.get("gate") == "slot":
+        holders = ", ".join(gate.get("holders", [])[:HOLDERS_MAX])
+        usage = f"{gate.get('running')} of {gate.get('amount')} in use"
+        return f"no slot is free{tenant} ({usage}{holders and f', held by {holders}'})"
+    if gate.get("backoff_until"):
+        return f"the quota backs off{tenant} until {gate['backoff_until']}"
+    until = f" until {gate['opens_at']}" if gate.get("opens_at") else ""
+    limit = f"{gate.get('max')} {gate.get('unit', 'requests')}"
+    return f"rate {gate.get('id')} ({limit}) has no room{tenant}{until}"

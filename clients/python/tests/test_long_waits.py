@@ -1,0 +1,78 @@
+"""A long wait logs its cause, but rarely."""
+
+import asyncio
+
+import httpx2
+import pytest
+from conftest import until
+
+from fermata_client import AsyncFermata, _line, _long_waits
+
+SLOT = {"gate": "slot", "open": False, "running": 3, "amount": 3, "holders": ["a", "b"]}
+
+
+class Clock:
+    def __init__(self):
+        self.time, self.reads = 0, 0
+
+    def __call__(self):
+        self.reads += 1
+        return self.time
+
+    async def move_to(self, time):
+        """Returns after several checks at that time."""
+        self.time, reads = time, self.reads
+        await until(lambda: self.reads > reads + 20)
+
+
+@pytest.fixture
+def clock(node, monkeypatch):
+    node.is_full, clock = True, Clock()
+    monkeypatch.setattr(_long_waits, "now", clock)
+    monkeypatch.setattr(_long_waits, "CHECK_INTERVAL_S", 0.005)
+    return clock
+
+
+def explain(node, status, body):
+    node.intercept = lambda request, _: (
+        request.url.path.endswith("why") and httpx2.Response(status, json=body)
+    )
+
+
+@pytest.mark.parametrize("operation", ["acquire", "take"])
+def test_many_waits_log_after_30_s_and_then_once_a_minute(node, clock, caplog, monkeypatch, operation):
+    async def main():
+        async with AsyncFermata() as fermata:
+            calls = [asyncio.create_task(getattr(fermata.quota("q"), operation)()) for _ in range(5)]
+            await until(lambda: any(len(watch["ids"]) == 2 for watch in list(node.watches.values())))
+            for time, count in [(29, 0), (30, 1), (89, 1), (90, 2)]:
+                await clock.move_to(time)
+                await until(lambda count=count: len(caplog.messages) >= count)
+                assert len(caplog.messages) == len(node.bodies("why")) == count
+        await asyncio.gather(*calls, return_exceptions=True)
+
+    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
+    explain(node, 200, {"state": "queued", "gates": [SLOT, {"gate": "rate", "open": True}]})
+    asyncio.run(main())
+    assert caplog.messages[0] == (
+        "still waiting for quota 'q' after 30 s (waiting calls: 5, in the cluster's queue: 2); "
+        f"job {next(iter(node.jobs))}: no slot is free (3 of 3 in use, held by a, b)"
+    )
+
+
+def test_time_in_the_line_counts_and_a_failed_explanation_ends_no_wait(node, clock, caplog, monkeypatch):
+    async def main():
+        async with AsyncFermata() as fermata:
+            first, second = [asyncio.create_task(fermata.quota("q").take()) for _ in range(2)]
+            await until(lambda: node.jobs)
+            await clock.move_to(29)
+            first.cancel()
+            await until(lambda: len(node.jobs) == 2 and list(node.jobs)[1] in str(node.watches))
+            await clock.move_to(30)
+            await until(lambda: "after 30 s" in caplog.text and "forbidden" in caplog.text)
+            node.start(list(node.jobs.values())[1])
+            await second
+
+    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 0)
+    explain(node, 403, {"code": "forbidden"})
+    asyncio.run(main())
