@@ -448,7 +448,8 @@ impl Cluster {
         .await;
     }
 
-    async fn wait_until_all_applied(&self) {
+    /// Waits until all nodes have applied the same log entries.
+    pub async fn wait_until_all_applied(&self) {
         wait_for(
             "every node has applied the whole log",
             DEADLINE,

@@ -328,6 +328,8 @@ async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
         api.must_post_job(&job, "started", &json!({"attempt": 1}))
             .await;
     }
+    // The other two copies of the last entry are about to be damaged, so node 3 must have it.
+    cluster.wait_until_all_applied().await;
     for node in 1..=3 {
         cluster.kill(node).await;
     }
