@@ -34,19 +34,22 @@ def test_killed_caller_is_gone_after_its_lease(each: Each, cluster):
             assert job["reason"] == "lease_expired"
 
 
+def assert_permit_outlives_blocked_loop(case: Case, driver, cluster):
+    driver.send("permit", quota=case.quota(max=1), lease_s=SHORT_LEASE_S)
+    # Sent ahead, so that the loop blocks as soon as the permit is granted.
+    driver.send("block", seconds=SHORT_LEASE_S + 2)
+    id = driver.result()["id"]
+    driver.result()
+    assert driver.call("lost") == {"lost": False}
+    assert cluster.job(id)["state"] == "active"
+    driver.call("leave")
+    assert cluster.job(id)["state"] == "complete"
+
+
 def test_lease_is_renewed_while_the_event_loop_is_blocked(each: Each, cluster):
     @each
     def _(case: Case):
-        driver = case.driver()
-        driver.send("permit", quota=case.quota(max=1), lease_s=SHORT_LEASE_S)
-        # Sent ahead, so that the loop blocks as soon as the permit is granted.
-        driver.send("block", seconds=SHORT_LEASE_S + 2)
-        id = driver.result()["id"]
-        driver.result()
-        assert driver.call("lost") == {"lost": False}
-        assert cluster.job(id)["state"] == "active"
-        driver.call("leave")
-        assert cluster.job(id)["state"] == "complete"
+        assert_permit_outlives_blocked_loop(case, case.driver(), cluster)
 
 
 def test_cancelled_or_timed_out_wait_leaves_the_queue(each: Each, cluster):

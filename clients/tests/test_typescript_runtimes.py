@@ -29,14 +29,7 @@ def test_late_first_permit_outlives_a_blocked_event_loop(each: Each, cluster):
         driver = case.driver()
         # The worker thread, and with it its clock, starts more than a lease after the process.
         driver.call("block", seconds=SHORT_LEASE_S)
-        driver.send("permit", quota=case.quota(max=1), lease_s=SHORT_LEASE_S)
-        driver.send("block", seconds=SHORT_LEASE_S + 2)
-        id = driver.result()["id"]
-        driver.result()
-        assert driver.call("lost") == {"lost": False}
-        assert cluster.job(id)["state"] == "active"
-        driver.call("leave")
-        assert cluster.job(id)["state"] == "complete"
+        test_caller_failures.assert_permit_outlives_blocked_loop(case, driver, cluster)
 
 
 def test_sigterm_releases_the_permit(each: Each, cluster):
