@@ -5,6 +5,7 @@ Both modes share one set of coroutines. In `sync` mode they never suspend, and r
 
 import asyncio
 import atexit
+import contextvars
 import dataclasses
 import functools
 import importlib
@@ -15,6 +16,7 @@ import signal
 import sys
 import threading
 import time
+import urllib.request
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
@@ -44,6 +46,20 @@ def run(coroutine):
     except StopIteration as stop:
         return stop.value
     raise AssertionError("a synchronous command was suspended")
+
+
+async def gather(coroutines):
+    if IS_ASYNC:
+        return await asyncio.gather(*coroutines)
+    if len(coroutines) < 2:
+        return [await each for each in coroutines]
+    with ThreadPoolExecutor(len(coroutines)) as pool:
+        futures = [pool.submit(contextvars.copy_context().run, run, each) for each in coroutines]
+    return [future.result() for future in futures]
+
+
+def get(url):
+    urllib.request.urlopen(url).close()
 
 
 def options(arguments):
@@ -159,6 +175,22 @@ class Driver:
     async def use(self, quota, **arguments):
         async def work(permit):
             return describe_permit(permit)
+
+        return await self.under_permit(work, quota, arguments)
+
+    async def nested(self, quota, url=None, inner=(), **arguments):
+        """Under a permit, gets `url`, and then runs the commands of `inner` concurrently."""
+
+        async def call(op, **arguments):
+            try:
+                return await getattr(self, op)(**arguments) or {}
+            except Exception as error:
+                return describe_error(error)
+
+        async def work(permit):
+            if url:
+                await (asyncio.to_thread(get, url) if IS_ASYNC else result(get(url)))
+            return describe_permit(permit) | {"inner": await gather([call(**each) for each in inner])}
 
         return await self.under_permit(work, quota, arguments)
 
