@@ -134,3 +134,23 @@ def test_abandoned_job_makes_room_in_the_watch(node, monkeypatch):
     monkeypatch.setattr(_watch, "JOBS_MAX", 2)
     monkeypatch.setattr(_watch, "CHANGES_MAX", 1)
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_take_whose_lease_expired_is_submitted_again(node, async_quota, is_forgotten):
+    async def main():
+        node.is_full = True
+        take = asyncio.create_task(async_quota.take(timeout=600))
+        await until(lambda: node.watches)
+        (id,) = node.jobs
+        with paused_client():
+            node.is_full = False
+            node.jobs[id].update(state="aborted", reason="lease_expired")
+            if is_forgotten:
+                del node.jobs[id]
+        await take
+
+    asyncio.run(main())
+    takes = [request for request, _ in node.requests if request.url.path.endswith("take")]
+    assert ["timeout_s" in take.url.params for take in takes] == [True, True]
+    assert len({take.headers["idempotency-key"] for take in takes}) == 1

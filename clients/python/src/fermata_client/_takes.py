@@ -111,7 +111,9 @@ async def _wait(cluster: Cluster, options: Options, deadline: float, may_queue: 
                 detail = f'take "{body["id"]}" was cancelled while it waited'
                 raise ApiError(409, {"code": "final", "detail": detail})
             may_wait = not job
-            if now() < ends - 0.5:
+            # A pause or an outage can outlast the lease of a waiting take, which then ends uncharged.
+            has_expired = not job or job.get("reason") == "lease_expired"
+            if not has_expired and now() < ends - 0.5:
                 break
         # Without a timeout the take is granted, or denied with its cause. Either way it stops waiting.
         call.path = url
