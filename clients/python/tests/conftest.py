@@ -96,7 +96,8 @@ class Node:
         match request.url.path.split("/")[2:]:
             case ["jobs"]:
                 job = self.jobs.setdefault(body["id"], {"id": body["id"], "state": "queued", "attempt": 0})
-                if job["state"] == "queued" and not self.is_full and "delay_s" not in body:
+                has_slot = "borrows" in body or not self.is_full
+                if job["state"] == "queued" and has_slot and "delay_s" not in body:
                     self.start(job)
             case ["jobs", id, *_] if id not in self.jobs:
                 return httpx2.Response(404, json={"code": "unknown_job"})

@@ -77,6 +77,11 @@ def fitted(preset_cost: PresetCost, definition: Json, has_tenant: bool, priority
     return cost
 
 
+def refunded(preset_cost: PresetCost, definition: Json) -> Amounts:
+    """Includes the units that a launch did not name, which cost 1 each."""
+    return dict.fromkeys([*preset_cost.units, *sorted(units(definition))], 0)
+
+
 def units(definition: Json) -> set[str]:
     return {rate["unit"] for rate in _rates(definition) + tenant_rates(definition)}
 

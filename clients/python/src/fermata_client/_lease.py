@@ -5,6 +5,7 @@ import contextlib
 import functools
 import math
 import os
+from collections.abc import Hashable
 from dataclasses import dataclass
 
 from . import _costs, _declared, _definitions, _early_timeout
@@ -12,6 +13,7 @@ from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._costs import PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
+from ._lending import Loan, Slot, is_refusal
 from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._strict import strict
@@ -59,6 +61,8 @@ class Lease:
         """Whether `retry_after` pauses the whole quota, or only this caller."""
         self.is_released = False
         self._estimate = estimate
+        self._loan = Loan(options.borrow)
+        self._slot: Slot | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
         self._pid = os.getpid()
         self._code = 0
@@ -86,12 +90,25 @@ class Lease:
             self._loss = "its lease could not be renewed in time"
         return self._loss or ("it was released" if self.is_released else None)
 
+    def lend(self) -> Slot:
+        """Offers the slot to nested permits until the release."""
+
+        def is_held() -> bool:
+            return self.fencing_token is not None and self.loss() is None
+
+        self._slot = Slot(self._slot_key(), self.id, is_held, self.options.borrow)
+        return self._slot
+
+    def _slot_key(self) -> Hashable:
+        """Not the client itself, because modules often create one each."""
+        return frozenset(self.cluster.config.urls), self.options.quota
+
     def start_release(self, failed: bool = False) -> bool:
         """Releases the permit or leaves the queue in the background. Returns whether to wait for that."""
         if self.is_inherited() or self.is_released:
             return False
         self._code = int(failed)
-        loop().post(self._close)
+        loop().post(functools.partial(self._slot.end, self._close) if self._slot else self._close)
         self.is_released = True
         # The garbage collector may close a generator that holds a permit on the loop's own thread.
         return not is_on_loop()
@@ -109,7 +126,11 @@ class Lease:
             await wait_until(caller, now() + wait)
 
     def _reply_once_closed(self, caller: Caller) -> None:
-        self._close().add_done_callback(lambda _: loop().reply(caller))
+        if self._closing:
+            self._closing.add_done_callback(lambda _: loop().reply(caller))
+        else:
+            # A borrower has outlived the block, and its end releases the permit.
+            loop().reply(caller)
 
     def acquire(self) -> None:
         """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
@@ -149,9 +170,8 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            group = (options.tenant, options.priority or 0)
-            wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
-            await _declared.with_quota(self.cluster, options.quota, wait)
+            if await self._loan.borrow_or(self._slot_key(), self._wait_in_turn):
+                await self._wait_as_borrower()
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
         except Unavailable as error:
@@ -162,6 +182,36 @@ class Lease:
             self._usable_until = math.inf
         finally:
             self._acquiring = None
+
+    async def _wait_in_turn(self) -> None:
+        options = self.options
+        # Borrowers have their own group, because the others may be waiting for their lenders' slots.
+        group = (options.tenant, options.priority or 0, self._loan.lender is not None)
+        wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
+        await _declared.with_quota(self.cluster, options.quota, wait)
+
+    async def _wait_as_borrower(self) -> None:
+        if self._closing:
+            # The caller's cancellation coincided with the loan's.
+            raise asyncio.CancelledError
+        if self._launch and isinstance(self._launch.body, dict) and "borrows" not in self._launch.body:
+            await self._abandon_launch()
+        try:
+            await self._wait_in_turn()
+        except ApiError as error:
+            if not is_refusal(error):
+                raise
+            if self._is_accepted:
+                await self._abandon_launch()
+            self._launch = None
+            self._loan.end()
+            await self._wait_in_turn()
+
+    async def _abandon_launch(self) -> None:
+        """Ends the job before another replaces it, so that only one pays the rates."""
+        if self._launch:
+            await self._withdraw(self._launch, is_replaced=True)
+            self._launch = None
 
     def limit_hold(self, seconds: float) -> None:
         """Releases the permit of a response that stays open."""
@@ -212,6 +262,7 @@ class Lease:
             cost=cost or None,
             tenant=options.tenant,
             priority=options.priority or None,
+            borrows=self._loan.lender.job if self._loan.lender else None,
             executor="caller",
             confirm=True,
             lease_s=options.lease,
@@ -368,6 +419,7 @@ class Lease:
             self._stop()
             what = f"release permit {self.id} before its lease ends"
             self._closing = self.cluster.clean_up(what, self._finish())
+            self._closing.add_done_callback(lambda _: self._loan.end())
         return self._closing
 
     async def _finish(self) -> None:
@@ -400,11 +452,12 @@ class Lease:
             counted = _costs.counted(preset_cost, await _definitions.load(self.cluster, quota))
             cost = {} if counted == cost else counted
 
-    async def _withdraw(self, launch: Call) -> None:
+    async def _withdraw(self, launch: Call, is_replaced: bool = False) -> None:
         """Ends a job whose current attempt no one executes, and returns its cost."""
         if not (launch.may_be_applied and isinstance(launch.body, dict)):
             return
-        body, patience = launch.body, self.options.lease
+        body = launch.body
+        patience = self.cluster.config.unavailable_timeout if is_replaced else self.options.lease
         job = await self._post(body["id"], "cancel", None, patience)
         if job is None:
             # The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
@@ -415,6 +468,10 @@ class Lease:
             job = await self._post(body["id"], "cancel", None, patience)
         if job and job["state"] == "active":
             cost = dict.fromkeys(["requests", *body.get("cost", {})], 0)
+            if is_replaced:
+                cost = await _definitions.adjusted(
+                    self.cluster, body["quota"], PresetCost(cost), _costs.refunded
+                )
             report = {"attempt": job["attempt"], "code": 1, "cost": cost, "description": "withdrawn"}
             await self._post(body["id"], "completed", report, patience)
 

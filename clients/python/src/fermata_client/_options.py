@@ -42,6 +42,8 @@ class TakeOptions(TryTakeOptions, total=False):
 class PermitOptions(TakeOptions, total=False):
     lease: int
     """Seconds for which the permit outlives a process that stops renewing it."""
+    borrow: bool
+    """Whether it may use the slot of an enclosing permit of the same quota."""
 
 
 class HttpOptions(PermitOptions, total=False):
@@ -63,6 +65,7 @@ class Options:
     priority: int | None = None
     timeout: float | None = None
     lease: int = 30
+    borrow: bool = True
 
     def __post_init__(self) -> None:
         self.cost = _costs.checked(self.cost)
@@ -75,6 +78,8 @@ class Options:
         if not 1 <= seconds("lease", self.lease) <= DURATION_MAX_S:
             raise ValueError(f"lease: expected 1 second to 366 days, got {self.lease!r}")
         self.lease = math.ceil(self.lease)
+        if not isinstance(self.borrow, bool):
+            raise TypeError(f"borrow: expected True or False, got {self.borrow!r}")
 
     def in_context(self) -> "Options":
         """Adds the tenant and priority of the enclosing `context`, unless they are given."""

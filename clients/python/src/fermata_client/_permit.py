@@ -1,5 +1,6 @@
 """Permits as their holders see them: handles, context managers and decorators."""
 
+import contextlib
 import functools
 import inspect
 import math
@@ -12,6 +13,7 @@ from . import _costs
 from ._cluster import Cluster
 from ._errors import FermataError, LeaseLost
 from ._lease import FencingToken, Lease
+from ._lending import Steps
 from ._options import DURATION_MAX_S, Options, seconds
 from ._runtime import log
 from ._strict import strict
@@ -111,6 +113,10 @@ class _Request:
         permit = self._permit = kind(self._lease)
         return permit
 
+    def _begin_block(self) -> None:
+        self._slot = self._lease.lend()
+        self._slot.enter()
+
     def __call__(self, function: F) -> F:
         """Runs each call of a function under its own permit. A generator holds it until it is closed."""
         plain = functools.partial(PermitRequest, self._cluster, self._options)
@@ -121,20 +127,38 @@ class _Request:
                 return _finished(function(*args, **kwargs))
 
         def generate(*args: Any, **kwargs: Any) -> Generator[Any, Any, Any]:
-            with plain():
-                return (yield from function(*args, **kwargs))
+            steps = Steps()
+            with contextlib.ExitStack() as stack:
+                with steps:
+                    stack.enter_context(plain())
+                    generator = function(*args, **kwargs)
+                step = functools.partial(generator.send, None)
+                while True:
+                    try:
+                        with steps:
+                            item = step()
+                    except StopIteration as stop:
+                        return stop.value
+                    try:
+                        step = functools.partial(generator.send, (yield item))
+                    except BaseException as error:
+                        step = functools.partial(generator.throw, error)
 
         async def acall(*args: Any, **kwargs: Any) -> Any:
             async with awaited():
                 return _finished(await function(*args, **kwargs))
 
         async def agenerate(*args: Any, **kwargs: Any) -> AsyncGenerator[Any, Any]:
-            async with awaited():
-                generator = function(*args, **kwargs)
+            steps = Steps()
+            async with contextlib.AsyncExitStack() as stack:
+                with steps:
+                    await stack.enter_async_context(awaited())
+                    generator = function(*args, **kwargs)
                 step = generator.asend(None)
                 while True:
                     try:
-                        item = await step
+                        with steps:
+                            item = await step
                     except StopAsyncIteration:
                         return
                     try:
@@ -169,22 +193,34 @@ def _finished(result: Any) -> Any:
 class PermitRequest(_Request):
     """A context manager for one permit, or a decorator."""
 
-    def __enter__(self) -> Permit:
+    def _acquire(self) -> Permit:
         permit = self._enter(Permit)
         self._lease.acquire()
         return permit
 
+    def __enter__(self) -> Permit:
+        permit = self._acquire()
+        self._begin_block()
+        return permit
+
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._slot.leave()
         self._lease.release(failed=kind not in (None, GeneratorExit))
 
 
 class AsyncPermitRequest(_Request):
     """An asynchronous context manager for one permit, or a decorator."""
 
-    async def __aenter__(self) -> AsyncPermit:
+    async def _acquire(self) -> AsyncPermit:
         permit = self._enter(AsyncPermit)
         await self._lease.aacquire()
         return permit
 
+    async def __aenter__(self) -> AsyncPermit:
+        permit = await self._acquire()
+        self._begin_block()
+        return permit
+
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._slot.leave()
         await self._lease.arelease(failed=kind not in (None, GeneratorExit))

@@ -61,7 +61,7 @@ class Quota(_Quota):
 
     def acquire(self, **options: Unpack[PermitOptions]) -> Permit:
         """Waits for a permit that the caller must release."""
-        return self.permit(**options).__enter__()
+        return self.permit(**options)._acquire()
 
     def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
@@ -109,7 +109,7 @@ class AsyncQuota(_Quota):
 
     async def acquire(self, **options: Unpack[PermitOptions]) -> AsyncPermit:
         """Waits for a permit that the caller must release."""
-        return await self.permit(**options).__aenter__()
+        return await self.permit(**options)._acquire()
 
     async def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""

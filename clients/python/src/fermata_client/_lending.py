@@ -1,0 +1,146 @@
+"""Lets a nested permit borrow the slot of an enclosing one, which would otherwise wait for it for ever.
+
+The cluster does not count borrowers, so this module allows one at a time. Callers' threads keep track of
+the enclosing blocks. Slots are lent and returned only on the background loop.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Coroutine, Hashable
+from contextvars import ContextVar
+from typing import Any
+
+from ._errors import ApiError
+from ._runtime import spawn
+
+# The slots of the enclosing blocks, innermost first.
+_enclosing: ContextVar[tuple["Slot", ...]] = ContextVar("fermata_slots", default=())
+
+
+class Slot:
+    """The slot of a permit that is held for a block. `key` identifies its cluster and quota."""
+
+    def __init__(self, key: Hashable, job: str, is_held: Callable[[], bool], may_borrow: bool) -> None:
+        self.key = key
+        self.job = job
+        self.may_borrow = may_borrow
+        self.is_lent = False
+        self.waiters: OrderedDict[Loan, None] = OrderedDict()
+        self._is_held: Callable[[], bool] | None = is_held
+        self._release: Callable[[], object] | None = None
+
+    def enter(self) -> None:
+        _enclosing.set((self, *(slot for slot in _enclosing.get() if slot.may_lend())))
+
+    def leave(self) -> None:
+        # Not a reset, because a generator's block may end out of order, or in another context.
+        _enclosing.set(tuple(slot for slot in _enclosing.get() if slot is not self))
+
+    def may_lend(self) -> bool:
+        is_held = self._is_held
+        return is_held is not None and is_held()
+
+    def is_free(self) -> bool:
+        return self.may_lend() and not self.is_lent
+
+    def end(self, release: Callable[[], object]) -> None:
+        """Stops lending, and calls `release` once the slot has no borrower."""
+        # Copies of the context outlive the block, and must not keep its client alive.
+        self._is_held, self._release = None, release
+        self.pass_on()
+
+    def pass_on(self) -> None:
+        while self.waiters and self.is_free():
+            self.waiters.popitem(last=False)[0].offer(self)
+        if self._release and not self.is_lent:
+            release, self._release = self._release, None
+            release()
+
+
+class Loan:
+    """One permit's use of an enclosing slot."""
+
+    def __init__(self, may_borrow: bool) -> None:
+        self.lender: Slot | None = None
+        self._may_borrow = may_borrow
+        self._own_wait: asyncio.Task[None] | None = None
+
+    async def borrow_or(self, key: Hashable, wait: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+        """Borrows a slot and returns true, unless `wait` first gets the permit one of its own."""
+        if self.lender:
+            return True
+        slots = _lenders(key) if self._may_borrow else []
+        if not slots:
+            await wait()
+        elif free := next(filter(Slot.is_free, slots), None):
+            self._take(free)
+        else:
+            return await self._race(slots, spawn(wait()))
+        return self.lender is not None
+
+    async def _race(self, slots: list[Slot], own_wait: asyncio.Task[None]) -> bool:
+        self._own_wait = own_wait
+        for slot in slots:
+            slot.waiters[self] = None
+        try:
+            await own_wait
+        except asyncio.CancelledError:
+            if not self.lender:
+                raise
+            return True
+        finally:
+            self._own_wait = None
+            for slot in slots:
+                slot.waiters.pop(self, None)
+        return False
+
+    def offer(self, slot: Slot) -> None:
+        """Takes the slot, unless the wait has already ended."""
+        own_wait, self._own_wait = self._own_wait, None
+        if own_wait and own_wait.cancel():
+            self._take(slot)
+
+    def _take(self, slot: Slot) -> None:
+        self.lender, slot.is_lent = slot, True
+
+    def end(self) -> None:
+        """Returns the slot, if any, and borrows no other."""
+        slot, self.lender, self._may_borrow, self._own_wait = self.lender, None, False, None
+        if slot:
+            slot.is_lent = False
+            slot.pass_on()
+
+
+def _lenders(key: Hashable) -> list[Slot]:
+    slots = []
+    for slot in _enclosing.get():
+        if slot.key == key:
+            slots.append(slot)
+            # `borrow=False` says that the outer slots are in use for the whole of its block.
+            if not slot.may_borrow:
+                break
+    return [slot for slot in slots if slot.may_lend()]
+
+
+def is_refusal(error: ApiError) -> bool:
+    """Whether the cluster rejects the lender, or is too old to lend."""
+    is_unknown = error.status == 400 and error.code == "unknown_field"
+    needs_upgrade = error.status == 409 and error.code != "final"
+    return error.field == "borrows" or is_unknown or needs_upgrade
+
+
+class Steps:
+    """Encloses each step of a generator, so that its consumer does not borrow the generator's slot."""
+
+    def __init__(self) -> None:
+        self._other = _enclosing.get()
+
+    def _swap(self) -> None:
+        slots, self._other = self._other, _enclosing.get()
+        _enclosing.set(slots)
+
+    def __enter__(self) -> None:
+        self._swap()
+
+    def __exit__(self, *_: object) -> None:
+        self._swap()
