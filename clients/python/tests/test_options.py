@@ -3,7 +3,9 @@
 import asyncio
 import inspect
 
+import httpx2
 import pytest
+from conftest import result
 
 import fermata_client
 from fermata_client import Fermata, presets
@@ -24,8 +26,7 @@ METHODS = {
 def test_public_api_rejects_an_unknown_option(name):
     cls, method = METHODS[name]
     with pytest.raises(TypeError, match=rf"^{cls.__name__}\b.*'typo'; expected \w") as caught:
-        result = method(object.__new__(cls), typo=1)
-        asyncio.run(result)
+        asyncio.run(method(object.__new__(cls), typo=1))
     for parameter in list(inspect.signature(method).parameters.values())[1:]:
         assert parameter.kind is parameter.VAR_KEYWORD or parameter.name in str(caught.value)
 
@@ -33,10 +34,11 @@ def test_public_api_rejects_an_unknown_option(name):
 @pytest.mark.parametrize(
     ("message", "call"),
     [
-        ("'lease'; expected cost, tenant, priority, timeout$", lambda quota: quota.take(lease=5)),
-        ("'timeout'; expected cost, tenant, priority$", lambda quota: quota.try_take(timeout=5)),
+        ("'retries'; expected cost, tenant, priority, timeout$", lambda quota: quota.take(retries=5)),
+        ("'borrow'; expected cost, tenant, priority$", lambda quota: quota.try_take(borrow=False)),
         ("'tokens'; expected cost, tenant$", lambda quota: quota.charge(tokens=5)),
-        ("'inner'; expected preset, .*max_hold", lambda quota: quota.http_client(inner=None)),
+        ("'retry'; expected preset, .*max_hold", lambda quota: quota.http_client(retry=1)),
+        ("borrow: expected True or False", lambda quota: quota.permit(borrow="no")),
         ("'maximum'; expected name, max", lambda _: Fermata().define_quota("q", maximum=None)),
         ("per_tenant .*'maximum'; expected max", lambda _: Fermata().quota("q", per_tenant={"maximum": 1})),
         ("rate .*'per'; expected unit", lambda _: Fermata().quota("q", rate={"count": 1, "per": 60})),
@@ -46,6 +48,22 @@ def test_misplaced_or_nested_option_is_rejected(node, quota, message, call):
     with pytest.raises(TypeError, match=message):
         call(quota)
     assert node.requests == []
+
+
+@pytest.mark.parametrize("fixture", ["quota", "async_quota"])
+def test_options_that_release_0_3_0_accepted_still_work(node, request, fixture):
+    quota = request.getfixturevalue(fixture)
+    inner = httpx2.MockTransport(lambda _: httpx2.Response(204))
+
+    async def main():
+        await result(quota.take(lease=5))
+        assert await result(quota.try_take(timeout=5, lease=5))
+        response = await result(quota.http_client(inner=inner).get("http://vendor.invalid"))
+        assert response.status_code == 204
+
+    asyncio.run(main())
+    takes = [(sent.url.query, body) for sent, body in node.requests if sent.url.path.endswith("take")]
+    assert takes == [(b"timeout_s=3600", {}), (b"", {})]
 
 
 def test_stored_definition_can_be_defined_again(node):

@@ -12,7 +12,7 @@ from ._cluster import Cluster
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
-from ._strict import strict
+from ._strict import strict, tolerates
 from ._takes import TakeResult
 from ._transport import AsyncTransport, Transport
 from .presets import Preset
@@ -63,10 +63,12 @@ class Quota(_Quota):
         """Waits for a permit that the caller must release."""
         return self.permit(**options)._acquire()
 
+    @tolerates("lease")
     def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
         self._cluster.run(self._use(_takes.take, Options(self.name, **options)))
 
+    @tolerates("timeout", "lease")
     def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
         return self._cluster.run(self._use(_takes.try_take, Options(self.name, **options)))
@@ -88,9 +90,11 @@ class Quota(_Quota):
         """
         return Transport(Limiter(self._cluster, self.name, preset, options), inner)
 
-    def http_client(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> httpx2.Client:
+    def http_client(
+        self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
+    ) -> httpx2.Client:
         """An `httpx2.Client` that takes a permit for each request."""
-        return httpx2.Client(transport=self.transport(preset, **options))
+        return httpx2.Client(transport=self.transport(preset, inner=inner, **options))
 
     def requests_adapter(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> Any:
         """An adapter for a `requests.Session` that takes a permit for each request."""
@@ -111,10 +115,12 @@ class AsyncQuota(_Quota):
         """Waits for a permit that the caller must release."""
         return await self.permit(**options)._acquire()
 
+    @tolerates("lease")
     async def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
         await self._cluster.arun(self._use(_takes.take, Options(self.name, **options)))
 
+    @tolerates("timeout", "lease")
     async def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
         return await self._cluster.arun(self._use(_takes.try_take, Options(self.name, **options)))
@@ -137,7 +143,7 @@ class AsyncQuota(_Quota):
         return AsyncTransport(Limiter(self._cluster, self.name, preset, options), inner)
 
     def http_client(
-        self, preset: str | Preset = "default", **options: Unpack[HttpOptions]
+        self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
     ) -> httpx2.AsyncClient:
         """An `httpx2.AsyncClient` that takes a permit for each request."""
-        return httpx2.AsyncClient(transport=self.transport(preset, **options))
+        return httpx2.AsyncClient(transport=self.transport(preset, inner=inner, **options))
