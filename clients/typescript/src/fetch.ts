@@ -22,6 +22,8 @@ export interface FetchOptions {
   /** How long a request may wait for permits, including its retries. Default: 10 minutes. */
   timeoutMs?: number;
   leaseMs?: number;
+  /** Whether a request may use the slot of an enclosing `run()`. Default: true. */
+  borrow?: boolean;
   /** How often a refused request waits its turn again, up to 10. Default: 3. */
   maxRetries?: number;
   /** Aborts a response body that is still open this long after its headers. Default: 10 minutes. */

@@ -37,11 +37,11 @@ export function checkNoOptions(argument: unknown): void {
 }
 
 /**
- * Also checks the tenant and the priority.
+ * Also checks the tenant, the priority and `borrow`.
  * @internal
  */
 export function checkOptions(
-  options: { tenant?: string; priority?: number },
+  options: { tenant?: string; priority?: number; borrow?: boolean },
   known: string[],
   tolerated?: string[],
 ): void {
@@ -51,5 +51,8 @@ export function checkOptions(
   }
   if (typeof (options.priority ?? 0) !== "number") {
     throw new TypeError(`invalid priority: got ${shown(options.priority)}, expected an integer`);
+  }
+  if (typeof (options.borrow ?? true) !== "boolean") {
+    throw new TypeError(`invalid borrow: got ${shown(options.borrow)}, expected true or false`);
   }
 }

@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { onAbort } from "./abort";
+import { Borrower, Lender } from "./borrowing";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { checkNoOptions } from "./options";
@@ -22,7 +23,15 @@ interface Origin {
   lease: number;
   demand: PermitDemand;
   signal: AbortSignal | undefined;
+  /** Set if the permit is nested, and may borrow. */
+  borrower: Borrower | undefined;
 }
+
+/** Waits with a new job, or with the throttled one that `report` is about. */
+const request =
+  ({ session, lease, demand }: Origin, report?: Report) =>
+  (signal: AbortSignal | undefined, borrows?: string) =>
+    session.call("acquire", [lease, borrows ? { ...demand, borrows } : demand, report], signal);
 
 /** The right to run one piece of work under a quota. */
 export class Permit {
@@ -40,14 +49,17 @@ export class Permit {
   readonly #unfollow: (() => void) | undefined;
   /** Created on demand, because it is costly and most work never asks for it. */
   #controller: AbortController | undefined;
-  readonly #report: Omit<Report, "outcome"> = {};
+  /** The outcome is "failed" until the work has ended. */
+  readonly #report: Report = { outcome: "failed" };
+  #lender: Lender | undefined;
   #released: Promise<void> | undefined;
 
   /** @internal */
-  static acquire(session: Session, demand: PermitDemand, signal?: AbortSignal): Promise<Permit> {
-    const lease = nextId();
-    const grant = session.call("acquire", [lease, demand], signal);
-    return Permit.#granted({ session, lease, demand, signal }, grant);
+  static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
+    const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
+    const origin = { session, lease: nextId(), demand, signal, borrower };
+    const launch = request(origin);
+    return Permit.#granted(origin, borrower?.acquire(signal, launch) ?? launch(signal));
   }
 
   static async #granted(origin: Origin, grant: Promise<Grant>): Promise<Permit> {
@@ -79,7 +91,7 @@ export class Permit {
       warnUnrenewed: (reason) => origin.session.warnUnrenewed(origin.demand.quota, reason),
       report: () => {
         this.beforeExit?.();
-        return { ...this.#report, outcome: "failed" };
+        return { ...this.#report };
       },
     });
     for (const warning of grant.warnings ?? []) origin.session.warnRarely(warning);
@@ -131,15 +143,40 @@ export class Permit {
     return this.release();
   }
 
+  /**
+   * Calls `work`, whose nested permits may borrow the slot until `end`.
+   * @internal
+   */
+  lendTo<T>(work: (permit: Permit) => T): T {
+    const { session, demand } = this.#origin;
+    const validUntil = this.#validUntil;
+    // A permit that failed open has no slot.
+    if (!validUntil) return work(this);
+    const isHeld = () => now() < Atomics.load(...validUntil);
+    this.#lender = new Lender(session, demand.quota, this.id, isHeld);
+    return this.#lender.run(() => work(this));
+  }
+
   /** @internal */
   end(outcome: Report["outcome"]): Promise<void> {
-    const { session, lease } = this.#origin;
-    return (this.#released ??= session
-      .release(lease, this.#detach(outcome))
+    if (this.#released) return this.#released;
+    this.#report.outcome = outcome;
+    this.#lender?.close();
+    if (!this.#lender?.isLent) return (this.#released = this.#free());
+    // The caller does not wait, because it may be the one to end the borrower, as by reading a body.
+    this.#lender.onReturn(() => void this.#free());
+    return (this.#released = Promise.resolve());
+  }
+
+  #free(): Promise<void> {
+    const { session, lease, borrower } = this.#origin;
+    return session
+      .release(lease, this.#detach())
       .catch((error: Error) => error.message)
       .then((warning) => {
+        borrower?.giveBack();
         if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
-      }));
+      });
   }
 
   /**
@@ -147,17 +184,18 @@ export class Permit {
    * @internal
    */
   requeue(): Promise<Permit> {
-    const { session, lease, demand, signal } = this.#origin;
+    const { signal, borrower } = this.#origin;
     signal?.throwIfAborted();
     this.#released = Promise.resolve();
-    const grant = session.call("acquire", [lease, demand, this.#detach("failed")], signal);
+    const requeue = request(this.#origin, this.#detach());
+    const grant = borrower?.acquire(signal, request(this.#origin), requeue) ?? requeue(signal);
     return Permit.#granted(this.#origin, grant);
   }
 
-  #detach(outcome: Report["outcome"]): Report {
+  #detach(): Report {
     holders.take(this.#origin.lease);
     this.#unfollow?.();
-    const { cost, actualCost, throttledMs } = this.#report;
+    const { outcome, cost, actualCost, throttledMs } = this.#report;
     return { outcome, cost, actualCost, throttledMs };
   }
 

@@ -94,6 +94,8 @@ export interface PermitDemand extends Demand {
   leaseS: number;
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
   estimate?: PresetCost;
+  /** The job whose slot it uses. */
+  borrows?: string;
 }
 
 /** A slot of shared memory with a time, which a blocked thread can read. */

@@ -21,11 +21,12 @@ const SHARED_OPTIONS = ["tenant", "priority", "timeoutMs", "cost"];
 const TAKE_OPTIONS = [...SHARED_OPTIONS, "signal"];
 const TRY_OPTIONS = TAKE_OPTIONS.filter((name) => name !== "timeoutMs");
 const CHARGE_OPTIONS = ["tenant", "cost"];
-const PERMIT_OPTIONS = [...TAKE_OPTIONS, "leaseMs"];
+const PERMIT_OPTIONS = [...TAKE_OPTIONS, "leaseMs", "borrow"];
 /** @internal */
 export const FETCH_OPTIONS = [
   ...SHARED_OPTIONS,
   "leaseMs",
+  "borrow",
   "maxRetries",
   "maxHoldMs",
   "fetch",
@@ -50,6 +51,8 @@ export interface TakeOptions extends ChargeOptions {
 export interface PermitOptions extends TakeOptions {
   /** How long the slot stays taken if this process is killed. Default: 30 s. */
   leaseMs?: number;
+  /** Whether it may use the slot of an enclosing `run()` of the same quota. Default: true. */
+  borrow?: boolean;
 }
 
 export interface TakeResult {
@@ -84,7 +87,7 @@ export class Quota {
     if (typeof work !== "function") throw new TypeError("invalid work: expected a function");
     const permit = await this.acquire(options);
     try {
-      const result = await work(permit);
+      const result = await permit.lendTo(work);
       await permit.release();
       return result;
     } catch (error) {
@@ -152,10 +155,13 @@ export class Quota {
     preset: PresetChoice,
     options: FetchOptions,
   ) {
-    const { tenant, priority, leaseMs, cost, prices } = options;
+    const { tenant, priority, leaseMs, borrow, cost, prices } = options;
     const limiter = new Limiter(findPreset(preset), quota, cost, prices);
     return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
-      new Quota(session, name).#acquire({ tenant, priority, timeoutMs, leaseMs, signal }, estimate),
+      new Quota(session, name).#acquire(
+        { tenant, priority, timeoutMs, leaseMs, borrow, signal },
+        estimate,
+      ),
     );
   }
 
@@ -187,7 +193,8 @@ export class Quota {
     const base = this.#demand(options, PERMIT_OPTIONS);
     const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
     const demand = Object.assign(base, { leaseS, estimate });
-    const acquire = () => Permit.acquire(this.#session, demand, options.signal);
+    const acquire = () =>
+      Permit.acquire(this.#session, demand, options.borrow ?? true, options.signal);
     return this.#session.declared.withQuota(this.name, acquire);
   }
 

@@ -3,7 +3,7 @@ import { type FermataOptions, readConnection } from "./config";
 import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
 import { FermataError, Unavailable } from "./errors";
-import type { ApiRequest, Operations, Report } from "./protocol";
+import type { ApiRequest, Connection, Operations, Report } from "./protocol";
 import { type Route, routing } from "./routing";
 import { call } from "./thread";
 import { now } from "./time";
@@ -60,6 +60,14 @@ export class Session {
     const connection = readConnection({ url, unavailableTimeoutMs, failOpen }, {});
     // Equal settings share what they know of a cluster, such as its ID.
     return JSON.stringify({ ...connection, testNode: id });
+  }
+
+  /** Whether two clients have a URL in common. */
+  sharesCluster(other: Session): boolean {
+    if (other === this) return true;
+    const urlsOf = (session: Session) => (JSON.parse(session.#settings) as Connection).urls;
+    const urls = urlsOf(this);
+    return urlsOf(other).some((url) => urls.includes(url));
   }
 
   /** Keeps a quota for later test nodes, since a module defines it only once. */

@@ -5,7 +5,15 @@ import { startNode } from "fermata-client/testing";
 import { node } from "./stand-in.mjs";
 
 /** Methods that take a cost or a number, or are internal. `release` has its own test. */
-const WITHOUT_OPTIONS = ["settle", "throttled", "release", "settleActual", "end", "requeue"];
+const WITHOUT_OPTIONS = [
+  "settle",
+  "throttled",
+  "release",
+  "settleActual",
+  "lendTo",
+  "end",
+  "requeue",
+];
 
 const methodsOf = (object) =>
   Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(object)))

@@ -60,10 +60,11 @@ export class Lease {
 
   /** Waits with a new job. */
   #enter(signal: Signal, began: number): Promise<Grant> {
-    const { quota, deadline, waits } = this.#demand;
+    const { quota, deadline, waits, borrows } = this.#demand;
     if (!waits) return this.#wait(signal, began, false);
     const wait = (onQueued?: () => void) => this.#wait(signal, began, Boolean(onQueued), onQueued);
-    return this.#cluster.line(quota).run(groupOf("permit", this.#demand), signal, deadline, wait);
+    const group = groupOf(borrows ? "borrower" : "permit", this.#demand);
+    return this.#cluster.line(quota).run(group, signal, deadline, wait);
   }
 
   /** Reports a throttle, which returns the job to its place in the queue, and waits again. */
@@ -242,7 +243,7 @@ export class Lease {
   }
 
   async #prepare(mayQueue: boolean): Promise<Launch> {
-    const { quota, tenant, priority, deadline, leaseS, estimate } = this.#demand;
+    const { quota, tenant, priority, deadline, leaseS, estimate, borrows } = this.#demand;
     let { cost } = this.#demand;
     let warnings;
     if (estimate) {
@@ -263,6 +264,7 @@ export class Lease {
       cost,
       executor: "caller",
       confirm: true,
+      borrows,
       lease_s: leaseS,
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
       // No one would run a retry that the job inherits from the cluster's settings.

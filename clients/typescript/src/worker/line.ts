@@ -246,6 +246,6 @@ function include<T>(set: Set<T>, item: T, isIncluded: boolean): void {
   else set.delete(item);
 }
 
-/** A take needs no slot, so it does not wait behind permits. */
-export const groupOf = (kind: "permit" | "take", { tenant, priority }: Demand) =>
+/** Takes and borrowers need no slot, so they do not wait behind permits. */
+export const groupOf = (kind: "permit" | "borrower" | "take", { tenant, priority }: Demand) =>
   JSON.stringify([kind, tenant, priority]);

@@ -1,0 +1,145 @@
+// Lets a nested permit use the slot of an enclosing `run()`, which would otherwise wait for it while
+// holding the slot that it needs. The cluster does not count borrowers, so this module does.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { follow } from "./abort";
+import { ApiError } from "./errors";
+import type { Grant } from "./protocol";
+import type { Session } from "./session";
+
+/** Waits for a permit. `borrows` is the lender's job. */
+type Request = (signal: AbortSignal | undefined, borrows?: string) => Promise<Grant>;
+
+/** The lenders of the enclosing callbacks, innermost first. */
+const enclosing = new AsyncLocalStorage<Lender[]>();
+
+/** Ends the wait for an own slot. No caller sees it. */
+const OFFERED = new Error("a lender's slot is free");
+
+/**
+ * The slot of a permit whose callback runs.
+ * @internal
+ */
+export class Lender {
+  isLent = false;
+  /** The nested permits that wait for this slot or their own, oldest first. */
+  readonly waiters = new Set<() => void>();
+  #isClosed = false;
+  #onReturn: (() => void) | undefined;
+
+  constructor(
+    readonly session: Session,
+    readonly quota: string,
+    readonly job: string,
+    private readonly isHeld: () => boolean,
+  ) {}
+
+  get isFree(): boolean {
+    return !this.isLent && !this.#isClosed && this.isHeld();
+  }
+
+  run<T>(work: () => T): T {
+    // A callback that schedules its successor must not build an endless list.
+    const outer = enclosing.getStore()?.filter((lender) => !lender.#isClosed) ?? [];
+    return enclosing.run([this, ...outer], work);
+  }
+
+  /** Stops lending. The current borrower keeps the slot. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  onReturn(listener: () => void): void {
+    this.#onReturn = listener;
+  }
+
+  takeBack(): void {
+    this.isLent = false;
+    this.#onReturn?.();
+    const [next] = this.waiters;
+    next?.();
+  }
+}
+
+/**
+ * A nested permit, from its first wait until its release.
+ * @internal
+ */
+export class Borrower {
+  /** Whose slot it has. */
+  #lender: Lender | undefined;
+
+  private constructor(private readonly lenders: Lender[]) {}
+
+  /** Returns undefined unless an enclosing `run()` uses the same quota. */
+  static find(session: Session, quota: string): Borrower | undefined {
+    const lenders = enclosing
+      .getStore()
+      ?.filter((lender) => lender.quota === quota && lender.session.sharesCluster(session));
+    return lenders?.length ? new Borrower(lenders) : undefined;
+  }
+
+  /** Waits for a permit. After a throttle, `requeue` waits with the job that it already has. */
+  async acquire(signal: AbortSignal | undefined, launch: Request, requeue?: Request) {
+    if (!requeue) this.#borrow();
+    const first = requeue ?? launch;
+    try {
+      if (this.#lender) return await first(signal, this.#lender.job);
+      return await this.#raceOwnSlot(signal, first, launch);
+    } catch (error) {
+      const lender = this.#lender;
+      // Offering the slot to the other waiters would only cost them their places in the queue.
+      if (isUnsupported(error)) lender?.close();
+      this.giveBack();
+      if (lender && (isUnsupported(error) || isBadLender(error))) return launch(signal);
+      throw error;
+    }
+  }
+
+  giveBack(): void {
+    const lender = this.#lender;
+    this.#lender = undefined;
+    lender?.takeBack();
+  }
+
+  #borrow(): boolean {
+    this.#lender = this.lenders.find((lender) => lender.isFree);
+    if (this.#lender) this.#lender.isLent = true;
+    return this.#lender !== undefined;
+  }
+
+  /** Waits for an own slot, and changes to a lender's if that is free first. */
+  async #raceOwnSlot(signal: AbortSignal | undefined, own: Request, launch: Request) {
+    const controller = new AbortController();
+    const unfollow = follow(signal, controller);
+    const stopWaiting = () => this.lenders.forEach((lender) => lender.waiters.delete(onFree));
+    const onFree = () => {
+      if (!this.#borrow()) return;
+      stopWaiting();
+      controller.abort(OFFERED);
+    };
+    try {
+      const granted = own(controller.signal);
+      for (const lender of this.lenders) lender.waiters.add(onFree);
+      // A lender may have become free while a throttled permit had its own slot.
+      onFree();
+      const grant = await granted;
+      // The grant may have crossed an offer.
+      this.giveBack();
+      return grant;
+    } catch (error) {
+      if (error !== OFFERED) throw error;
+    } finally {
+      stopWaiting();
+      unfollow();
+    }
+    // The abort has withdrawn the first job at no cost, so the rates are charged once.
+    return launch(signal, this.#lender?.job);
+  }
+}
+
+const isBadLender = (error: unknown) =>
+  error instanceof ApiError && error.status === 400 && error.field === "borrows";
+
+/** The node does not know `borrows`, or the cluster's format is older than 4. */
+const isUnsupported = (error: unknown) =>
+  error instanceof ApiError && ["unknown_field", "membership_conflict"].includes(error.code);

@@ -1,0 +1,261 @@
+// A nested permit uses the slot of an enclosing `run()`.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Fermata, QuotaTimeout } from "fermata-client";
+import { eventually, node, problem, QUEUED, serve } from "./stand-in.mjs";
+
+const limited = { timeout: 30_000 };
+
+/** A quota with `max` slots. `jobs` has every launch, with its state and how often it is charged. */
+async function setUp(t, max, override = () => {}, options = {}) {
+  const jobs = new Map();
+  const where = (isWanted) => [...jobs.values()].filter(isWanted);
+  const inState = (state) => where((job) => job.state === state);
+  const view = ({ id, state, attempt }) => ({ id, state, attempt, start_index: { index: 1 } });
+  const tryStart = (job) => {
+    if (!job.borrows && inState("active").filter((it) => !it.borrows).length >= max) return false;
+    Object.assign(job, { state: "active", attempt: job.attempt + 1, charges: job.charges + 1 });
+    return true;
+  };
+  const launch = (body) => {
+    if (body.borrows && jobs.get(body.borrows).state !== "active") {
+      return problem(400, "invalid_request", { field: "borrows" });
+    }
+    const job = jobs.get(body.id) ?? { ...body, state: "queued", attempt: 0, charges: 0 };
+    jobs.set(body.id, job);
+    if (job.state === "active" || tryStart(job)) return [201, view(job)];
+    if (body.queue_timeout_s !== 0) return QUEUED;
+    job.state = "aborted";
+    return problem(429, "concurrency_limited");
+  };
+  const end = (job, body) => {
+    if (!job) return undefined;
+    if (!body && job.state === "active") return [200, view(job)];
+    if (body?.cost?.requests === 0) job.charges--;
+    // A throttled job goes on only when its launch is repeated.
+    job.state = body?.throttled ? "throttled" : "complete";
+    for (const next of inState("queued")) if (tryStart(next)) cluster.report(view(next));
+    return [200, { ...view(job), ended_at: body?.throttled ? undefined : "2027" }];
+  };
+  const cluster = await node(t, (request) => {
+    const { path, body } = request;
+    const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
+    return (
+      override(request) || (path === "/v1/jobs" ? launch(body) : id && end(jobs.get(id), body))
+    );
+  });
+  const fermata = new Fermata({ url: cluster.url, ...options });
+  const charges = () => where(Boolean).reduce((sum, job) => sum + job.charges, 0);
+  const lenderOf = (permit) => jobs.get(permit.id).borrows;
+  return { cluster, fermata, quota: fermata.quota("q"), jobs, inState, charges, lenderOf };
+}
+
+function gate() {
+  let open;
+  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+}
+
+test("nested permits borrow in a chain, and in sequence", limited, async (t) => {
+  const { quota, inState, charges, lenderOf } = await setUp(t, 3);
+  const call = () =>
+    quota.run(async (outer) => {
+      for (let round = 0; round < 2; round++) {
+        await quota.run(async (middle) => {
+          assert.equal(lenderOf(middle), outer.id);
+          assert.equal(await quota.run(lenderOf), middle.id);
+        });
+      }
+    });
+  await Promise.all([call(), call(), call()]);
+  assert.deepEqual([charges(), inState("complete").length], [15, 15]);
+});
+
+test("lender has one borrower at a time", limited, async (t) => {
+  const { quota, inState, charges } = await setUp(t, 1);
+  const running = [];
+  const work = async () => {
+    await quota.tryTake();
+    running.push(inState("active").length);
+  };
+  await quota.run(() => Promise.all([1, 2, 3, 4].map(() => quota.run(work))));
+  assert.deepEqual(running, [2, 2, 2, 2]);
+  assert.deepEqual([charges(), inState("queued"), inState("active")], [5, [], []]);
+});
+
+test("concurrent nested permits also use free slots", limited, async (t) => {
+  const { quota, inState, charges } = await setUp(t, 3);
+  const done = gate();
+  let started = 0;
+  const work = () => (++started === 3 ? done.open() : done);
+  await quota.run(() => Promise.all([1, 2, 3].map(() => quota.run(work))));
+  assert.deepEqual([charges(), inState("complete").length], [4, 4]);
+});
+
+test("waiter takes its own slot if that is free first", limited, async (t) => {
+  const { quota, inState, lenderOf } = await setUp(t, 2);
+  const other = await quota.acquire();
+  await quota.run(async () => {
+    const borrower = await quota.acquire();
+    const waiter = quota.run(lenderOf);
+    await eventually(() => inState("queued").length);
+    await other.release();
+    assert.equal(await waiter, undefined);
+    await borrower.release();
+  });
+});
+
+test("own job that starts while it is withdrawn is settled at zero", limited, async (t) => {
+  const startFirst = ({ path }) => {
+    if (path.endsWith("/cancel"))
+      Object.assign(inState("queued")[0], { state: "active", charges: 1 });
+  };
+  const { quota, inState, charges } = await setUp(t, 1, startFirst);
+  await quota.run(async () => {
+    const borrower = await quota.acquire();
+    const waiter = quota.run(() => {});
+    await eventually(() => inState("queued").length);
+    await borrower.release();
+    await waiter;
+  });
+  assert.deepEqual([charges(), inState("complete").length], [3, 4]);
+});
+
+test("waiter that gives up leaves the slot to the next", limited, async (t) => {
+  const { quota, inState, lenderOf } = await setUp(t, 1);
+  await quota.run(async (outer) => {
+    const borrower = await quota.acquire();
+    const controller = new AbortController();
+    const aborted = quota.acquire({ signal: controller.signal });
+    const late = quota.acquire({ timeoutMs: 50 });
+    const last = quota.run(lenderOf);
+    await assert.rejects(late, QuotaTimeout);
+    controller.abort();
+    await assert.rejects(aborted, { name: "AbortError" });
+    await borrower.release();
+    assert.equal(await last, outer.id);
+  });
+  assert.deepEqual(inState("queued"), []);
+});
+
+test("lender is released after a borrower that outlives the callback", limited, async (t) => {
+  const { cluster, quota, jobs, lenderOf } = await setUp(t, 1);
+  const ended = gate();
+  const [outer, borrower, later] = await quota.run(async (outer) => {
+    const later = ended.then(() => quota.run(lenderOf));
+    return [outer, await quota.acquire(), later];
+  });
+  ended.open();
+  await eventually(() => jobs.size === 3);
+  assert.deepEqual(cluster.bodies("/completed"), []);
+  await borrower.release();
+  assert.equal(await later, undefined);
+  assert.equal(cluster.bodies(`${outer.id}/completed`)[0].code, 0);
+});
+
+test("permit that outlives its caller borrows from the next one out", limited, async (t) => {
+  const { quota, lenderOf } = await setUp(t, 1);
+  await quota.run(async (outer) => {
+    const calls = await quota.run(() => [quota.run(lenderOf), quota.run(lenderOf)]);
+    assert.equal((await Promise.all(calls))[1], outer.id);
+  });
+});
+
+test("only the same quota and cluster borrow, unless they opt out", limited, async (t) => {
+  const { cluster, fermata, quota, lenderOf } = await setUp(t, 9);
+  const elsewhere = await setUp(t, 9);
+  await quota.run(async (outer) => {
+    assert.equal(await quota.run(lenderOf, { borrow: false }), undefined);
+    assert.equal(await elsewhere.quota.run(elsewhere.lenderOf), undefined);
+    await fermata.quota("other").run(async (permit) => {
+      assert.equal(lenderOf(permit), undefined);
+      const twin = new Fermata({ url: cluster.url, failOpen: true }).quota("q");
+      assert.equal(await twin.run(lenderOf), outer.id);
+    });
+  });
+  await assert.rejects(quota.acquire({ borrow: "no" }), /invalid borrow/);
+});
+
+test("borrower does not wait in the process's line", limited, async (t) => {
+  const { quota, inState } = await setUp(t, 1);
+  const queued = gate();
+  const outer = quota.run(() => queued.then(() => quota.run(() => {})));
+  await eventually(() => inState("active").length);
+  const controller = new AbortController();
+  const { signal } = controller;
+  const backlog = Promise.allSettled(Array.from({ length: 300 }, () => quota.acquire({ signal })));
+  await eventually(() => inState("queued").length > 256);
+  queued.open();
+  await outer;
+  controller.abort();
+  for (const { value } of await backlog) await value?.release();
+});
+
+for (const [status, code, field] of [
+  [400, "invalid_request", "borrows"],
+  [400, "unknown_field", "borrows"],
+  [409, "membership_conflict"],
+]) {
+  test(`borrower that gets ${code} takes an ordinary permit`, limited, async (t) => {
+    const refuse = ({ body }) => body?.borrows && problem(status, code, { field });
+    const { quota, charges } = await setUp(t, 3, refuse);
+    await quota.run(() => Promise.all([1, 2, 3].map(() => quota.run(() => {}))));
+    assert.equal(charges(), 4);
+  });
+}
+
+test("lost permit lends nothing", limited, async (t) => {
+  const cancel = ({ path }) => path.endsWith("/heartbeat") && [200, { cancel: true }];
+  const { quota, lenderOf } = await setUp(t, 2, cancel);
+  const work = async ({ signal }) => {
+    await eventually(() => signal.aborted);
+    return quota.run(lenderOf);
+  };
+  assert.equal(await quota.run(work, { leaseMs: 3000 }), undefined);
+});
+
+test("permit that failed open lends nothing", limited, async (t) => {
+  let isDown = true;
+  const options = { failOpen: true, unavailableTimeoutMs: 50, logger: { warn() {} } };
+  const respond = () => isDown && problem(503, "no_leader");
+  const { cluster, quota } = await setUp(t, 1, respond, options);
+  await quota.run(async (outer) => {
+    assert.equal(outer.fencingToken, undefined);
+    isDown = false;
+    await eventually(() => quota.run((permit) => permit.fencingToken));
+  });
+  assert.ok(cluster.bodies("/v1/jobs").every(({ borrows }) => !borrows));
+});
+
+test("fetch borrows until its body ends, also after a throttle", limited, async (t) => {
+  const { quota, jobs, inState } = await setUp(t, 1);
+  const statuses = [429, 200];
+  const vendor = await serve(t, () => [statuses.shift(), "hello", { "retry-after": "1" }]);
+  const response = await quota.run(() => quota.fetch()(vendor.url));
+  assert.equal(await response.json(), "hello");
+  await eventually(() => inState("complete").length === 2);
+  const [outer, request] = jobs.values();
+  assert.deepEqual([request.borrows, request.attempt], [outer.id, 2]);
+
+  const own = quota.fetch("default", { borrow: false, timeoutMs: 0 });
+  const refused = await quota.run(() => own(vendor.url));
+  assert.equal(refused.headers.get("fermata-error"), "QuotaTimeout");
+});
+
+test("throttled fetch that loses its own slot borrows", limited, async (t) => {
+  const { quota, inState } = await setUp(t, 2);
+  const throttle = gate();
+  const responses = [throttle.then(() => [429, "", { "retry-after": "1" }]), [200, "hello"]];
+  const vendor = await serve(t, () => responses.shift());
+  await quota.run(async () => {
+    const borrower = await quota.acquire();
+    const response = quota.fetch()(vendor.url);
+    await eventually(() => vendor.requests.length);
+    const rival = quota.acquire({ borrow: false });
+    await eventually(() => inState("queued").length);
+    await borrower.release();
+    throttle.open();
+    assert.equal(await (await response).json(), "hello");
+    await (await rival).release();
+  });
+  assert.deepEqual([inState("active"), inState("throttled")], [[], []]);
+});
