@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata, QuotaTimeout } from "fermata-client";
-import { eventually, node, problem, QUEUED, serve } from "./stand-in.mjs";
+import { eventually, metered, node, problem, QUEUED, serve } from "./stand-in.mjs";
 
 const limited = { timeout: 30_000 };
 
@@ -105,11 +105,12 @@ test("waiter takes its own slot if that is free first", limited, async (t) => {
 });
 
 test("own job that starts while it is withdrawn is settled at zero", limited, async (t) => {
-  const startFirst = ({ path }) => {
-    if (path.endsWith("/cancel"))
+  const startFirst = (request) => {
+    if (request.path.endsWith("/cancel"))
       Object.assign(inState("queued")[0], { state: "active", charges: 1 });
+    return metered(request);
   };
-  const { quota, inState, charges } = await setUp(t, 1, startFirst);
+  const { cluster, quota, inState, charges } = await setUp(t, 1, startFirst);
   await quota.run(async () => {
     const borrower = await quota.acquire();
     const waiter = quota.run(() => {});
@@ -118,6 +119,8 @@ test("own job that starts while it is withdrawn is settled at zero", limited, as
     await waiter;
   });
   assert.deepEqual([charges(), inState("complete").length], [3, 4]);
+  const { cost } = cluster.bodies("/completed").find(({ code }) => code === 1);
+  assert.deepEqual(cost, { requests: 0, tokens: 0, microusd: 0 });
 });
 
 test("waiter that gives up leaves the slot to the next", limited, async (t) => {

@@ -4,7 +4,7 @@ import { type Cost, jobPath, type JobView, type Report } from "../protocol";
 import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
-import { counted, isCostError } from "./units";
+import { counted, isCostError, refunded } from "./units";
 
 /** The requests that end one job. They keep trying for as long as its lease may last. */
 export class Completion {
@@ -31,7 +31,7 @@ export class Completion {
     };
     try {
       // A confirmed start is not refunded, but it can be settled at 0.
-      const actual = outcome === "unused" ? zeroCost(job) : cost;
+      const actual = outcome === "unused" ? await this.#zeroCost(job) : cost;
       if (!actual) return await send();
       return await send(actual).catch(async (error: Error) => {
         if (!isCostError(error)) throw error;
@@ -67,12 +67,14 @@ export class Completion {
     if (job?.state === "active") await this.complete(job, { outcome: "unused" });
   }
 
+  async #zeroCost(job: JobView): Promise<Cost> {
+    const units = job.cost ?? {};
+    const adjust = refunded.bind(undefined, units);
+    return adjust((await this.cluster.definitions.current(this.quota, { units }, adjust)) ?? {});
+  }
+
   async #post(path: string, body?: object): Promise<JobView> {
     const post = { path, body: JSON.stringify(body) };
     return bodyOf(await this.cluster.releases.send(post, { persistMs: this.leaseS * 1000 }));
   }
-}
-
-function zeroCost(job: JobView): Cost {
-  return Object.fromEntries(["requests", ...Object.keys(job.cost ?? {})].map((it) => [it, 0]));
 }

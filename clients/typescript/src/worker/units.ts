@@ -104,6 +104,12 @@ export function counted({ units, shortTerm = {} }: PresetCost, definition: Defin
   return cost;
 }
 
+/** The settlement that returns a whole cost. The units that it does not name have cost 1 each. */
+export const refunded = (cost: Cost, definition: Definition): Cost =>
+  Object.fromEntries(
+    ["requests", ...Object.keys(cost), ...unitsOf(definition)].map((unit) => [unit, 0]),
+  );
+
 /** Also lowers each amount to the most that can ever be granted. Settlement charges the rest. */
 export function fit(
   estimate: PresetCost,
