@@ -140,6 +140,19 @@ test("one silent node does not use up a timeout", async (t) => {
   assert.equal(working.bodies("/completed").length, 1);
 });
 
+test("waiting take whose lease expired is submitted again", async (t) => {
+  const ids = ["first", "second"];
+  const queue = ({ path }) => path.endsWith("/take") && [202, { id: ids.shift(), state: "queued" }];
+  const cluster = await node(t, queue);
+  cluster.report({ id: "first", state: "aborted", reason: "lease_expired", ended_at: "2027" });
+  cluster.report({ id: "second", state: "complete", ended_at: "2027" });
+  await new Fermata(cluster.url).quota("q").take({ timeoutMs: 600_000 });
+  const takes = cluster.requests.filter(({ path }) => path.endsWith("/take"));
+  assert.equal(takes.length, 2);
+  assert.ok(takes.every(({ url }) => /timeout_s=(600|5\d\d)$/.test(url)));
+  assert.equal(takes[0].headers["idempotency-key"], takes[1].headers["idempotency-key"]);
+});
+
 test("cancelled waiter is an ApiError, and gives up a slot that it just got", async (t) => {
   let job = { state: "aborted", reason: "cancelled", ended_at: "2027" };
   const cluster = await node(t, ({ path }) => {

@@ -65,7 +65,8 @@ export async function take(
       if (job?.reason === "cancelled") {
         throw new ApiError(409, "final", `take "${id}" was cancelled while it waited`);
       }
-      // The cluster's longest wait is over. The repeat waits again, or gets the error.
+      // The cluster's longest wait is over, or a pause or an outage outlasted the take's lease.
+      // The repeat waits again, or gets the error.
     }
   };
   const failureOf = (answer: Promise<Answer>) =>
