@@ -39,9 +39,6 @@ export type JobState = "delayed" | "queued" | "starting" | "active" | "complete"
 /** `rejected` means that a limit aborted the job at its launch. */
 export type JobResult = "succeeded" | "failed" | "cancelled" | "rejected";
 
-/** How long a caller, or an exiting process, waits for a release or a withdrawal. */
-export const CLEANUP_MS = 2000;
-
 /** The fields of the HTTP API's job that this package reads. */
 export interface JobView {
   id: string;

@@ -5,7 +5,7 @@
 import { Worker } from "node:worker_threads";
 import { onAbort } from "./abort";
 import { FermataError, messageOf } from "./errors";
-import { CLEANUP_MS, decodeError } from "./protocol";
+import { decodeError } from "./protocol";
 import type { Call, Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
 import { SignalGuard } from "./signals";
 import { Table } from "./table";
@@ -15,6 +15,9 @@ import { clockLeadMs } from "./time";
 declare const WORKER_SOURCE: string;
 // On a line of its own, because Node.js prints the line at which an error is thrown.
 const workerSource = WORKER_SOURCE;
+
+/** It covers giving up on a frozen leader. */
+const EXIT_WAIT_MS = 5000;
 
 /** The owner of a granted permit. */
 export interface Holder {
@@ -160,12 +163,12 @@ function start(): Worker {
   return thread;
 }
 
-/** Blocks until every permit is released and every queue left, or for `CLEANUP_MS`. */
+/** Blocks until every permit is released and every queue left, or for `EXIT_WAIT_MS`. */
 function releaseAll(): void {
   if (!worker) return;
   const reports = new Map(holders.entries().map(([lease, holder]) => [lease, holder.report()]));
   const done = new Int32Array(new SharedArrayBuffer(4));
   post(["exit", reports, done]);
   flush();
-  Atomics.wait(done, 0, 0, CLEANUP_MS);
+  Atomics.wait(done, 0, 0, EXIT_WAIT_MS);
 }

@@ -48,6 +48,22 @@ test("equal takes are one item, and others stay apart", async (t) => {
   assert.deepEqual(cluster.bodies("/other/take"), [{}]);
 });
 
+test("watch that responds at once is not polled in a loop", async (t) => {
+  const polls = [];
+  const cluster = await node(t, ({ path }) => {
+    if (path.startsWith("/v1/watches/"))
+      return polls.push(performance.now()) && [200, { jobs: [] }];
+    return path === "/v1/jobs" && QUEUED;
+  });
+  const controller = new AbortController();
+  const { signal } = controller;
+  const waiter = new Fermata(cluster.url).quota("q").acquire({ signal });
+  await eventually(() => polls.length >= 4);
+  controller.abort();
+  await assert.rejects(waiter, { name: "AbortError" });
+  assert.ok(polls[3] - polls[0] > 900);
+});
+
 test("group has at most 1,000 takes", async (t) => {
   const cluster = await node(t);
   const quota = new Fermata(cluster.url).quota("q");

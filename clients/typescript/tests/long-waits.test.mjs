@@ -21,7 +21,7 @@ function loadShortened() {
 const { Fermata } = loadShortened();
 const gates = [
   { gate: "slot", open: false, running: 1, amount: 1, holders: ["holder"] },
-  { gate: "rate", open: false, id: "cap:q", opens_at: "2027" },
+  { gate: "rate", open: false, id: "cap:q", max: 5, opens_at: "2027" },
   { gate: "rate", open: true, id: "unrelated" },
 ];
 
@@ -52,9 +52,12 @@ test("long waits log the cluster's explanation, rarely for each quota", async (t
   controller.abort();
   await Promise.all(calls);
   const cause =
-    "1 of 1 slots are taken (holder); rate cap:q has no room until 2027; 2 ahead in the queue";
+    "no slot is free (1 of 1 in use, held by holder); " +
+    "rate cap:q (5 requests) has no room until 2027; jobs ahead of it: 2";
   const [{ id }] = cluster.bodies("/v1/jobs");
-  assert.ok(about("q")[0].message.endsWith(`(300 waiting here): job ${id}: ${cause}`));
+  const counts = "waiting calls: 300, in the cluster's queue: 257";
+  assert.match(about("q")[0].message, /^fermata: still waiting for quota "q" after \d+ s \(/);
+  assert.ok(about("q").at(-1).message.endsWith(`(${counts}); job ${id}: ${cause}`));
   assert.ok(about("takes")[0].message.endsWith(`job take: ${cause}`));
   about("q").forEach(({ at }, count) =>
     assert.ok(at - began >= LONG_WAIT_MS + count * INTERVAL_MS),
@@ -69,7 +72,7 @@ test("call in the process's line is explained by a job in the cluster", async (t
   controller.abort();
   await Promise.all(calls);
   const { id } = cluster.bodies("/v1/jobs").find(({ tenant }) => !tenant);
-  assert.match(warnings[0].message, new RegExp(`process's line; job ${id}: 1 of 1 slots`));
+  assert.match(warnings[0].message, new RegExp(`calls: 2, .*queue: 1\\); job ${id}: no slot`));
 });
 
 test("long wait is logged even without an explanation", async (t) => {
@@ -78,5 +81,5 @@ test("long wait is logged even without an explanation", async (t) => {
   await eventually(() => warnings.length);
   controller.abort();
   await call;
-  assert.match(warnings[0].message, /quota "q".*no explanation: forbidden/);
+  assert.match(warnings[0].message, /quota "q".*cannot explain job \S+: forbidden/);
 });

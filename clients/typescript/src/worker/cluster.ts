@@ -23,12 +23,14 @@ import { Watch } from "./watch";
 export const RESPONSE_MS = 3000;
 /** Long enough to give up on one silent node and ask another. */
 export const FAILOVER_MS = RESPONSE_MS + 2000;
-/** A frozen node looks like an idle long poll, so a node with slow requests is probed this often. */
+/** A frozen node looks like an idle long poll, so a node with slow requests is probed. */
+const PROBE_AFTER_MS = 2000;
 const PROBE_INTERVAL_MS = 1000;
-const PROBE_TIMEOUT_MS = 1500;
-/** When a response is this late, another node is asked who leads, at most this often. */
-const OVERDUE_MS = 300;
-const SUCCESSOR_WAIT_MS = 1000;
+const PROBE_TIMEOUT_MS = 2000;
+/** When a response is this late, another node is asked who leads. */
+const ASK_AFTER_MS = 300;
+const ASK_INTERVAL_MS = 250;
+const ASK_TIMEOUT_MS = 500;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 250;
 /** The connections for requests that cannot be batched. */
@@ -294,9 +296,7 @@ export class Cluster {
     this.#isProbing = true;
     while (this.#attempts.size > 0) {
       await sleep(PROBE_INTERVAL_MS);
-      const slow = this.#attempts
-        .values()
-        .filter((it) => it.sentAt <= now() - PROBE_INTERVAL_MS + 10);
+      const slow = this.#attempts.values().filter((it) => it.sentAt <= now() - PROBE_AFTER_MS + 10);
       await Promise.all([...new Set(slow.map((it) => it.url))].map((url) => this.#probe(url)));
     }
     this.#isProbing = false;
@@ -308,7 +308,7 @@ export class Cluster {
     const oldest = () => this.#attempts.values().find((it) => !it.isLongPoll);
     let askedAt = -Infinity;
     for (let attempt = oldest(); attempt; attempt = oldest()) {
-      const dueMs = Math.max(attempt.sentAt, askedAt) + OVERDUE_MS - now();
+      const dueMs = Math.max(attempt.sentAt + ASK_AFTER_MS, askedAt + ASK_INTERVAL_MS) - now();
       if (dueMs > 0) {
         await sleep(dueMs);
         continue;
@@ -319,7 +319,7 @@ export class Cluster {
       if (!other) continue;
       const { term } = this.#nodes;
       const path = `/v1/cluster/leader?after_term=${term}`;
-      const asked = this.#exchange(other, { method: "GET", path }, SUCCESSOR_WAIT_MS);
+      const asked = this.#exchange(other, { method: "GET", path }, ASK_TIMEOUT_MS);
       const leader = pick((await asked.catch(() => undefined))?.body, "leader");
       if (this.#nodes.follow(url, pick(leader, "term"), pick(leader, "url"))) {
         for (const it of this.#attempts.values()) if (it.url === url) it.signal.abort(TIMED_OUT);

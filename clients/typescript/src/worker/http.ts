@@ -9,7 +9,7 @@ import type { Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
 
 /** Nodes close a connection after 30 s without a request. */
-const IDLE_MS = 20_000;
+const IDLE_MS = 15_000;
 /** Covers the TLS handshake too. */
 const CONNECT_MS = 2000;
 const RESPONSE_BYTES_MAX = 16 * 1024 * 1024;

@@ -24,6 +24,9 @@ import { checkUnits, counted, fit, isCostError } from "./units";
 const ROUNDING_MS_MAX = 250;
 /** How long to wait for that explanation. */
 const EXPLANATION_MS = 1000;
+const RELAUNCH_PAUSE_MS = 250;
+/** How long a caller waits for its release, which then goes on in the background. */
+const RELEASE_WAIT_MS = 3000;
 const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
 
 /** One job. Every repeat of its launch must have the same body. */
@@ -113,7 +116,7 @@ export class Lease {
         return messageOf(error);
       }
     };
-    return briefly(end(), "the cluster has not responded yet; retrying");
+    return briefly(end(), "the cluster has not responded yet; retrying", RELEASE_WAIT_MS);
   }
 
   async #fitted(report: Report): Promise<Report> {
@@ -194,7 +197,7 @@ export class Lease {
         throw new ApiError(409, "final", `permit "${job.id}" was ${what} while it waited`);
       } else if (job.state === "active" && job.attempt === launch.job?.attempt) {
         // The throttled completion has not arrived yet.
-        await sleep(100);
+        await sleep(RELAUNCH_PAUSE_MS);
       } else if (job.state === "active" && launch.renewal.isFresh) {
         launch.job = job;
         const validUntil = launch.renewal.hold(job.attempt, this.#holder);

@@ -9,10 +9,9 @@ const FIRST_MAX = 5000;
 /** The waiters in the cluster besides the first of each group. */
 const FURTHER_MAX = 256;
 /** Below 1, so that a narrowed line leaves the queue room most of the time. */
-const WIDENING_PER_GRANT = 0.25;
+const WIDENING_PER_GRANT = 1 / 8;
 /** Groups with no waiter in the cluster try again in turn, since the others may wait for long. */
-const RETRY_INTERVAL_MS = 250;
-const RETRIES_MAX = 8;
+const RETRY_INTERVAL_MS = 1000;
 
 /** Asks the cluster, and calls `onQueued` if it has to wait. Without that, it must not queue. */
 export type Task<T> = (onQueued: (() => void) | undefined) => Promise<T>;
@@ -234,8 +233,8 @@ export class Line {
   readonly #retryAbsent = () => {
     this.#isRetryDue = false;
     for (const turns of [this.#paused, this.#absent]) {
-      const groups = this.#undecided.size > 0 ? [] : [...turns].slice(0, RETRIES_MAX);
-      for (const group of groups) this.#serve(group, this.#hasRoom(group));
+      const [group] = turns;
+      if (group && this.#undecided.size === 0) this.#serve(group, this.#hasRoom(group));
     }
     if (this.#paused.size + this.#absent.size > 0) this.#scheduleRetry();
   };

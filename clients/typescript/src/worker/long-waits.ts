@@ -59,19 +59,21 @@ export class LongWaits {
     this.#mutedUntil.set(quota, Infinity);
     const waits = this.#waits.values().filter((wait) => wait.quota === quota);
     // A call in the process's own line has no job, and waits for the calls that have one.
-    const job = waits.find((wait) => wait.job)?.job;
-    const causes = oldest.job ? [] : ["it is in this process's line"];
-    if (job) causes.push(`job ${job}: ${await this.#explain(job)}`);
+    const jobs = waits.flatMap((wait) => wait.job ?? []);
+    const cause = jobs[0]
+      ? await this.#explain(jobs[0])
+      : "the cluster has not queued any of them yet";
     // The warning goes to the logger of a call that still waits.
     if (!this.#waits.get(id)) return void this.#mutedUntil.delete(quota);
     this.#mutedUntil.set(quota, now() + WARNING_INTERVAL_MS);
-    const waited = `has waited ${Math.round((now() - began) / 1000)} s for quota "${quota}"`;
-    this.warn(id, `a call ${waited} (${waits.length} waiting here): ${causes.join("; ")}`);
+    const waitedS = Math.round((now() - began) / 1000);
+    const counts = `waiting calls: ${waits.length}, in the cluster's queue: ${jobs.length}`;
+    this.warn(id, `still waiting for quota "${quota}" after ${waitedS} s (${counts}); ${cause}`);
   }
 
   #explain(job: string): Promise<string> {
     return until(now() + FAILOVER_MS, new Signal(), (signal) => readWhy(this.cluster, job, signal))
-      .then(describe)
-      .catch((error) => `the cluster gave no explanation: ${messageOf(error)}`);
+      .then((why) => `job ${job}: ${describe(why)}`)
+      .catch((error) => `cannot explain job ${job}: ${messageOf(error)}`);
   }
 }

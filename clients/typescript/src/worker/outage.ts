@@ -5,7 +5,7 @@ import { Table } from "../table";
 import { now } from "../time";
 import type { Signal } from "./signal";
 
-const PROBE_PAUSE_MS = 250;
+const PROBE_PAUSE_MS = 500;
 /** While requests fail at least this often, they say more than a probe would. */
 const QUIET_MS = 5000;
 

@@ -10,8 +10,11 @@ import { ABORTED, Signal } from "./signal";
 
 const RENEWALS_PER_LEASE = 3;
 /** The share of the lease in which work may run. The rest is its time to stop. */
-const VALID_SHARE = 0.9;
-const RETRY_MS = 250;
+const USABLE_SHARE = 5 / 6;
+const RESPONSE_MS_MIN = 500;
+const RETRY_MS_MAX = 1000;
+/** Lets a short lease count as fresh after a slow round trip. */
+const FRESH_SLACK_MS = 250;
 const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
 /** Shared memory is costly to allocate and to send, so permits use slots of a page in turn. */
 const PAGE_SLOTS = 256;
@@ -47,7 +50,7 @@ export class Schedule {
   ) {
     this.#intervalMs = leaseMs / RENEWALS_PER_LEASE;
     // Leaves time to try other nodes if the leader is frozen.
-    const responseMs = Math.min(Math.max(this.#intervalMs / 2, RETRY_MS), RESPONSE_MS);
+    const responseMs = Math.min(Math.max(this.#intervalMs / 2, RESPONSE_MS_MIN), RESPONSE_MS);
     this.batcher = cluster.renewals(responseMs);
   }
 
@@ -117,13 +120,13 @@ export class Renewal {
 
   /** Whether enough of the lease is left to begin work. */
   get isFresh(): boolean {
-    return now() - this.#renewedAt < this.#leaseMs / 2;
+    return now() - this.#renewedAt < this.#leaseMs / 2 + FRESH_SLACK_MS;
   }
 
   /** When the work must stop, if any runs. */
   get expiresAt(): number {
     const canExpire = this.#holder && !this.#isOverdue;
-    return canExpire ? this.#renewedAt + this.#leaseMs * VALID_SHARE : Infinity;
+    return canExpire ? this.#renewedAt + this.#leaseMs * USABLE_SHARE : Infinity;
   }
 
   renewed(sentAt: number): void {
@@ -195,7 +198,7 @@ export class Renewal {
           const isExcused = this.#isOverdue && (await this.#hasOnlyExpired());
           return isExcused ? undefined : this.lose("its job has ended");
         }
-        if (error !== ABORTED) await sleep(RETRY_MS);
+        if (error !== ABORTED) await sleep(Math.min(this.#leaseMs / 10, RETRY_MS_MAX));
       }
     }
     this.#isRenewing = false;

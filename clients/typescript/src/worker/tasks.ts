@@ -1,7 +1,9 @@
 // Deadlines, and work that the process waits for when it exits.
-import { CLEANUP_MS } from "../protocol";
 import { now } from "../time";
 import { Signal } from "./signal";
+
+/** How long a caller waits for a step such as a withdrawal. No response suggests an outage. */
+export const CLEANUP_MS = 2000;
 
 /** The abort reason of `until`. */
 export const TIMED_OUT = new Error("no response in time");

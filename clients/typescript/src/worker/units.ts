@@ -1,12 +1,12 @@
 // Fits a preset's cost to a quota, which rejects unknown units and costs above its capacity.
 import { isDeepStrictEqual } from "node:util";
 import { ApiError } from "../errors";
-import { type PresetCost, CLEANUP_MS, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
+import { type PresetCost, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
 import { now } from "../time";
 import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
 import { Signal } from "./signal";
-import { until } from "./tasks";
+import { CLEANUP_MS, until } from "./tasks";
 
 /** How long an edit that adds a unit or raises a limit can go unnoticed. */
 const FRESH_MS = 2000;

@@ -3,6 +3,7 @@
 // A further request adds jobs and ends the one before it, so two connections alternate. After any
 // failure a report may be lost, and the whole list is sent again under a new ID.
 import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { JobView } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
@@ -10,9 +11,13 @@ import { type Cluster, Failure, pauseMs, RESPONSE_MS, type Retry } from "./clust
 import { ABORTED, Signal } from "./signal";
 import { coalesced } from "./tasks";
 
-const WAIT_MS = 20_000;
-/** Both are well below the cluster's limits. */
-const CHANGES_MAX = 4000;
+/** It also bounds the delay that a silently broken connection causes. */
+const WAIT_MS = 10_000;
+/** A node without room for a long poll responds at once. */
+const POLL_MS_MIN = 500;
+/** Additions and removals each get half of the IDs that a request may have. */
+const CHANGES_MAX = 10_000;
+/** Half of the cluster's limit, which also counts jobs whose removal is not sent yet. */
 const JOBS_MAX = 50_000;
 
 /** A job that a limit aborted also has the time until a new one could start. */
@@ -105,9 +110,10 @@ export class Watch {
   async #poll(registration: Registration): Promise<void> {
     const isNew = !registration.isOpen;
     const waitMs = isNew ? 0 : WAIT_MS;
+    const number = ++registration.sent;
     const body = JSON.stringify({
       new: isNew,
-      number: ++registration.sent,
+      number,
       ...this.#changes(registration),
       wait_ms: waitMs,
     });
@@ -120,7 +126,9 @@ export class Watch {
       );
       signal.throwIfAborted();
       if (outcome instanceof Failure) this.#recover(outcome);
-      else this.#receive(outcome, isNew);
+      else if (this.#receive(outcome, isNew) && !isNew && number === registration.sent) {
+        await sleep(Math.max(0, outcome.sentAt + POLL_MS_MIN - now()));
+      }
     } catch (error) {
       if (!signal.reason) this.#dropIf(() => error);
     }
@@ -137,9 +145,13 @@ export class Watch {
     return changes;
   }
 
-  #receive(answer: Answer, isNew: boolean): void {
+  /** Returns whether the response had no news. */
+  #receive(answer: Answer, isNew: boolean): boolean {
     const { jobs = [], unknown = [], expired, retry_after_ms: delays } = bodyOf<Reports>(answer);
-    if (expired) return this.#recover();
+    if (expired) {
+      this.#recover();
+      return false;
+    }
     this.#current.isOpen = true;
     // The pauses keep growing if only the long polls fail.
     if (!isNew) this.#failures = 0;
@@ -149,6 +161,7 @@ export class Watch {
       this.#report(job.id, retryAfterMs ? { ...job, retryAfterMs } : job);
     }
     for (const id of unknown) this.#report(id, undefined);
+    return jobs.length + unknown.length === 0;
   }
 
   #report(id: string, job: Reported | undefined): void {

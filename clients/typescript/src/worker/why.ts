@@ -14,9 +14,12 @@ interface Gate {
   running?: number;
   amount?: number;
   holders?: string[];
+  max?: number;
+  unit?: string;
 }
 
 export interface Why {
+  state?: string;
   times_out_at?: string;
   position?: number;
   gates?: Gate[];
@@ -28,19 +31,20 @@ export async function readWhy(cluster: Cluster, job: string, signal: Signal): Pr
   return bodyOf(await cluster.send({ method: "GET", path: `${jobPath(job)}/why` }, { signal }));
 }
 
-export function describe({ gates = [], position }: Why): string {
+export function describe({ gates = [], position, state }: Why): string {
   const causes = gates.filter(({ open }) => !open).map(describeGate);
-  if (position) causes.push(`${position} ahead in the queue`);
-  return causes.join("; ") || "no limit blocks it now";
+  if (position) causes.push(`jobs ahead of it: ${position}`);
+  return causes.join("; ") || `it is ${state}, and other jobs go first`;
 }
 
 function describeGate(gate: Gate): string {
-  const owner = gate.tenant ? ` of tenant "${gate.tenant}"` : "";
+  const tenant = gate.tenant ? ` for tenant "${gate.tenant}"` : "";
   if (gate.gate === "slot") {
     const holders = gate.holders?.slice(0, HOLDERS_MAX).join(", ");
-    return `${gate.running} of ${gate.amount} slots${owner} are taken${holders ? ` (${holders})` : ""}`;
+    const usage = `${gate.running} of ${gate.amount} in use`;
+    return `no slot is free${tenant} (${usage}${holders ? `, held by ${holders}` : ""})`;
   }
-  if (gate.backoff_until) return `the vendor's backoff lasts until ${gate.backoff_until}`;
+  if (gate.backoff_until) return `the quota backs off${tenant} until ${gate.backoff_until}`;
   const until = gate.opens_at ? ` until ${gate.opens_at}` : "";
-  return `${gate.gate} ${gate.id}${owner} has no room${until}`;
+  return `rate ${gate.id} (${gate.max} ${gate.unit ?? "requests"}) has no room${tenant}${until}`;
 }
