@@ -19,12 +19,6 @@ export interface Answer {
 export const isFinal = (status: number, body: unknown) =>
   status < 500 ? status !== 421 : FINAL_CODES.includes(pick(body, "code"));
 
-/** Whether a final response did any work. A batch has the status 200 even if all its items failed. */
-export function isServed(body: unknown): boolean {
-  const items = pick(body, "responses") as (Answer | null)[];
-  return !Array.isArray(items) || items.some((item) => item && isFinal(item.status, item.body));
-}
-
 export const isSuccess = ({ status, body }: Answer) =>
   status < 300 && typeof body === "object" && body !== null;
 

@@ -2,7 +2,8 @@
 import { pick } from "../json";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
-import { type Cluster, Failure, pauseMs, RESPONSE_MS, type Retry } from "./cluster";
+import type { Cluster } from "./cluster";
+import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import type { Signal } from "./signal";
 import { coalesced } from "./tasks";
 
@@ -137,7 +138,7 @@ export class Batcher {
       const outcome = await this.#cluster.attempt(
         { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
         // A full batch gets one more second.
-        { responseMs: this.#responseMs + items.length, onSent },
+        { responseMs: this.#responseMs + items.length, onSent, isBatch: true },
       );
       if (outcome instanceof Failure) this.#retryBatch(items, outcome);
       else this.#distribute(items, outcome, outcome.url);
@@ -152,10 +153,11 @@ export class Batcher {
 
   #distribute(items: Item[], answer: Answer, url: string): void {
     this.#failures = 0;
-    if (answer.status === 400 || answer.status === 413) return this.#isolate(items);
     const { sentAt } = answer;
     const responses = pick(answer.body, "responses") as (Answer | null)[];
     if (!Array.isArray(responses) || responses.length !== items.length) {
+      this.#cluster.outage?.end();
+      if (answer.status === 400 || answer.status === 413) return this.#isolate(items);
       // A success without the items' responses is none.
       const whole = answer.status < 300 ? { ...answer, body: undefined } : answer;
       return items.forEach((item) => item.resolve(whole));
@@ -168,6 +170,7 @@ export class Batcher {
       cause ??= rejection(status, body).message;
       failed.push(item);
     });
+    if (failed.length < items.length) this.#cluster.outage?.end();
     if (cause === undefined) return;
     // Only these items pause, so that they delay no others.
     const again = this.#charge(failed, this.#cluster.failed(url, new Error(cause), sentAt));

@@ -6,23 +6,20 @@ import { pick } from "../json";
 import type { ApiRequest, Connection } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
-import { type Answer, isFinal, isServed, rejection } from "./answer";
+import { type Answer, isFinal, rejection } from "./answer";
 import { Batcher } from "./batcher";
 import { HandshakeError, Http } from "./http";
 import { Line } from "./line";
 import { Nodes } from "./nodes";
 import { Outage, unavailable } from "./outage";
 import type { Schedule } from "./renewal";
+import { FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import { Semaphore } from "./semaphore";
 import { Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
 import { Definitions } from "./units";
 import { Watch } from "./watch";
 
-/** How long a node has to respond, after the end of a long poll. */
-export const RESPONSE_MS = 3000;
-/** Long enough to give up on one silent node and ask another. */
-export const FAILOVER_MS = RESPONSE_MS + 2000;
 /** A frozen node looks like an idle long poll, so a node with slow requests is probed. */
 const PROBE_AFTER_MS = 2000;
 const PROBE_INTERVAL_MS = 1000;
@@ -31,14 +28,8 @@ const PROBE_TIMEOUT_MS = 2000;
 const ASK_AFTER_MS = 300;
 const ASK_INTERVAL_MS = 250;
 const ASK_TIMEOUT_MS = 500;
-const PAUSE_MS_MIN = 10;
-const PAUSE_MS_MAX = 250;
 /** The connections for requests that cannot be batched. */
 const LONE_REQUESTS_MAX = 64;
-
-/** The pause before the next attempt, after that many failures in a row. */
-export const pauseMs = (failures: number) =>
-  Math.min(PAUSE_MS_MIN * 2 ** (failures - 1), PAUSE_MS_MAX) * (0.5 + Math.random() / 2);
 
 interface AttemptOptions {
   signal?: Signal;
@@ -46,6 +37,8 @@ interface AttemptOptions {
   responseMs?: number;
   /** Called whenever the request may have reached a node. */
   onSent?: () => void;
+  /** A batch has the status 200 even if all its items failed, so only they can end an outage. */
+  isBatch?: boolean;
 }
 
 interface SendOptions extends AttemptOptions {
@@ -62,27 +55,6 @@ interface Attempt {
   isLongPoll: boolean;
   /** When a probe last found its node working. */
   probedAt?: number;
-}
-
-/** An attempt after which a retry may help. */
-export class Failure {
-  /** The error of the calls that give up here. */
-  error: Unavailable | undefined;
-
-  constructor(
-    readonly url: string,
-    readonly message: string,
-    /** When the attempt began, or its node was last known to work. */
-    readonly workedAt: number,
-  ) {}
-}
-
-/** How long one call has been looking for a leader. */
-export interface Retry {
-  limitMs: number;
-  failedMs: number;
-  countedAt: number;
-  failures: number;
 }
 
 export class Cluster {
@@ -202,7 +174,7 @@ export class Cluster {
   /** Sends a request once, to the presumed leader. */
   async attempt(
     request: ApiRequest,
-    { signal, responseMs = RESPONSE_MS, onSent }: AttemptOptions,
+    { signal, responseMs = RESPONSE_MS, onSent, isBatch }: AttemptOptions,
   ): Promise<(Answer & { url: string }) | Failure> {
     const attempt: Attempt = {
       url: this.#nodes.current,
@@ -224,7 +196,7 @@ export class Cluster {
       if (status !== 421) this.#nodes.learn(url, response.header);
       if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
       this.#responded();
-      if (this.outage && isServed(body)) this.outage.end();
+      if (!isBatch) this.outage?.end();
       if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
       return { status, body, sentAt, url };
     } catch (error) {

@@ -10,12 +10,13 @@ import { decodeError, type Grant, type JobView, type PermitDemand, type Report }
 import { now } from "../time";
 import { bodyOf, rejection } from "./answer";
 import type { Delivery } from "./batcher";
-import { type Cluster, FAILOVER_MS } from "./cluster";
+import type { Cluster } from "./cluster";
 import { Completion } from "./completion";
 import { groupOf } from "./line";
 import { abortIfTooLate, EarlyTimeout } from "./early-timeout";
 import type { Wait } from "./long-waits";
 import { type Holder, Renewal } from "./renewal";
+import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 import { checkUnits, counted, fit, isCostError } from "./units";

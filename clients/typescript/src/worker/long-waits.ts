@@ -2,7 +2,8 @@
 import { messageOf } from "../errors";
 import { Table } from "../table";
 import { now } from "../time";
-import { type Cluster, FAILOVER_MS } from "./cluster";
+import type { Cluster } from "./cluster";
+import { FAILOVER_MS } from "./retry";
 import { Signal } from "./signal";
 import { until } from "./tasks";
 import { describe, readWhy } from "./why";

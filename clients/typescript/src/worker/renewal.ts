@@ -5,7 +5,8 @@ import { Table } from "../table";
 import { now } from "../time";
 import { bodyOf } from "./answer";
 import type { Batcher } from "./batcher";
-import { type Cluster, RESPONSE_MS } from "./cluster";
+import type { Cluster } from "./cluster";
+import { RESPONSE_MS } from "./retry";
 import { ABORTED, Signal } from "./signal";
 
 const RENEWALS_PER_LEASE = 3;

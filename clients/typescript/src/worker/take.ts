@@ -6,9 +6,10 @@ import { type Demand, type JobView, quotaPath } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
 import type { Delivery, Post } from "./batcher";
-import { type Cluster, FAILOVER_MS } from "./cluster";
+import type { Cluster } from "./cluster";
 import { groupOf } from "./line";
 import type { Wait } from "./long-waits";
+import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until } from "./tasks";
 

@@ -7,7 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { JobView } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
-import { type Cluster, Failure, pauseMs, RESPONSE_MS, type Retry } from "./cluster";
+import type { Cluster } from "./cluster";
+import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import { ABORTED, Signal } from "./signal";
 import { coalesced } from "./tasks";
 

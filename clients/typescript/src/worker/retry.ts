@@ -1,0 +1,34 @@
+// How long an attempt may take, and what a failed one leaves for the next.
+import type { Unavailable } from "../errors";
+
+/** How long a node has to respond, after the end of a long poll. */
+export const RESPONSE_MS = 3000;
+/** Long enough to give up on one silent node and ask another. */
+export const FAILOVER_MS = RESPONSE_MS + 2000;
+const PAUSE_MS_MIN = 10;
+export const PAUSE_MS_MAX = 250;
+
+/** The pause before the next attempt, after that many failures in a row. */
+export const pauseMs = (failures: number) =>
+  Math.min(PAUSE_MS_MIN * 2 ** (failures - 1), PAUSE_MS_MAX) * (0.5 + Math.random() / 2);
+
+/** An attempt after which a retry may help. */
+export class Failure {
+  /** The error of the calls that give up here. */
+  error: Unavailable | undefined;
+
+  constructor(
+    readonly url: string,
+    readonly message: string,
+    /** When the attempt began, or its node was last known to work. */
+    readonly workedAt: number,
+  ) {}
+}
+
+/** How long one call has been looking for a leader. */
+export interface Retry {
+  limitMs: number;
+  failedMs: number;
+  countedAt: number;
+  failures: number;
+}
