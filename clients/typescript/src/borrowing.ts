@@ -27,8 +27,8 @@ export class Lender {
   #onReturn: (() => void) | undefined;
 
   constructor(
-    readonly session: Session,
-    readonly quota: string,
+    private readonly session: Session,
+    private readonly quota: string,
     readonly job: string,
     private readonly isHeld: () => boolean,
   ) {}
@@ -37,9 +37,16 @@ export class Lender {
     return !this.isLent && !this.#isClosed && this.isHeld();
   }
 
-  run<T>(work: () => T): T {
-    // A callback that schedules its successor must not build an endless list.
-    const outer = enclosing.getStore()?.filter((lender) => !lender.#isClosed) ?? [];
+  covers(session: Session, quota: string): boolean {
+    return quota === this.quota && session.sharesCluster(this.session);
+  }
+
+  /** `mayBorrow` is false if this permit opted out, which says that the outer slots are in use. */
+  run<T>(work: () => T, mayBorrow: boolean): T {
+    const outer = (enclosing.getStore() ?? [])
+      // A callback that schedules its successor must not build an endless list.
+      .filter((lender) => !lender.#isClosed)
+      .filter((lender) => mayBorrow || !lender.covers(this.session, this.quota));
     return enclosing.run([this, ...outer], work);
   }
 
@@ -72,9 +79,7 @@ export class Borrower {
 
   /** Returns undefined unless an enclosing `run()` uses the same quota. */
   static find(session: Session, quota: string): Borrower | undefined {
-    const lenders = enclosing
-      .getStore()
-      ?.filter((lender) => lender.quota === quota && lender.session.sharesCluster(session));
+    const lenders = enclosing.getStore()?.filter((lender) => lender.covers(session, quota));
     return lenders?.length ? new Borrower(lenders) : undefined;
   }
 

@@ -147,14 +147,13 @@ export class Permit {
    * Calls `work`, whose nested permits may borrow the slot until `end`.
    * @internal
    */
-  lendTo<T>(work: (permit: Permit) => T): T {
+  lendTo<T>(work: (permit: Permit) => T, mayBorrow: boolean): T {
     const { session, demand } = this.#origin;
     const validUntil = this.#validUntil;
     // A permit that failed open has no slot.
-    if (!validUntil) return work(this);
-    const isHeld = () => now() < Atomics.load(...validUntil);
+    const isHeld = () => validUntil !== undefined && now() < Atomics.load(...validUntil);
     this.#lender = new Lender(session, demand.quota, this.id, isHeld);
-    return this.#lender.run(() => work(this));
+    return this.#lender.run(() => work(this), mayBorrow);
   }
 
   /** @internal */

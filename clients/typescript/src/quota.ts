@@ -87,7 +87,7 @@ export class Quota {
     if (typeof work !== "function") throw new TypeError("invalid work: expected a function");
     const permit = await this.acquire(options);
     try {
-      const result = await permit.lendTo(work);
+      const result = await permit.lendTo(work, options?.borrow ?? true);
       await permit.release();
       return result;
     } catch (error) {

@@ -178,6 +178,16 @@ test("only the same quota and cluster borrow, unless they opt out", limited, asy
   await assert.rejects(quota.acquire({ borrow: "no" }), /invalid borrow/);
 });
 
+test("permit that opts out lends only its own slot", limited, async (t) => {
+  const { quota, lenderOf } = await setUp(t, 9);
+  const work = async (middle) => {
+    const lenders = await Promise.all([quota.run(lenderOf), quota.run(lenderOf)]);
+    assert.equal(lenders[0], middle.id);
+    assert.ok([middle.id, undefined].includes(lenders[1]));
+  };
+  await quota.run(() => quota.run(work, { borrow: false }));
+});
+
 test("borrower does not wait in the process's line", limited, async (t) => {
   const { quota, inState } = await setUp(t, 1);
   const queued = gate();
