@@ -30,7 +30,11 @@ const takeOptions = (command) => ({
   timeoutMs: ms(command.timeout_s),
   signal: current.signal,
 });
-const permitOptions = (command) => ({ ...takeOptions(command), leaseMs: ms(command.lease_s) });
+const permitOptions = (command) => ({
+  ...takeOptions(command),
+  leaseMs: ms(command.lease_s),
+  borrow: command.borrow,
+});
 const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
 const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs }) => ({
   id,
@@ -53,6 +57,14 @@ const operations = {
       if (leave?.raise) throw new WorkError("the work failed");
     }, permitOptions(command)),
   use: (command) => fermata.quota(command.quota).run(permitReply, permitOptions(command)),
+  nested({ quota, url, inner = [], ...command }) {
+    const controller = current;
+    return fermata.quota(quota).run(async (permit) => {
+      if (url) await (await fetch(url)).arrayBuffer();
+      const replies = await Promise.all(inner.map((each) => execute(each, controller)));
+      return { ...permitReply(permit), inner: replies };
+    }, permitOptions(command));
+  },
   spawn({ calls }) {
     spawned = calls.map((command) => {
       const call = { controller: new AbortController(), result: null };
