@@ -15,6 +15,8 @@ from fermata_client import AsyncFermata, Fermata
 from fermata_client._connections import Connections, RawResponse
 from fermata_client._runtime import loop
 
+SOCKET_EXCHANGE = Connections.exchange
+
 
 class Node:
     """Grants every permit and take, unless it `is_full` or `intercept` responds first.
@@ -130,7 +132,8 @@ def node(monkeypatch):
     for name in [name for name in os.environ if name.startswith("FERMATA_")]:
         monkeypatch.delenv(name)
     node = Node()
-    monkeypatch.setattr(Connections, "exchange", node.exchange)
+    # Not undone, or a release that outlives its test would reach a real node on the default port.
+    Connections.exchange = node.exchange
     return node
 
 

@@ -5,16 +5,19 @@ import socket
 import threading
 
 import pytest
+from conftest import SOCKET_EXCHANGE
 
 from fermata_client import Fermata, Unavailable
+from fermata_client._connections import Connections
 
 OK = b'HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{"a":1}'
 CLOSE = b""
 
 
 @pytest.fixture
-def node():
+def node(monkeypatch):
     """Replaces the in-memory node."""
+    monkeypatch.setattr(Connections, "exchange", SOCKET_EXCHANGE)
 
 
 @contextlib.contextmanager
