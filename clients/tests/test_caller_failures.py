@@ -34,6 +34,44 @@ def test_killed_caller_is_gone_after_its_lease(each: Each, cluster):
             assert job["reason"] == "lease_expired"
 
 
+def test_waiting_takes_of_a_killed_caller_are_never_charged(each: Each, cluster):
+    @each
+    def _(case: Case):
+        killed, live, quota = case.driver(), case.driver(), case.full_quota()
+        # The live take is older, so it would expire first if its client did not renew it.
+        live.send("take", quota=quota)
+        (kept,) = wait_for(lambda: cluster.jobs(quota, "queued"), "the live take")
+        killed.call("spawn", calls=[{"op": "take", "quota": quota}] * 3)
+        cluster.wait_for_usage(quota, queued=4)
+        dropped = {job["id"] for job in cluster.jobs(quota, "queued")} - {kept["id"]}
+        killed.kill()
+        cluster.wait_for_usage(quota, queued=1)
+        assert [job["id"] for job in cluster.jobs(quota, "queued")] == [kept["id"]]
+        assert [cluster.job(id)["reason"] for id in dropped] == ["lease_expired"] * 3
+        rate = {"count": 100, "per_seconds": 3600}
+        cluster.api("PUT", f"/v1/quotas/{quota}", {"rates": [rate]})
+        live.result()
+        assert cluster.used(quota) == {"requests": 2}
+
+
+def test_paused_caller_submits_its_expired_take_again(each: Each, cluster, request):
+    if request.config.getoption("--released"):
+        pytest.skip("the released packages report an expired take as a timeout")
+
+    @each
+    def _(case: Case):
+        driver, quota = case.driver(), case.full_quota()
+        driver.send("take", quota=quota, timeout_s=600)
+        cluster.wait_for_usage(quota, queued=1)
+        driver.process.send_signal(signal.SIGSTOP)
+        cluster.wait_for_usage(quota, queued=0)
+        driver.process.send_signal(signal.SIGCONT)
+        cluster.wait_for_usage(quota, queued=1)
+        cluster.api("DELETE", f"/v1/windows/cap:{quota}")
+        driver.result()
+        assert cluster.used(quota) == {"requests": 1}
+
+
 def assert_permit_outlives_blocked_loop(case: Case, driver, cluster):
     driver.send("permit", quota=case.quota(max=1), lease_s=SHORT_LEASE_S)
     # Sent ahead, so that the loop blocks as soon as the permit is granted.

@@ -190,7 +190,9 @@ class Driver:
         async def work(permit):
             if url:
                 await (asyncio.to_thread(get, url) if IS_ASYNC else result(get(url)))
-            return describe_permit(permit) | {"inner": await gather([call(**each) for each in inner])}
+            return describe_permit(permit) | {
+                "inner": await gather([call(**each) for each in inner])
+            }
 
         return await self.under_permit(work, quota, arguments)
 

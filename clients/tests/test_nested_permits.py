@@ -1,0 +1,119 @@
+"""A nested permit borrows its caller's slot, one at a time, and still pays the rates."""
+
+import threading
+
+import pytest
+
+from harness.scenario import Case, Each
+from harness.server import Exchange, Server
+from harness.vendor import TEXT
+from harness.wait import TIMEOUT_S, wait_for
+
+
+@pytest.fixture(autouse=True)
+def current_packages(request):
+    if request.config.getoption("--released"):
+        pytest.skip("the released packages do not borrow")
+
+
+class HeldVendor:
+    """Holds each call until the test lets one finish, and counts those that overlap."""
+
+    def __init__(self, case: Case) -> None:
+        self.calls = self.running = self.running_max = 0
+        self.finishes = threading.Semaphore(0)
+        self._lock = threading.Lock()
+        server = Server(self._serve)
+        case.cleanup.callback(server.close)
+        self.url = server.url
+
+    def wait_for_calls(self, count: int) -> None:
+        wait_for(lambda: self.calls >= count, f"{count} calls of the vendor")
+
+    def _serve(self, exchange: Exchange) -> None:
+        with self._lock:
+            self.calls += 1
+            self.running += 1
+            self.running_max = max(self.running_max, self.running)
+        self.finishes.acquire(timeout=TIMEOUT_S)
+        with self._lock:
+            self.running -= 1
+        exchange.respond(200, {})
+
+
+def nested(quota, *inner, **arguments):
+    return {"op": "nested", "quota": quota, "inner": inner, **arguments}
+
+
+def granted(replies) -> int:
+    """Counts the permits of a tree of replies, which must have no error."""
+    assert not [reply for reply in replies if "error" in reply]
+    return sum(1 + granted(reply["inner"]) for reply in replies)
+
+
+def test_callers_that_fill_the_quota_can_each_call_another(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, quota, vendor = case.driver(), case.quota(max=3), HeldVendor(case)
+        driver.call("spawn", calls=[nested(quota, nested(quota), url=vendor.url)] * 3)
+        vendor.wait_for_calls(3)
+        # It takes any slot that becomes free, so each caller depends on its own.
+        case.driver().send("permit", quota=quota)
+        cluster.wait_for_usage(quota, running=3, queued=1)
+        vendor.finishes.release(3)
+        assert granted(driver.join()) == 6
+        cluster.wait_for_usage(quota, running=1, queued=0)
+        assert cluster.used(quota) == {"requests": 7}
+
+
+def test_each_nested_permit_pays_the_rates(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, quota = case.driver(), case.quota(max=1, tokens=100)
+        too_much = nested(quota, cost={"tokens": 31}, timeout_s=1)
+        inner = nested(quota, too_much, cost={"tokens": 40})
+        middle = nested(quota, inner, cost={"tokens": 20})
+        outer = driver.call(**nested(quota, middle, cost={"tokens": 10}))
+        assert outer["inner"][0]["inner"][0]["inner"][0]["error"] == "QuotaTimeout"
+        cluster.wait_for_usage(quota, running=0, queued=0)
+        assert cluster.used(quota) == {"requests": 3, "tokens": 70}
+
+
+@pytest.mark.parametrize("slots", [1, 3])
+def test_concurrent_nested_permits_use_every_slot_and_no_more(each: Each, cluster, slots):
+    @each
+    def _(case: Case):
+        driver, quota, vendor = case.driver(), case.quota(max=slots, tokens=1000), HeldVendor(case)
+        count = 4 * slots
+        driver.send(**nested(quota, *[nested(quota, url=vendor.url)] * count))
+        for started in range(slots, count + 1, slots):
+            vendor.wait_for_calls(started)
+            cluster.wait_for_usage(quota, running=slots, queued=count - started)
+            # All at once, so that free slots race the lender's for the same waiters.
+            vendor.finishes.release(slots)
+        assert granted([driver.result()]) == count + 1
+        assert vendor.running_max == slots
+        cluster.wait_for_usage(quota, running=0, queued=0)
+        assert cluster.used(quota) == {"requests": count + 1, "tokens": count + 1}
+
+
+def test_permit_can_opt_out_of_borrowing(each: Each):
+    @each
+    def _(case: Case):
+        driver, quota = case.driver(), case.quota(max=1)
+        outer = driver.call(**nested(quota, nested(quota, borrow=False, timeout_s=0)))
+        assert outer["inner"][0]["error"] == "QuotaTimeout"
+
+
+def test_wrapped_sdk_borrows_and_waits_out_a_refusal(each: Each, cluster, vendor):
+    @each
+    def _(case: Case):
+        driver, quota = case.driver(), case.quota(max=1, tokens=10_000)
+        account = vendor.account(running_max=1, refusals=[("rate_limit_exceeded", 1)])
+        chat = {"op": "chat", "sdk": "openai", "quota": quota, "prompt": "Hi", "max_tokens": 50}
+        chat |= {"base_url": vendor.base_url("openai"), "api_key": account.key}
+        outer = driver.call(**nested(quota, chat, chat | {"stream": True}))
+        assert outer["inner"] == [{"text": TEXT}] * 2
+        assert [call.refused_by for call in account.calls] == ["rate_limit_exceeded", None, None]
+        cluster.wait_for_usage(quota, running=0, queued=0)
+        assert cluster.used(quota)["requests"] == 1 + len(account.calls)
