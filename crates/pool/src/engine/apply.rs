@@ -138,7 +138,9 @@ impl Pool {
                 let attempt = (&**job, *attempt, from.as_ref());
                 self.complete_attempt(attempt, (*code, description), attributes, context)
             }
-            Command::Cancel { job } => self.cancel(job, context),
+            Command::Cancel { job } => {
+                self.cancel(job, attributes.contains(&Attribute::Force), context)
+            }
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from, context)
             }

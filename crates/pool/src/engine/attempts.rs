@@ -7,6 +7,9 @@ use crate::model::outcome::{Reason, Refusal};
 use crate::model::validation::truncate;
 use crate::state::Pool;
 
+/// The description of a job that a forced cancellation ended (S117).
+const FORCED: &str = "cancelled by force; the work may still be running";
+
 impl Pool {
     /// Asks the executor to stop an active job, and clears its deadline. A cancellation replaces a
     /// time limit as the reason.
@@ -131,6 +134,7 @@ impl Pool {
     pub(super) fn cancel(
         &mut self,
         job: &str,
+        is_forced: bool,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let number = self.number_of_job(job).ok_or(Refusal::UnknownJob)?;
@@ -139,6 +143,13 @@ impl Pool {
         };
         match &job.state {
             State::Ended(_) => return Err(Refusal::Final),
+            State::Active(attempt) if is_forced => {
+                // Otherwise an earlier stop for a time limit would be the reason, and be retried.
+                if attempt.stop != Some(Reason::Cancelled) {
+                    self.stop(number, Reason::Cancelled, context);
+                }
+                self.end(number, Err(Reason::Cancelled), FORCED.into(), context);
+            }
             State::Active(attempt) if attempt.stop == Some(Reason::Cancelled) => {
                 return Ok(PendingOutcome::repeated(number));
             }

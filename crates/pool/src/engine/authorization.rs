@@ -126,6 +126,7 @@ impl Pool {
         for (position, submission) in submissions {
             self.authorize_launch(key, submission, Some(&pending))
                 .and_then(|()| self.authorize_isolation(key, submission, Some(&pending)))
+                .and_then(|()| self.authorize_lease(key, submission.launch))
                 .map_err(|field| (*position, field))?;
             if has_children {
                 self.add_pending(submission, &mut pending);
@@ -279,6 +280,7 @@ impl Pool {
             key.authorize_quota(&request.quota)?;
             if let Some(restrictions) = self.restrictions(key) {
                 restrictions.authorize_work(request.tenant.as_deref(), request.priority)?;
+                self.authorize_costs(key, &request.costs)?;
             }
             request
                 .id

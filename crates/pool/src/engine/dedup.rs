@@ -4,8 +4,10 @@
 //! job that it joined, even after that has started.
 
 use crate::collections::digest::hash_of;
+use crate::engine::context::ApplyContext;
 use crate::model::access::BOOTSTRAP;
 use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::Launch;
 use crate::model::job::{End, JobNumber, State};
 use crate::model::outcome::Refusal;
 use crate::model::retention::Tier;
@@ -79,6 +81,50 @@ impl Pool {
             None => self.waiting_twin(submission, owner).ok()??,
         };
         Some(&*self.jobs.get(&twin)?.id)
+    }
+
+    /// Gives a waiting job the time and priority of a launch that joined it, where those are more
+    /// urgent.
+    pub(super) fn expedite(
+        &mut self,
+        twin: JobNumber,
+        launch: &Launch,
+        context: &mut ApplyContext,
+    ) {
+        let definition = self.definition_of(launch, None).ok();
+        let priority = definition.map(|definition| definition.priority(launch));
+        let (Some(job), Some(priority)) = (self.jobs.get(&twin), priority) else {
+            return;
+        };
+        if !self.features().expedites_for_duplicates() {
+            return;
+        }
+        let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
+        let later = match job.state {
+            State::Delayed { due } if due > wanted => Some(due),
+            _ => None,
+        };
+        if priority > job.priority {
+            let queued_in = job.pool.filter(|_| job.state == State::Queued);
+            queued_in.inspect(|pool| self.dequeue(twin, *pool));
+            self.jobs.change(&twin, |job| job.priority = priority);
+            if let Some(pool) = queued_in {
+                self.enqueue(twin, pool);
+            }
+        }
+        let Some(due) = later else { return };
+        self.index.delayed.remove(&(due, twin));
+        self.jobs.change(&twin, |job| {
+            job.state = State::Delayed { due: wanted };
+            // An abort at the earlier time would lose the run that was due later, so it waits.
+            job.put_back = true;
+        });
+        if wanted == self.now() {
+            self.fall_due(twin, context);
+        } else {
+            self.index.delayed.insert((wanted, twin));
+            self.notify(twin, context);
+        }
     }
 
     /// Records that a launch joined `twin`.

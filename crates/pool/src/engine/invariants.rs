@@ -43,7 +43,7 @@ impl Pool {
             unfinished += u64::from(!matches!(job.state, State::Ended(_)));
             if let Some(pool) = job.pool {
                 *members.entry(pool).or_default() += 1;
-                *running.entry(pool).or_default() += u32::from(job.current().is_some());
+                *running.entry(pool).or_default() += u32::from(self.holds_slot(number, job));
             }
             let is_queued = job
                 .pool
@@ -83,11 +83,19 @@ impl Pool {
         self.check_servers()
     }
 
+    fn holds_slot(&self, number: JobNumber, job: &Job) -> bool {
+        job.current().is_some() && !self.borrows_slot(number)
+    }
+
     fn check_quota_indexes(&self) -> Result<(), String> {
         let (mut running, mut deadlines) = (BTreeMap::new(), BTreeSet::new());
         for (number, job) in self.jobs.iter() {
             let tenant = self.launch_options(number).tenant.clone();
-            if let Some(key) = job.pool.zip(tenant).filter(|_| job.current().is_some()) {
+            if let Some(key) = job
+                .pool
+                .zip(tenant)
+                .filter(|_| self.holds_slot(number, job))
+            {
                 *running.entry(key).or_default() += 1;
             }
             let deadline = self

@@ -39,6 +39,7 @@ impl Pool {
         }
         if let Some(twin) = self.waiting_twin(submission, owner.as_deref())? {
             self.store_duplicate(submission, fingerprint, owner, twin);
+            self.expedite(twin, submission.launch, context);
             return Ok(PendingOutcome::first(twin));
         }
         self.create_job(submission, fingerprint, owner, context)
@@ -58,8 +59,9 @@ impl Pool {
         } = submission;
         let definition = self.check_launch(submission, None)?;
         self.check_sender_room(submission.attributes)?;
-        if !options.costs.is_empty() {
-            // Checks the costs against the limits before anything is stored.
+        let borrows = find_attribute!(submission.attributes, Borrows).is_some();
+        if borrows || !options.costs.is_empty() {
+            // Checks the costs and the lender against the limits before anything is stored.
             self.resolve_launch(submission, None)?;
         }
         let event = definition.event;
@@ -94,7 +96,8 @@ impl Pool {
         (job.priority, job.unresolved) = (priority, unresolved);
         let pool = self.create(number, job, &interned);
         self.store_params(number, launch, &interned.terms);
-        let options = (!options.is_default()).then(|| Arc::new(options.clone()));
+        // Only a job with options can be in a queue other than its pool's.
+        let options = (borrows || !options.is_default()).then(|| Arc::new(options.clone()));
         if let Some(options) = &options {
             self.job_options.insert(number, Arc::clone(options));
         }
@@ -117,7 +120,7 @@ impl Pool {
                     may_wait: timeout_s != Some(0),
                     ..self.new_applicant(pool, interned, options, spec, order(priority, number))
                 };
-                self.consider_now(&arrival, context);
+                self.consider_now(&arrival.with_attributes(submission.attributes), context);
             }
             // A job without a pool resolves its limits when it is due.
             (delay_s, _) => self.delay(number, delay_s, context),
@@ -202,11 +205,15 @@ impl Pool {
             return None;
         }
         let own = u64::from(self.header.settings.lease_s);
-        Some(Box::new(Lease {
-            lease_s: u32::try_from(launch.lease_s.unwrap_or(own)).unwrap_or(u32::MAX),
+        Some(self.new_lease(u32::try_from(launch.lease_s.unwrap_or(own)).unwrap_or(u32::MAX)))
+    }
+
+    pub(super) fn new_lease(&self, lease_s: u32) -> Box<Lease> {
+        Box::new(Lease {
+            lease_s,
             seen_under: self.header.takeovers,
             heard_at: self.now(),
-        }))
+        })
     }
 
     /// Inserts a job, and adds it to its pool if its limits are resolved.

@@ -77,12 +77,12 @@ impl Pool {
         }
     }
 
-    /// The queue of a take, or of a job that has a tenant and a pool.
+    /// The queue of a job that needs no slot, or that has a tenant and a pool.
     pub(crate) fn tenant_queue_of(&self, number: JobNumber) -> Option<QueueKey> {
-        // Every take has options.
+        // Takes and borrowers always have options.
         self.options_of(number)?;
         let it = self.applicant(number)?;
-        (it.is_take() || it.queue.tenant.is_some()).then_some(it.queue)
+        (!it.needs_slot() || it.queue.tenant.is_some()).then_some(it.queue)
     }
 
     /// Adds a job to a tenant's queue or removes it. Returns the order of the first job.

@@ -37,8 +37,9 @@ impl Pool {
             };
             by_deadline.remove(&(deadline, number));
         }
+        let slots = u32::from(!self.borrows_slot(number));
         self.scopes.change(&pool, |scope| {
-            scope.running = scope.running.saturating_sub(1);
+            scope.running = scope.running.saturating_sub(slots);
         });
         self.track_running(pool, number, false);
         self.offer_slot(pool);

@@ -135,8 +135,10 @@ impl Pool {
             && let Some(windows) = self.reportable_windows(number)
         {
             let is_stopping = active.stop.is_some();
-            for cost in &report.costs {
-                self.settle(number, &windows, cost, &report.costs);
+            let confined = self.confine_report(number, &report.costs, key);
+            let costs = confined.as_ref().unwrap_or(&report.costs);
+            for cost in costs {
+                self.settle(number, &windows, cost, costs);
             }
             self.account_for_settlement(&windows.job, &report.costs);
             self.record_report(&windows.job, report);

@@ -237,6 +237,8 @@ impl Pool {
             is_late: definition.is_late(launch),
             timeout_s: self.queue_timeout_of(submission, definition.event),
         };
+        self.check_lender(submission, &resolved)
+            .map_err(Refusal::Invalid)?;
         if !options.costs.is_empty() {
             let (job, pool) = (
                 self.applicant_for(submission, &resolved),
@@ -272,6 +274,7 @@ impl Pool {
             may_wait: resolved.timeout_s != Some(0),
             ..self.new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
         }
+        .with_attributes(submission.attributes)
     }
 
     pub(super) fn definition_of<'a>(

@@ -74,10 +74,6 @@ impl Restore {
                     pool.index.interner.insert(number, Arc::clone(terms));
                 }
             }
-            Row::JobOptions(number, _) => {
-                pool.insert_row(row);
-                pool.index_options(number);
-            }
             Row::JobAttributes(number, _) => {
                 pool.insert_row(row);
                 let is_queued = pool
@@ -235,6 +231,10 @@ impl Pool {
 
     /// Registers heads at their gates, and wakes those whose gate is open.
     fn restore_waiting(&mut self) {
+        // A job's queue depends on its attributes, whose row follows that of its options.
+        for number in Vec::from_iter(self.job_options.iter().map(|(number, _)| number)) {
+            self.index_options(number);
+        }
         let mut windows = alloc::collections::BTreeSet::new();
         let scopes: Vec<(ScopeNumber, Option<Head>)> = self
             .scopes

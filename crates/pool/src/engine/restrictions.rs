@@ -19,6 +19,9 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+/// The longest lease that a key with `unfinished_max` may choose (S117).
+const LEASE_S_MAX: u64 = 3_600;
+
 impl Pool {
     /// The restrictions of a key, if it has any.
     #[must_use]
@@ -104,6 +107,7 @@ impl Pool {
         if let Some(restrictions) = restrictions {
             let tenant = submission.options.tenant.as_deref();
             restrictions.authorize_work(tenant, definition.priority(launch))?;
+            self.authorize_costs(key, &submission.options.costs)?;
             if let Some(allowed) = &restrictions.targets {
                 authorize_targets(allowed, launch, &definition)?;
             }
@@ -111,6 +115,31 @@ impl Pool {
         match key.limits {
             true => self.authorize_departure(key, submission, &definition),
             false => Ok(()),
+        }
+    }
+
+    /// Bounds how long a key with a limited share can hold a slot after it is revoked. `apply` does
+    /// not repeat this check, because it does not depend on other commands.
+    pub(super) fn authorize_lease(
+        &self,
+        key: &ApiKey,
+        launch: &Launch,
+    ) -> Result<(), InvalidField> {
+        let is_limited = || {
+            self.restrictions(key)
+                .is_some_and(|it| it.unfinished_max.is_some())
+        };
+        match launch.lease_s.filter(|lease_s| *lease_s > LEASE_S_MAX) {
+            Some(lease_s) if is_limited() && self.holder_of_id(&launch.id).is_none() => {
+                let allowed =
+                    format!("at most {LEASE_S_MAX}, because the key has `unfinished_max`");
+                Err(InvalidField::new(
+                    "lease_s",
+                    format!("a lease of {lease_s} s"),
+                    allowed,
+                ))
+            }
+            _ => Ok(()),
         }
     }
 

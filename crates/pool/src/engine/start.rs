@@ -88,7 +88,7 @@ impl Pool {
             return self.finish(number, interned, Ok(0), "".into(), None, context);
         }
         let head = self.scopes.change(&pool, |scope| {
-            scope.running += 1;
+            scope.running += u32::from(it.needs_slot());
             scope.head
         });
         let server_id = server.and_then(|server| {

@@ -19,9 +19,21 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
+        self.rate_allows_at(name, 1, at, calendar)
+    }
+
+    /// Like [`Pool::rate_opens_at`], for this many units.
+    #[must_use]
+    pub fn rate_allows_at(
+        &self,
+        name: &str,
+        units: u64,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Instant> {
         let at = at.max(self.now());
         match self.index.scope_names.get(name) {
-            Some(number) => self.rate_opens(*number, 1, at, calendar).next(at),
+            Some(number) => self.rate_opens(*number, units, at, calendar).next(at),
             None => Some(at),
         }
     }

@@ -5,7 +5,8 @@
 
 use crate::model::command::Command;
 use crate::model::format::{
-    ATTRIBUTES, FAILED_JOBS, NAMED_QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, WORKER_CHURN,
 };
 use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
@@ -65,6 +66,12 @@ pub enum Attribute {
     RetriedAs(JobLink),
     /// How many identical takes a take stands for. Its stored job has the number granted (S114).
     Takes(u32),
+    /// The id of the active permit whose slot a launch uses (S115).
+    Borrows(Arc<str>),
+    /// The lease of a take while it waits, in seconds (S116).
+    Lease(u32),
+    /// A cancellation ends an active job without waiting for its executor (S117).
+    Force,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -86,12 +93,15 @@ enum Target {
     QuotaUse,
     Backoff,
     NewKey,
+    Cancel,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
-        use Target::{Backoff, Completion, Event, Launch, NewKey, Override, QuotaUse, Server};
+        use Target::{
+            Backoff, Cancel, Completion, Event, Launch, NewKey, Override, QuotaUse, Server,
+        };
         match self {
             Self::Key(_) => (
                 "key",
@@ -117,6 +127,9 @@ impl Attribute {
             Self::RetriedAs(_) => ("retried_as", FAILED_JOBS, &[]),
             Self::Takes(_) => ("count", NAMED_QUOTAS, &[QuotaUse]),
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
+            Self::Borrows(_) => ("borrows", BORROWED_SLOTS, &[Launch]),
+            Self::Lease(_) => ("lease of a take", ABANDONED_WORK, &[QuotaUse]),
+            Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }
 
@@ -176,6 +189,7 @@ pub(crate) fn check_attributes(
         Command::UseQuota(_) => Some(Target::QuotaUse),
         Command::BackOff { .. } => Some(Target::Backoff),
         Command::CreateKey(_) => Some(Target::NewKey),
+        Command::Cancel { .. } => Some(Target::Cancel),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {
@@ -189,8 +203,10 @@ pub(crate) fn check_attributes(
             let given = format!("{name} twice");
             return Err(InvalidField::new("attributes", given, "each at most once"));
         }
-        if let Attribute::QueueTimeout(seconds) = attribute {
-            within(name, *seconds, 0, DURATION_S_MAX)?;
+        match attribute {
+            Attribute::QueueTimeout(seconds) => within(name, *seconds, 0, DURATION_S_MAX)?,
+            Attribute::Lease(seconds) => within(name, u64::from(*seconds), 1, DURATION_S_MAX)?,
+            _ => {}
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
-use crate::model::id::check_key;
+use crate::model::id::{check_id, check_key};
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::quota::LaunchOptions;
 
@@ -55,6 +55,9 @@ impl<'a> Submission<'a> {
         )?;
         if let Some(key) = find_attribute!(self.attributes, DedupKey) {
             self.check_dedup_key(key)?;
+        }
+        if let Some(lender) = find_attribute!(self.attributes, Borrows) {
+            check_id("borrows", lender)?;
         }
         self.options.check()
     }

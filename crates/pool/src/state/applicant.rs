@@ -1,7 +1,7 @@
 //! Everything that gates need to know about one job, and the queue that it belongs to.
 
 use crate::collections::ranked::Ranked;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{Job, JobNumber, ScopeNumber, TermsNumber};
 use crate::model::limits::Mode;
 use crate::model::queue::{QueueKey, QueueOwner};
@@ -32,6 +32,8 @@ pub(crate) struct Applicant {
     pub(crate) may_wait: bool,
     /// How many identical takes it stands for, which multiplies its costs (S114).
     pub(crate) count: u32,
+    /// Whether it runs in the slot of another permit (S115).
+    pub(crate) borrows: bool,
 }
 
 impl Applicant {
@@ -41,6 +43,21 @@ impl Applicant {
 
     pub(crate) fn is_take(&self) -> bool {
         self.interned.is_take
+    }
+
+    /// False for a take and for a permit that borrows its slot.
+    pub(crate) fn needs_slot(&self) -> bool {
+        !self.is_take() && !self.borrows
+    }
+
+    /// Applies the attributes of the job or its launch.
+    pub(crate) fn with_attributes(mut self, attributes: &[Attribute]) -> Self {
+        if find_attribute!(attributes, Borrows).is_some() {
+            // Behind jobs that wait for a slot, it would wait for its own lender.
+            self.queue.owner = QueueOwner::Takes(self.pool);
+            self.borrows = true;
+        }
+        self
     }
 
     /// Whether the job may be a managed head whatever else waits (S64, S80).
@@ -59,9 +76,10 @@ impl Applicant {
 
     /// The resource behind its slot gate.
     pub(crate) fn slot_resource(&self) -> Resource {
-        match self.is_take() {
-            true => Resource::Takes(self.pool),
-            false => Resource::Slots(self.pool),
+        if self.needs_slot() {
+            Resource::Slots(self.pool)
+        } else {
+            Resource::Takes(self.pool)
         }
     }
 
@@ -102,6 +120,7 @@ impl Pool {
             quota: self.quota_at(pool).cloned(),
             may_wait: true,
             count: 1,
+            borrows: false,
         }
     }
 
@@ -122,13 +141,18 @@ impl Pool {
         let spec = interned
             .has_own_pool(job.parent.as_deref())
             .then_some(job.terms);
+        let attributes = self.job_attributes(number);
         Applicant {
             put_back: job.put_back,
-            may_wait: !self
-                .job_attributes(number)
-                .contains(&Attribute::QueueTimeout(0)),
+            may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
         }
+        .with_attributes(attributes)
+    }
+
+    /// Whether a job runs in the slot of another, and so does not count as running (S115).
+    pub(crate) fn borrows_slot(&self, number: JobNumber) -> bool {
+        find_attribute!(self.job_attributes(number), Borrows).is_some()
     }
 
     /// The orders of the jobs in a queue.

@@ -203,8 +203,14 @@ impl Pool {
     /// The rate of a quota that has this window ID.
     #[must_use]
     pub fn quota_rate_of(&self, window: &str) -> Option<&QuotaRate> {
+        self.quota_window(window).map(|(_, rate, _)| rate)
+    }
+
+    /// The quota and rate that have this window ID, and whether the window is a tenant's.
+    pub(crate) fn quota_window(&self, window: &str) -> Option<(&Quota, &QuotaRate, bool)> {
         if let Some(name) = window.strip_prefix("cap:") {
-            return self.quota_named(name).ok()?.1.quota.rates.first();
+            let quota = &self.quota_named(name).ok()?.1.quota;
+            return Some((quota, quota.rates.first()?, false));
         }
         let (name, _, tenant) = parse_quota_bucket(window)?;
         let quota = &self.quota_named(&name).ok()?.1.quota;
@@ -213,9 +219,9 @@ impl Pool {
         } else {
             &quota.rates
         };
-        rates
-            .iter()
-            .find(|rate| quota.window_id(rate, tenant) == window)
+        let mut rates = rates.iter();
+        let rate = rates.find(|rate| quota.window_id(rate, tenant) == window)?;
+        Some((quota, rate, tenant.is_some()))
     }
 
     /// The end of the period that contains `at` (S83).

@@ -18,8 +18,8 @@ impl Applicant {
         let overridden = overridden.map(u64::from);
         match &self.quota {
             None => overridden.or(Some(self.interned.rules.amount.into()).filter(|it| *it > 0)),
-            // A take needs no slot, but a hold stops it (S86).
-            Some(_) if self.is_take() => overridden.filter(|amount| *amount == 0),
+            // A pause stops even work that needs no slot (S86).
+            Some(_) if !self.needs_slot() => overridden.filter(|amount| *amount == 0),
             Some(stored) => {
                 let max = overridden.or(stored.quota.max)?;
                 Some(max - stored.quota.reserve(max, priority))
@@ -34,7 +34,9 @@ impl Pool {
             .quota
             .as_ref()
             .and_then(|stored| stored.quota.per_tenant.max);
-        let limited = max.zip(it.queue.tenant.as_ref()).filter(|_| !it.is_take());
+        let limited = max
+            .zip(it.queue.tenant.as_ref())
+            .filter(|_| it.needs_slot());
         limited.is_none_or(|(max, tenant)| self.running_of(it.pool, tenant) < max)
     }
 
@@ -92,7 +94,8 @@ impl Pool {
 
     /// Counts a job of a tenant as running or not. A freed slot is offered to the tenant's head.
     pub(crate) fn track_tenant(&mut self, pool: ScopeNumber, number: JobNumber, runs: bool) {
-        let Some(tenant) = self.options_of(number).and_then(|it| it.tenant.clone()) else {
+        let tenant = self.options_of(number).and_then(|it| it.tenant.clone());
+        let Some(tenant) = tenant.filter(|_| !self.borrows_slot(number)) else {
             return;
         };
         let (index, key) = (&mut self.index, (pool, Arc::clone(&tenant)));

@@ -3,7 +3,9 @@
 //! A quota is a pool whose limits come from its row instead of its jobs. Its rates are ordinary
 //! windows and its heads are managed heads, so the scheduler has no other code for it.
 
+mod borrowing;
 mod calendars;
+mod confinement;
 mod costs;
 mod definitions;
 mod gates;

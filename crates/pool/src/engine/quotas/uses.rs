@@ -75,6 +75,9 @@ impl Pool {
         }
         let mut it = self.applicant_of_use(request)?;
         self.check_window_room(&it)?;
+        if request.is_charge {
+            self.confine_charge(&mut it, find_attribute!(attributes, Key));
+        }
         let waits = match (!request.is_charge).then(|| self.decide_now(&it, context)) {
             Some(Decision::Abort(_) | Decision::TimeOut(_)) => return Err(Refusal::RateLimited),
             Some(Decision::Queue(_)) => self.check_sender_room(attributes).map(|()| true)?,
@@ -109,6 +112,7 @@ impl Pool {
         stored.extend(count.map(|_| Attribute::Takes(it.count)));
         self.store_job_attributes(number, owner, &stored);
         if waits {
+            job.lease = find_attribute!(attributes, Lease).map(|lease_s| self.new_lease(*lease_s));
             self.create(number, job, &interned);
             self.add_usage(number);
             self.consider_now(&it, context);

@@ -1,9 +1,10 @@
 //! Every rule that differs by format, as a named predicate (S52).
 
 use super::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET,
-    MISSED_START, NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
-    STOPPED_EXIT_CODE, TRACE_CONTEXT, USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
+    ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, CONFINED_COSTS, FAILED_JOBS,
+    FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS, QUOTAS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
+    URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -71,6 +72,23 @@ impl Features {
     /// The usage history prefers a unit's cost to that of one of its rates (S102).
     pub(crate) fn records_usage_by_unit(self) -> bool {
         self.format >= USAGE_BY_UNIT
+    }
+
+    /// A waiting take can have a lease (S116).
+    #[must_use]
+    pub fn leases_takes(self) -> bool {
+        self.format >= ABANDONED_WORK
+    }
+
+    /// A key with `tenants` uses shared rates only within its tenant's (S118).
+    #[must_use]
+    pub fn confines_costs(self) -> bool {
+        self.format >= CONFINED_COSTS
+    }
+
+    /// A job takes the time and priority of a more urgent duplicate (S101).
+    pub(crate) fn expedites_for_duplicates(self) -> bool {
+        self.format >= URGENT_DUPLICATES
     }
 
     /// A queued job in `skip` mode waits during a backoff (S96).

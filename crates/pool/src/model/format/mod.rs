@@ -79,6 +79,19 @@ pub const FAILED_JOBS: u32 = 3;
 /// From this format on, the usage history prefers a unit's cost to that of one of its rates (S102).
 const USAGE_BY_UNIT: u32 = 4;
 
+/// From this format on, a permit can borrow the slot of another (S115).
+pub const BORROWED_SLOTS: u32 = 4;
+
+/// From this format on, a waiting take can have a lease, and a cancellation can be forced
+/// (S116, S117).
+pub const ABANDONED_WORK: u32 = 4;
+
+/// From this format on, a key with `tenants` uses shared rates only within its tenant's (S118).
+const CONFINED_COSTS: u32 = 4;
+
+/// From this format on, a job takes the time and priority of a more urgent duplicate (S101).
+const URGENT_DUPLICATES: u32 = 4;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use fermata_pool::command::{Executor, Submission};
+use fermata_pool::job::State;
 use fermata_pool::outcome::Refusal;
 use fermata_pool::time::Stamp;
 
@@ -100,4 +101,73 @@ fn dedup_key_needs_an_event_and_a_worker() {
             matches!(outcome, Outcome::Refused(Refusal::Invalid(it)) if it.field == "dedup_key")
         );
     }
+}
+
+fn urgent(id: &str, priority: i8, delay_s: u64) -> Command {
+    let launch = Launch {
+        priority: Some(priority),
+        delay_s: Some(delay_s),
+        ..request(id, "one")
+    };
+    Command::Launch(Box::new(launch)).with(attributes("k", "a"))
+}
+
+#[test]
+fn job_takes_the_earlier_time_and_the_higher_priority() {
+    let mut cluster = cluster();
+    let state = |cluster: &Cluster| {
+        let job = cluster.pool.job("tomorrow").expect("the job").job;
+        (job.state.clone(), job.priority)
+    };
+    let delayed = |cluster: &Cluster, seconds| State::Delayed {
+        due: cluster.now.plus_s(seconds),
+    };
+    cluster.apply_all(vec![
+        urgent("tomorrow", 0, 86_400),
+        launch("running", "one"),
+        launch("other", "one"),
+    ]);
+    cluster.apply(urgent("later-and-lower", -5, 90_000));
+    assert_eq!(state(&cluster), (delayed(&cluster, 86_400), 0));
+    cluster.apply(urgent("sooner", -5, 60));
+    assert_eq!(state(&cluster), (delayed(&cluster, 60), 0));
+    cluster.restart();
+    cluster.apply(urgent("now", 0, 0));
+    assert_eq!(state(&cluster), (State::Queued, 0));
+
+    let mut important = request("important", "one");
+    important.priority = Some(50);
+    cluster.apply_all(vec![
+        Command::Launch(Box::new(important)),
+        urgent("urgent", 100, 0),
+    ]);
+    cluster.restart();
+    cluster.apply_all(exit("running", 0));
+    assert_eq!(cluster.starts, ["running", "tomorrow"]);
+}
+
+#[test]
+fn advanced_job_waits_where_a_new_one_is_aborted() {
+    let mut cluster = cluster();
+    let one = JobLimit {
+        amount: 1,
+        ..JobLimit::default()
+    };
+    cluster.define("one", slots(one)[..1].to_vec());
+    cluster.apply_all(vec![
+        urgent("tomorrow", 0, 86_400),
+        launch("running", "one"),
+        urgent("now", 0, 0),
+    ]);
+    cluster.apply_all(exit("running", 0));
+    assert_eq!(cluster.starts, ["running", "tomorrow"]);
+}
+
+#[test]
+fn format_3_keeps_the_time_and_priority() {
+    let mut cluster = cluster_on(Formats::of(3));
+    cluster.apply_all(vec![urgent("tomorrow", 0, 86_400), urgent("now", 100, 0)]);
+    let job = cluster.pool.job("tomorrow").expect("the job").job;
+    let due = cluster.now.plus_s(86_400);
+    assert_eq!((&job.state, job.priority), (&State::Delayed { due }, 0));
 }

@@ -12,7 +12,6 @@ use fermata_pool::command::{Command, Launch};
 use fermata_pool::limits::JobLimit;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::query::JobSelector;
-use fermata_pool::snapshot::Restore;
 
 /// A cluster with a server, the event `e` without limits, the event `one` with a single slot, and
 /// the submitter keys `a` and `b`.
@@ -101,15 +100,5 @@ impl Cluster {
             .pool
             .select_jobs(&selector, None, usize::MAX, usize::MAX);
         page.jobs.iter().map(|it| &*it.job.id).collect()
-    }
-
-    /// Continues from a snapshot, as a restarted node does.
-    fn restart(&mut self) {
-        let mut restore = Restore::default();
-        self.pool.begin_walk().expect("no other walk");
-        while self.pool.walk(100, &mut |row| {
-            restore.push(row.clone()).expect("a consistent row");
-        }) {}
-        self.pool = restore.finish().expect("a complete snapshot");
     }
 }

@@ -8,6 +8,7 @@ use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{Outcome, Standing};
 use fermata_pool::quota::{Cost, LaunchOptions, Report};
+use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::trace::TraceContext;
 
@@ -120,6 +121,16 @@ impl Cluster {
 
     pub(crate) fn apply(&mut self, command: Command) -> Outcome {
         self.apply_all(vec![command]).remove(0)
+    }
+
+    /// Continues from a snapshot, as a restarted node does.
+    pub(crate) fn restart(&mut self) {
+        let mut restore = Restore::default();
+        self.pool.begin_walk().expect("no other walk");
+        while self.pool.walk(100, &mut |row| {
+            restore.push(row.clone()).expect("a consistent row");
+        }) {}
+        self.pool = restore.finish().expect("a complete snapshot");
     }
 
     /// Advances to the next deadline.

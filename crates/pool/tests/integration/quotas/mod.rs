@@ -2,6 +2,7 @@
 //! combinations.
 
 mod backoffs;
+mod borrowing;
 mod costs;
 mod counted_takes;
 pub(crate) mod harness;

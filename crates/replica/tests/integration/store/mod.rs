@@ -17,6 +17,7 @@ mod format_3_senders;
 mod format_3_takes;
 mod format_3_usage;
 mod format_3_workers;
+mod format_4;
 mod frozen_fixtures;
 mod fsync;
 mod full_disk;

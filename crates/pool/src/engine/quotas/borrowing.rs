@@ -1,0 +1,46 @@
+//! Lets a nested permit run in the slot of the permit that encloses it (S115).
+//!
+//! A borrower waits with the takes, pays its rates, and does not count as running. The holder of the
+//! lender decides how many borrow at once, just as it decides what runs in its own slot.
+
+use crate::engine::resolve::ResolvedLaunch;
+use crate::model::attribute::find_attribute;
+use crate::model::command::Executor;
+use crate::model::job::{JobNumber, State};
+use crate::model::limits::InvalidField;
+use crate::model::submission::Submission;
+use crate::state::Pool;
+use alloc::format;
+
+impl Pool {
+    /// Checks that a launch which borrows is a permit, and names an active permit like itself.
+    pub(crate) fn check_lender(
+        &self,
+        submission: &Submission<'_>,
+        resolved: &ResolvedLaunch,
+    ) -> Result<(), InvalidField> {
+        // The copy of a dry run has no owners.
+        let lender = find_attribute!(submission.attributes, Borrows).filter(|_| !self.is_partial);
+        let Some(id) = lender else {
+            return Ok(());
+        };
+        let is_permit = resolved.interned.terms.executor == Executor::Caller && !resolved.is_late;
+        let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
+        let quota_pool = pool.filter(|pool| is_permit && self.quota_at(*pool).is_some());
+        let owner = self.owner_of_sender(submission.attributes);
+        let can_lend = |number: JobNumber| {
+            self.jobs.get(&number).is_some_and(|job| {
+                matches!(job.state, State::Active(_))
+                    && job.lease.is_some()
+                    && job.pool == quota_pool
+                    && self.job_owner(number) == owner
+            })
+        };
+        if self.number_of_job(id).is_some_and(can_lend) {
+            return Ok(());
+        }
+        // One message for all causes, so that it reveals nothing about another owner's job.
+        let allowed = "an active permit of the same quota and owner as this permit";
+        Err(InvalidField::new("borrows", format!("{id:?}"), allowed))
+    }
+}

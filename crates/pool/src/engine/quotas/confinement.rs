@@ -1,0 +1,140 @@
+//! Keeps what a key with `tenants` uses of a quota's shared rates within its tenant's rates (S118).
+//!
+//! Takes and permits wait for the tenant's rates. Charges and overruns wait for nothing, so they
+//! count in full against the tenant, and against the shared rates only as far as the tenant has room.
+
+use crate::model::access::ApiKey;
+use crate::model::job::JobNumber;
+use crate::model::limits::InvalidField;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::quota::{Cost, LaunchOptions};
+use crate::state::Pool;
+use crate::state::applicant::Applicant;
+use crate::state::quotas::Need;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// A shared rate this long is a budget, whose loss blocks other tenants for long.
+const BUDGET_S_MIN: u32 = 86_400;
+
+impl Pool {
+    fn is_confined(&self, key: &ApiKey) -> bool {
+        let restrictions = self.restrictions(key);
+        self.features().confines_costs()
+            && restrictions.is_some_and(|it| it.tenants.is_some() || it.groups.is_some())
+    }
+
+    fn is_confined_id(&self, key: Option<&Arc<str>>) -> bool {
+        let stored = key.and_then(|id| self.key(id));
+        stored.is_some_and(|stored| self.is_confined(&stored.key))
+    }
+
+    /// Checks that a key with `tenants` cannot use a budget without using its tenant's rate (S118).
+    ///
+    /// # Errors
+    /// The first cost that names a window where it must name a unit.
+    pub fn authorize_costs(&self, key: &ApiKey, costs: &[Cost]) -> Result<(), InvalidField> {
+        let is_confined = !costs.is_empty() && self.is_confined(key);
+        let mut costs = costs.iter().filter(|_| is_confined);
+        match costs.find_map(|cost| Some((cost, self.evaded_unit(cost)?))) {
+            Some((cost, unit)) => {
+                let allowed =
+                    format!("the unit {unit:?}, because the key is limited to its tenants");
+                Err(InvalidField::new(
+                    "cost",
+                    format!("{:?}", cost.window),
+                    allowed,
+                ))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The unit of a cost that names a tenant's window or a budget, if tenants have a rate for it.
+    fn evaded_unit(&self, cost: &Cost) -> Option<&str> {
+        let (quota, rate, is_tenants) = self.quota_window(&cost.window)?;
+        let is_budget = rate.settings().window_s >= BUDGET_S_MIN;
+        ((is_tenants || is_budget) && limits_tenants(quota, rate)).then_some(&rate.unit)
+    }
+
+    /// Lowers what a confined key's charge adds to the shared rates.
+    pub(super) fn confine_charge(&self, charge: &mut Applicant, key: Option<&Arc<str>>) {
+        if !self.is_confined_id(key) {
+            return;
+        }
+        let mut options = charge.options().clone();
+        for need in charge.quota_needs() {
+            if let Some(room) = self
+                .tenant_room(charge, need.rate)
+                .filter(|it| *it < need.cost)
+            {
+                set_cost(&mut options.costs, &need, room);
+            }
+        }
+        charge.options = Some(Arc::new(options));
+    }
+
+    /// The costs to settle for a confined key's report, or `None` if they stand as reported.
+    pub(crate) fn confine_report(
+        &self,
+        number: JobNumber,
+        reported: &[Cost],
+        key: Option<&Arc<str>>,
+    ) -> Option<Vec<Cost>> {
+        let is_confined = !reported.is_empty() && self.is_confined_id(key);
+        let job = is_confined.then(|| self.applicant(number))??;
+        let mut costs = reported.to_vec();
+        costs.retain(|cost| self.evaded_unit(cost).is_none());
+        for need in job.quota_needs() {
+            let actual = LaunchOptions::named_cost(&costs, &need.window, &need.rate.unit);
+            let most = self
+                .tenant_room(&job, need.rate)
+                .map(|room| need.cost + room);
+            if let Some(most) = most.filter(|most| actual > Some(*most)) {
+                set_cost(&mut costs, &need, most);
+            }
+        }
+        Some(costs)
+    }
+
+    /// How much the tenant may add to a shared rate without waiting. `None` if it has no rate of
+    /// that unit.
+    fn tenant_room(&self, job: &Applicant, shared: &QuotaRate) -> Option<u64> {
+        let now = self.now();
+        let room = |need: Need<'_>| {
+            let (rate, sizes) = (need.rate.settings(), self.named_rate_override(&need.window));
+            let live = |number| self.live_window(number, self.scopes.get(&number)?, now);
+            let used = need
+                .scope
+                .and_then(live)
+                .map_or(0, |meter| meter.used(sizes, now, &self.history));
+            // An honest overrun of a short rate must still reach a longer one, which tracks the bill.
+            let limits = if rate.window_s < shared.settings().window_s {
+                2
+            } else {
+                1
+            };
+            (limits * rate.under(sizes).capacity()).saturating_sub(used)
+        };
+        let needs = self.tenant_needs_of(job);
+        needs
+            .filter(|need| need.rate.unit == shared.unit)
+            .map(room)
+            .min()
+    }
+}
+
+fn limits_tenants(quota: &Quota, rate: &QuotaRate) -> bool {
+    let mut rates = quota.per_tenant.rates.iter();
+    rates.any(|other| other.unit == rate.unit)
+}
+
+/// Sets the cost of one window, which prevails over that of its unit.
+fn set_cost(costs: &mut Vec<Cost>, need: &Need<'_>, amount: u64) {
+    costs.retain(|cost| *cost.window != *need.window);
+    costs.push(Cost {
+        window: (*need.window).into(),
+        amount,
+    });
+}
