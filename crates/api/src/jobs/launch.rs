@@ -111,6 +111,10 @@ pub struct Launch {
     /// that job instead of creating one (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
+    /// The id of an active permit of the same quota and owner. This permit runs in that one's slot,
+    /// and waits only for the rates (S115).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub borrows: Option<String>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.

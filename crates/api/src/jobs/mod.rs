@@ -350,6 +350,9 @@ pub struct Job {
     /// The key by which later launches join it while it waits (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
+    /// The permit in whose slot it runs (S115).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub borrows: Option<String>,
     /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
@@ -409,6 +412,17 @@ pub struct HeartbeatRequest {
     /// The attempt that the caller runs; absent while it waits for its start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
+}
+
+/// The optional body of `POST /v1/jobs/{id}/cancel`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields, expecting = "an object")]
+#[non_exhaustive]
+pub struct CancelOptions {
+    /// Ends an active job and frees its slot at once, although its work may still run. Needs the
+    /// admin role (S117).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the job.

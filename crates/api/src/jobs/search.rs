@@ -43,6 +43,9 @@ pub struct JobSearch {
     /// Jobs of this tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Jobs that the API keys of this owner launched.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// Jobs that ended like this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result: Option<JobResult>,

@@ -1,6 +1,8 @@
 //! Reading, listing, cancelling and rerunning jobs.
 
-use fermata_api::jobs::{AbortReason, Job, JobResult, JobSearch, JobState, JobsQuery};
+use fermata_api::jobs::{
+    AbortReason, CancelOptions, Job, JobResult, JobSearch, JobState, JobsQuery,
+};
 use fermata_api::query::{Consistency, Page};
 use fermata_api::routes;
 use fermata_api::time::Timestamp;
@@ -63,7 +65,23 @@ impl Client {
     /// Codes include `unknown_job`, and `final` if the job ended in another way.
     pub async fn cancel_job(&self, id: &str) -> Result<Job, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
-        let response = self.send(&call.combinable()).await?;
+        self.send_cancel(&call.combinable()).await
+    }
+
+    /// Like [`Self::cancel_job`], but ends an active job and frees its slot at once, although its
+    /// work may still run (S117). Needs the admin role.
+    ///
+    /// # Errors
+    /// As [`Self::cancel_job`].
+    pub async fn force_cancel_job(&self, id: &str) -> Result<Job, ClientError> {
+        let mut options = CancelOptions::default();
+        options.force = true;
+        let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
+        self.send_cancel(&call.json(&options)?).await
+    }
+
+    async fn send_cancel(&self, call: &ApiRequest) -> Result<Job, ClientError> {
+        let response = self.send(call).await?;
         response.value().or_else(|error| match error.job() {
             Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job),
             _ => Err(error),

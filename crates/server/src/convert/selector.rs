@@ -58,6 +58,7 @@ pub(crate) fn selector(search: &JobSearch) -> Result<JobSelector, ProblemDetails
     selector.pool = pool.map(|it| from_api::scope("pool", it)).transpose()?;
     selector.event = id("event", search.event.as_deref())?;
     selector.server = id("server", search.server.as_deref())?;
+    selector.owner = id("owner", search.owner.as_deref())?;
     selector.tenant = search.tenant.as_deref().map(Box::from);
     selector.result = search.result.and_then(result);
     selector.reason = search.reason.and_then(reason);

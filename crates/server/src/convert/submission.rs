@@ -110,6 +110,12 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
             .take()
             .map(|key| Attribute::DedupKey(key.into())),
     );
+    attributes.extend(
+        request
+            .borrows
+            .take()
+            .map(|id| Attribute::Borrows(id.into())),
+    );
     attributes.extend(request.queue_timeout_s.map(Attribute::QueueTimeout));
     attributes
 }

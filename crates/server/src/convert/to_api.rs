@@ -118,6 +118,7 @@ fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
     for attribute in pool.job_attributes(view.number) {
         match attribute {
             Attribute::DedupKey(key) => shown.dedup_key = Some(String::from(&**key)),
+            Attribute::Borrows(lender) => shown.borrows = Some(String::from(&**lender)),
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
             Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
             _ => {}

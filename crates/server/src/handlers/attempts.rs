@@ -8,14 +8,16 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
 use fermata_api::jobs::{
-    AttemptAnswer, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
+    AttemptAnswer, CancelOptions, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::format::QUOTAS;
 use fermata_pool::job;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
 use fermata_replica::Leadership;
@@ -48,9 +50,9 @@ pub(crate) async fn cancel(
     Extension(deadline): Extension<Deadline>,
     Id(job): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
+    OptionalJson(options): OptionalJson<CancelOptions>,
 ) -> Result<Response, ApiError> {
-    app.run_alone(&principal, deadline, Operation::Cancel(job))
+    app.run_alone(&principal, deadline, Operation::Cancel(job, options))
         .await
 }
 
@@ -121,11 +123,21 @@ pub(super) struct Heartbeat {
 }
 
 impl Runner<'_> {
-    pub(super) async fn prepare_cancel(&mut self, job: Box<str>) -> Result<Step, ApiError> {
+    pub(super) async fn prepare_cancel(
+        &mut self,
+        job: Box<str>,
+        options: CancelOptions,
+    ) -> Result<Step, ApiError> {
+        if let Some(key) = self.principal.restricted_key().filter(|_| options.force) {
+            // An owner could otherwise exceed `max` on the workers.
+            let fault = InvalidField::new("force", "`force`", "no `force` without the admin role");
+            return Err(ApiError::forbidden_field(key, fault));
+        }
         self.app
             .authorize_cancel(self.principal, &mut self.confirmation, &job)
             .await?;
-        let command = Command::Cancel { job: job.clone() };
+        let force = options.force.then_some(Attribute::Force);
+        let command = Command::Cancel { job: job.clone() }.with(Vec::from_iter(force));
         Ok(Step::Propose(command, Pending::End(job, None)))
     }
 
@@ -152,10 +164,7 @@ impl Runner<'_> {
             description,
             from: None,
         };
-        let sender = report
-            .throttle
-            .as_ref()
-            .and_then(|_| app.sender_attribute(principal));
+        let sender = app.reporter_attribute(principal, &report);
         let command = command.with(report.into_attributes().into_iter().chain(sender).collect());
         Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
     }

@@ -66,7 +66,7 @@ pub(crate) async fn step(
     Ok(json(StatusCode::OK, &progress))
 }
 
-fn is_waiting(view: &JobView<'_>) -> bool {
+pub(super) fn is_waiting(view: &JobView<'_>) -> bool {
     matches!(
         StateKind::of(&view.job.state),
         StateKind::Queued | StateKind::Delayed

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::jobs::{JobQuery, JobSearch};
+use fermata_api::jobs::{Job, JobQuery, JobSearch};
 use fermata_api::query::Page;
 use fermata_pool::job::JobNumber;
 use http::StatusCode;
@@ -14,7 +14,7 @@ use crate::convert::visibility::Visibility;
 use crate::handlers::pagination;
 use crate::protocol::extract::{Id, Query};
 use crate::protocol::response::{ApiError, json};
-use crate::state::AppState;
+use crate::state::{AppState, take_leases};
 
 /// Maximum rows read per page. A filter without an index returns a short page instead of blocking the
 /// state machine.
@@ -32,7 +32,11 @@ pub(crate) async fn get(
         job.deduplicated = *job.id != *id;
         Some(job)
     });
-    Ok(json(StatusCode::OK, &job.ok_or_else(|| unknown_job(&id))?))
+    let job = job.ok_or_else(|| unknown_job(&id))?;
+    if take_leases::is_leased(&job) {
+        Box::pin(app.renew_takes(&[&job.id])).await;
+    }
+    Ok(json(StatusCode::OK, &job))
 }
 
 pub(crate) async fn list(
@@ -43,7 +47,16 @@ pub(crate) async fn list(
     let items_max = pagination::items_max(query.limit);
     let after = pagination::after(query.after.as_deref())?.map(JobNumber);
     let mut filter = selector(&query)?;
-    filter.owner = visibility.owner().map(|owner| Box::from(&**owner));
+    if let Some(own) = visibility.owner() {
+        if filter.owner.as_deref().is_some_and(|owner| *owner != **own) {
+            let nothing: Page<Job> = Page {
+                items: Vec::new(),
+                after: None,
+            };
+            return Ok(json(StatusCode::OK, &nothing));
+        }
+        filter.owner = Some(Box::from(&**own));
+    }
     let page = app.replica.read(|pool| {
         let page = pool.select_jobs(&filter, after, items_max, ROWS_MAX);
         Page {

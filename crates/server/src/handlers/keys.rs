@@ -11,10 +11,13 @@ use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
 use fermata_pool::access::{BOOTSTRAP, Restrictions};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
+use fermata_pool::command::{Command, Executor};
+use fermata_pool::query::JobSelector;
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, StatusCode};
 
+use super::bulk::{JOBS_MAX, ROWS_MAX};
+use super::bulk_cancel::is_waiting;
 use crate::config::auth::hash_secret;
 use crate::convert::keys;
 use crate::protocol::actor::Actor;
@@ -100,13 +103,52 @@ pub(crate) async fn revoke(
     }
     // A mistyped id must not look like a revocation.
     app.confirm(deadline).await?;
-    if app.replica.read(|pool| pool.key(&key).is_none()) {
-        return Err(unknown(&key).into());
-    }
+    let owner = app
+        .replica
+        .read(|pool| Some(Arc::clone(&pool.key(&key)?.key.owner)));
+    let owner = owner.ok_or_else(|| unknown(&key))?;
     app.propose_by(actor, deadline, Command::RevokeKey { key })
         .await?;
     app.recheck_access();
+    // The key is revoked, so the request has succeeded. What is left expires with its lease.
+    if let Err(error) = withdraw_waiting(&app, deadline, &owner).await {
+        tracing::warn!(%owner, problem = %error.problem, "some takes and permits may still wait");
+    }
     Ok(no_content())
+}
+
+/// Cancels the waiting takes and permits of an owner that has no valid key, since nobody could use
+/// them (S116). Workers still run its jobs.
+async fn withdraw_waiting(app: &AppState, deadline: Deadline, owner: &str) -> Result<(), ApiError> {
+    let now = app.replica.now();
+    let has_key = |pool: &Pool| {
+        let mut keys = pool.keys("").map(|stored| &stored.key);
+        keys.any(|key| *key.owner == *owner && !key.is_expired(now))
+    };
+    if owner == BOOTSTRAP || app.replica.read(has_key) {
+        return Ok(());
+    }
+    let mut filter = JobSelector::default();
+    (filter.owner, filter.is_unfinished) = (Some(owner.into()), true);
+    let mut before = None;
+    loop {
+        // Newest first, so that no cancellation lets a later take of the owner through.
+        let commands = app.replica.read(|pool| {
+            let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
+            before = page.next;
+            let jobs = page.jobs.iter();
+            let jobs = jobs.filter(|it| it.terms.executor == Executor::Caller && is_waiting(it));
+            Vec::from_iter(jobs.map(|it| Command::Cancel {
+                job: Box::from(&*it.job.id),
+            }))
+        });
+        if !commands.is_empty() {
+            app.propose_all(deadline, commands).await?;
+        }
+        if before.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 pub(crate) async fn get_settings(

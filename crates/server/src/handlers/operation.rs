@@ -8,7 +8,7 @@ use std::mem;
 use std::sync::Arc;
 
 use axum::response::Response;
-use fermata_api::jobs::{AttemptAnswer, CompletionReport};
+use fermata_api::jobs::{AttemptAnswer, CancelOptions, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
@@ -42,7 +42,7 @@ pub(super) enum Operation {
     TakeRate(Take),
     Heartbeat(Box<str>, Option<u32>),
     Complete(Box<str>, CompletionReport),
-    Cancel(Box<str>),
+    Cancel(Box<str>, CancelOptions),
 }
 
 /// What an operation needs next.
@@ -235,7 +235,7 @@ impl<'a> Runner<'a> {
             Operation::TakeRate(take) => self.prepare_rate_take(take).await?,
             Operation::Heartbeat(job, attempt) => self.prepare_heartbeat(job, attempt).await?,
             Operation::Complete(job, report) => self.prepare_completion(job, report).await?,
-            Operation::Cancel(job) => self.prepare_cancel(job).await?,
+            Operation::Cancel(job, options) => self.prepare_cancel(job, options).await?,
         };
         if let Step::Propose(command, pending) = &step {
             self.require_format(command.format_min()).await?;

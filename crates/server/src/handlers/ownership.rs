@@ -11,6 +11,7 @@ use fermata_pool::command::{Command, Executor, Holder, ServerDefinition};
 use fermata_pool::job::State;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::Refusal;
+use fermata_pool::quota::Report;
 
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::submission::NewJob;
@@ -63,6 +64,18 @@ impl AppState {
         let key = principal.key.as_ref()?;
         let is_stored = self.replica.read(Pool::features).isolates_keys();
         is_stored.then(|| Attribute::Key(Arc::clone(&key.id)))
+    }
+
+    /// Names the sender of a report if `apply` may limit it: a throttle, or the costs of a restricted
+    /// key (S106, S118).
+    pub(crate) fn reporter_attribute(
+        &self,
+        principal: &Principal,
+        report: &Report,
+    ) -> Option<Attribute> {
+        let has_limited_costs = !report.costs.is_empty() && principal.restrictions.is_some();
+        (report.throttle.is_some() || has_limited_costs)
+            .then(|| self.sender_attribute(principal))?
     }
 
     /// Gives launches the tenant, priority and targets that the sender's key implies (S106).
@@ -141,6 +154,7 @@ impl AppState {
             let (tenant, priority) = (request.tenant.as_deref(), request.priority);
             key.authorize_quota(&request.quota)
                 .and_then(|()| principal.restrictions().authorize_work(tenant, priority))
+                .and_then(|()| pool.authorize_costs(key, &request.costs))
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
             let held = request
                 .id

@@ -223,6 +223,9 @@ impl Runner<'_> {
         let derived = it.is_scoped.then_some(Attribute::DerivedId);
         let mut attributes = Vec::from_iter(self.owner.clone().into_iter().chain(derived));
         attributes.extend(it.count.map(Attribute::Takes));
+        if it.request.timeout_s > 0 {
+            attributes.extend(self.app.take_lease());
+        }
         let command = Command::UseQuota(Box::new(it.request)).with(attributes);
         Step::Propose(command, Pending::UseQuota(shared, it.count))
     }
@@ -248,7 +251,11 @@ impl Runner<'_> {
                 let job = Box::from(&*it.job);
                 Step::Propose(Command::Cancel { job }, Pending::Withdrawal(shared, it.job))
             }
-            Outcome::Job(it) if !it.standing.is_final() => Step::Done(Reply::Waiting(it.job)),
+            Outcome::Job(it) if !it.standing.is_final() => {
+                // A repeat may come just before the lease ends.
+                self.app.replica.caller_came(&it.job);
+                Step::Done(Reply::Waiting(it.job))
+            }
             Outcome::Job(it) if matches!(it.standing, Standing::Aborted { .. }) => {
                 let problem = self.app.deny_use(&shared.request, &self.visibility);
                 Step::Done(Reply::Denied(shared, Arc::new(problem)))

@@ -41,8 +41,8 @@ pub(crate) struct Rate {
     backoff_until: Option<Instant>,
     /// Time until the whole limit is available.
     full_in_ms: Option<u64>,
-    /// Time until the full quota is available. If no units are left, the time until the next one,
-    /// as in `Retry-After`. Both take override expiry into account.
+    /// Time until more units are available, and at least enough for the request. It never exceeds
+    /// `Retry-After`, as the draft asks, and takes override expiry into account.
     resets_in_s: Option<u64>,
 }
 
@@ -115,7 +115,8 @@ fn backing_off(name: &str, until: Instant) -> String {
 
 impl Rate {
     fn of_job(pool: &Pool, rate: JobRate, at: Instant, calendar: Calendar<'_>) -> Self {
-        let mut shown = Self::new(pool, rate.window, rate.rate, rate.remaining, at, calendar);
+        let units = (rate.remaining, rate.cost + rate.reserve);
+        let mut shown = Self::new(pool, rate.window, rate.rate, units, at, calendar);
         if rate.unit.is_some() {
             shown.label = WindowLabel::of(pool, &shown.name);
             shown.need = (rate.cost, rate.reserve);
@@ -127,7 +128,7 @@ impl Rate {
     pub(crate) fn of_bucket(
         pool: &Pool,
         name: String,
-        declared: quota::Rate,
+        (declared, cost): (quota::Rate, u64),
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Self {
@@ -138,23 +139,25 @@ impl Rate {
                 (settings, settings.capacity())
             }
         };
-        Self::new(pool, name, settings, remaining, at, calendar)
+        Self::new(pool, name, settings, (remaining, cost), at, calendar)
     }
 
     fn new(
         pool: &Pool,
         name: String,
         settings: quota::Rate,
-        remaining: u64,
+        (remaining, needed): (u64, u64),
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Self {
         let backoff_until = pool.backoff_until(&name, at);
         let remaining = backoff_until.map_or(remaining, |_| 0);
         let full_at = pool.rate_resets_at(&name, at, calendar);
-        let resets_at = match remaining {
-            0 => pool.rate_opens_at(&name, at, calendar),
-            _ => full_at,
+        let is_full = remaining > 0 && remaining >= settings.capacity();
+        let resets_at = if is_full {
+            full_at
+        } else {
+            pool.rate_allows_at(&name, needed.max(remaining + 1), at, calendar)
         };
         Self {
             name,
@@ -246,6 +249,15 @@ impl Rate {
         let mut text = String::with_capacity(name.len() + 64);
         // Writing to a string cannot fail.
         let _ = write!(text, "\"{name}\";q={quota};w={window_s}");
+        // Without it, clients take the quota to count requests.
+        if let Some(unit) = self
+            .label
+            .unit
+            .as_deref()
+            .filter(|unit| *unit != UNIT_DEFAULT)
+        {
+            let _ = write!(text, ";qu=\"{}\"", encode(unit));
+        }
         let policy_bytes = text.len();
         let _ = write!(text, "\"{name}\";r={}", self.remaining);
         if let Some(seconds) = self.resets_in_s {

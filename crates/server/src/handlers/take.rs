@@ -96,9 +96,15 @@ impl AppState {
         result: RateResult,
     ) -> (Result<TakeView, ProblemDetails>, Rate) {
         let (id, at) = (bucket_id(take), self.replica.now());
-        let rate = self
-            .replica
-            .read(|pool| Rate::of_bucket(pool, id.clone(), take.rate(), at, &self.calendar()));
+        let rate = self.replica.read(|pool| {
+            Rate::of_bucket(
+                pool,
+                id.clone(),
+                (take.rate(), take.cost),
+                at,
+                &self.calendar(),
+            )
+        });
         let Err(wait_ms) = result else {
             return (Ok(TakeView::new(id, take.cost, rate.remaining())), rate);
         };

@@ -14,10 +14,13 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::watches::{REQUEST_IDS_MAX, WatchRequest, WatchResponse};
 use fermata_pool::command::Claim;
+use fermata_pool::id::ID_BYTES_MAX;
+use fermata_pool::limits::InvalidField;
 use fermata_replica::Leadership;
 use http::StatusCode;
 use tokio::time::{Instant, sleep_until};
 
+use crate::convert::from_api::invalid;
 use crate::convert::to_api::millis_until;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
@@ -27,6 +30,7 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
+use crate::state::take_leases::RENEWAL_INTERVAL;
 use crate::state::watches::{Next, Reports, Turn};
 
 pub(crate) async fn watch(
@@ -79,6 +83,16 @@ fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
         ("start", &request.start),
         ("end", &request.end),
     ] {
+        // An unknown id is reported back, so its size must be bounded.
+        if let Some(at) = ids.iter().position(|id| id.len() > ID_BYTES_MAX) {
+            let given = format!("{} bytes", ids[at].len());
+            let allowed = format!("a job id of at most {ID_BYTES_MAX} bytes");
+            return Err(invalid(InvalidField::new(
+                &format!("{field}[{at}]"),
+                given,
+                allowed,
+            )));
+        }
         count += ids.len();
         if count > REQUEST_IDS_MAX {
             let detail = format!(
@@ -111,14 +125,18 @@ fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchRes
 }
 
 /// Waits for reports or for the watch's next request, at most until `until`.
+///
+/// Only a new request shows that the client is alive. So each renews the watch's takes once, and
+/// ends in time for the next to do so.
 async fn wait(
     app: &AppState,
     turn: &Turn,
     claim: Claim,
     visibility: &Visibility,
     slot: &RequestSlot,
-    until: Instant,
+    mut until: Instant,
 ) -> Result<WatchResponse, ApiError> {
+    let mut may_renew = true;
     let mut leadership = app.replica.leadership();
     let mut reports = Reports::default();
     loop {
@@ -132,7 +150,17 @@ async fn wait(
                 "leadership was lost during the long poll",
             ));
         }
-        match turn.collect(&app.replica, visibility, &mut reports) {
+        let next = turn.collect(&app.replica, visibility, &mut reports);
+        if next != Next::Collect
+            && std::mem::take(&mut may_renew)
+            && let Some(takes) = turn.takes_to_renew()
+        {
+            until = until.min(Instant::now() + RENEWAL_INTERVAL);
+            if !takes.is_empty() {
+                Box::pin(app.renew_takes(&Vec::from_iter(takes.iter().map(|id| &**id)))).await;
+            }
+        }
+        match next {
             Next::Collect => tokio::task::yield_now().await,
             Next::Wait if Instant::now() < until => {
                 slot.hold_with_body()?;

@@ -32,6 +32,7 @@ use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
 use crate::protocol::header_names::APPLIED_INDEX;
+use crate::protocol::principal::Principal;
 use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{self, ApiError};
 use crate::state::AppState;
@@ -73,13 +74,13 @@ pub(crate) async fn long_poll(
         None => None,
     };
     let slot = hold.and_then(|_| parts.extensions.get::<Arc<RequestSlot>>().cloned());
-    let visibility = hold.and_then(|_| Visibility::of_request(&parts.extensions).ok());
+    let principal = hold.and_then(|_| Principal::of_request(&parts.extensions).ok());
     let is_get = parts.method == Method::GET;
     // Both steps are boxed, so that a request has only the memory of its current one.
     let answered = Box::pin(next.run(request)).await;
-    match hold.zip(visibility) {
-        Some((hold, visibility)) => {
-            Box::pin(wait(app, hold, visibility, slot, is_get, answered)).await
+    match hold.zip(principal) {
+        Some((hold, principal)) => {
+            Box::pin(wait(app, hold, principal, slot, is_get, answered)).await
         }
         None => answered,
     }
@@ -88,7 +89,7 @@ pub(crate) async fn long_poll(
 async fn wait(
     app: &AppState,
     mut hold: JobWait,
-    visibility: Visibility,
+    principal: Principal,
     slot: Option<Arc<RequestSlot>>,
     is_get: bool,
     answered: Response,
@@ -106,9 +107,10 @@ async fn wait(
         Ok(body) => body.to_bytes(),
         Err(_) => return ApiError::unknown().into_response(),
     };
+    let visibility = principal.visibility();
     let mut held = match (is_get, parts.status) {
         (true, StatusCode::OK) => {
-            app.wait_after_get(hold, &visibility, &parts.headers, &body)
+            app.wait_after_get(hold, &principal, &parts.headers, &body)
                 .await
         }
         (false, StatusCode::CREATED) => {
@@ -184,7 +186,7 @@ impl AppState {
     async fn wait_after_get(
         &self,
         hold: JobWait,
-        visibility: &Visibility,
+        principal: &Principal,
         headers: &HeaderMap,
         body: &Bytes,
     ) -> Response {
@@ -192,7 +194,7 @@ impl AppState {
             Ok(view) => view,
             Err(error) => return error.into_response(),
         };
-        match self.watch(hold, visibility, headers, view).await {
+        match self.watch_and_renew(hold, principal, headers, view).await {
             WaitOutcome::Reached(view) => response::json(StatusCode::OK, &view),
             WaitOutcome::TimedOut(view) => response::json(StatusCode::ACCEPTED, &view),
             WaitOutcome::Expired(view) => ApiError::from(unknown_job(&view.id)).into_response(),

@@ -10,6 +10,7 @@ pub(crate) mod leader_forwarding;
 pub(crate) mod load_shedding;
 pub(crate) mod long_poll;
 pub(crate) mod observe;
+mod take_renewal;
 pub(crate) mod take_wait;
 
 use axum::body::Bytes;

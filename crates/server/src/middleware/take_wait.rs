@@ -6,7 +6,7 @@
 //! Invariant: a take that was answered with 429 does not wait, and so is never charged later.
 //!
 //! A take without an idempotency key is withdrawn if its client gets no answer. One with a key
-//! keeps its place for the client's retry.
+//! keeps its place for the client's retry, until its lease ends (S116).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,7 +135,7 @@ impl Waiter {
         let visibility = &self.principal.visibility();
         let mut outcome = self
             .app
-            .watch(self.hold(until), visibility, headers, take)
+            .watch_and_renew(self.hold(until), &self.principal, headers, take)
             .await;
         let hold = self.hold(Instant::now() + COMMIT_TIMEOUT);
         if let WaitOutcome::TimedOut(take) = &outcome

@@ -4,8 +4,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, RetryRequest};
 use fermata_api::jobs::{
-    AttemptAnswer, Batch, BatchResponse, CompletionReport, HeartbeatRequest, Job, JobQuery,
-    JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, StartedRequest,
+    AttemptAnswer, Batch, BatchResponse, CancelOptions, CompletionReport, HeartbeatRequest, Job,
+    JobQuery, JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, StartedRequest,
 };
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
@@ -95,7 +95,10 @@ pub(super) fn routes() -> Vec<Route> {
             }),
         post(routes::JOB_CANCEL, Submitter, attempts::cancel)
             .filtered()
-            .describe("cancel_job", "Cancel a job", |it| it.ok(&[of::<Job>])),
+            .describe("cancel_job", "Cancel a job", |it| {
+                it.optional_body(&[of::<CancelOptions>], r#"{"force": false}"#)
+                    .ok(&[of::<Job>])
+            }),
         get(routes::JOB_WHY, Viewer, why::get).filtered().describe(
             "explain_job",
             "Explain why a job waits",

@@ -10,6 +10,8 @@ pub(crate) mod notifications;
 pub(crate) mod polls;
 mod rejections;
 pub(crate) mod start_actions;
+pub(crate) mod take_leases;
+pub(crate) mod unread;
 pub(crate) mod watches;
 
 use std::ops::Deref;

@@ -192,6 +192,11 @@ async fn requests_and_responses_are_bounded() {
         ("start", json!({"start": ids(20_001)})),
         ("end", json!({"remove": ids(20_000), "end": ["j"]})),
         ("end[0]", json!({"end": [1]})),
+        (
+            "end[1]",
+            json!({"new": true, "end": ["j", "x".repeat(4_000_000)]}),
+        ),
+        ("start[0]", json!({"start": ["x".repeat(65)]})),
     ] {
         let problem = node.post(WATCH, body).await;
         assert_eq!(
@@ -199,12 +204,10 @@ async fn requests_and_responses_are_bounded() {
             (400, &json!(field))
         );
     }
-    let long = ["a", "b"].map(|it| it.repeat(300_000));
-    for (ids, first) in [(ids(1_001), 1_000), (long.to_vec(), 1)] {
-        let response = watch(&node, json!({"new": true, "end": ids})).await;
-        assert_eq!(response["unknown"], json!(ids[..first]));
-        assert_eq!(wait(&node).await.json()["unknown"], json!(ids[first..]));
-    }
+    let ids = ids(1_001);
+    let response = watch(&node, json!({"new": true, "end": ids})).await;
+    assert_eq!(response["unknown"], json!(ids[..1_000]));
+    assert_eq!(wait(&node).await.json()["unknown"], json!(ids[1_000..]));
 }
 
 #[tokio::test]

@@ -26,6 +26,7 @@ first pause the pool with an override. If the command is interrupted, run it aga
 
 Examples:
   fermata job cancel import-7 import-8
+  fermata job cancel --force import-9   # its holder is gone, but its lease is long
   fermata job cancel --pool cap:salesforce --state queued
   fermata job cancel --tenant acme --dry-run"
 )]
@@ -33,6 +34,10 @@ pub(super) struct CancelArgs {
     /// Job ids
     #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state", "tenant", "since", "until", "dry_run"])]
     id: Vec<String>,
+    /// End running jobs and free their slots at once, although their work may go on; needs the admin
+    /// role
+    #[arg(long, requires = "id", conflicts_with_all = ["pool", "event", "tenant"])]
+    force: bool,
     /// Cancel the jobs in this pool
     #[arg(long, value_parser = pool)]
     pool: Option<String>,
@@ -58,7 +63,11 @@ pub(super) async fn run(
         return cancel_matching(client, args, printer).await;
     }
     for_each(&args.id, printer.format, async |id| {
-        let job = client.cancel_job(id).await;
+        let job = if args.force {
+            client.force_cancel_job(id).await
+        } else {
+            client.cancel_job(id).await
+        };
         let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
         printer.show_next(&job, |printer| view::line(&job, printer))
     })

@@ -93,6 +93,9 @@ struct JobListArgs {
     /// Only jobs whose current attempt is on this server
     #[arg(long)]
     server: Option<String>,
+    /// Only jobs that the API keys of this owner launched
+    #[arg(long, value_parser = id)]
+    owner: Option<String>,
     #[command(flatten)]
     ended: ResultFilters,
     #[command(flatten)]
@@ -165,6 +168,7 @@ async fn show_list(
     search.pool.clone_from(&filters.pool);
     search.event.clone_from(&filters.event);
     search.server.clone_from(&filters.server);
+    search.owner.clone_from(&filters.owner);
     search.tenant.clone_from(&filters.common.tenant);
     (search.result, search.reason) = (filters.ended.result(), filters.ended.reason);
     (search.since, search.until) = (filters.common.since, filters.common.until);

@@ -1,13 +1,14 @@
 //! `fermata key`: creates, lists and revokes API keys (S58).
 
 mod create;
+mod revoke;
 
 use clap::Subcommand;
-use fermata_api::auth::{KeyView, Secret};
+use fermata_api::auth::KeyView;
 use fermata_client::Client;
 
 use self::create::{CreateArgs, create};
-use super::batch::for_each;
+use self::revoke::revoke;
 use super::pagination::{ListArgs, show_page};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -37,7 +38,10 @@ enum KeyAction {
     Create(Box<CreateArgs>),
     /// List keys, without their secrets
     List(ListArgs),
-    /// Revoke keys; workers and permits that use them stop their jobs
+    /// Revoke keys, and show what work their owners still have
+    ///
+    /// Workers and permits that use a revoked key stop their jobs. Once an owner has no valid key, its
+    /// waiting takes and permits are withdrawn. Its jobs for workers stay queued.
     Revoke {
         /// Key ids
         #[arg(required = true)]
@@ -73,21 +77,6 @@ async fn list(client: &Client, args: &ListArgs, printer: Printer) -> Result<(), 
         ];
         table(printer, heading, &rows)
     })
-}
-
-async fn revoke(client: &Client, ids: &[String], printer: Printer) -> Result<(), CommandError> {
-    // A secret in the request's path would end up in errors and logs.
-    if ids.iter().any(|id| Secret::is_well_formed(id)) {
-        let message = "expected a key's id, but got its secret; `fermata key list` shows the ids";
-        return Err(CommandError::Usage(message.to_owned()));
-    }
-    for_each(ids, printer.format, async |id| {
-        let revoked = client.revoke_key(id).await;
-        revoked.map_err(|error| CommandError::for_item("key", id, error))?;
-        let response = serde_json::json!({ "revoked": id });
-        printer.show_next(&response, |_| format!("{id} revoked\n"))
-    })
-    .await
 }
 
 fn row(key: &KeyView) -> [Cell; 7] {

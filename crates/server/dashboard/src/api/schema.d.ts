@@ -1495,6 +1495,14 @@ export interface components {
             /** @description One result per job, in request order. */
             results: components["schemas"]["LaunchResult"][];
         };
+        /** @description The optional body of `POST /v1/jobs/{id}/cancel`. */
+        CancelOptions: {
+            /**
+             * @description Ends an active job and frees its slot at once, although its work may still run. Needs the
+             *     admin role (S117).
+             */
+            force?: boolean;
+        };
         /** @description The result of one step of a bulk cancellation. */
         CancelProgress: {
             /**
@@ -2162,6 +2170,8 @@ export interface components {
              * @description The number of the current or last attempt; 0 before the first start.
              */
             attempt: number;
+            /** @description The permit in whose slot it runs (S115). */
+            borrows?: string | null;
             /** @description Whether the active job has been asked to stop (S48, S50). */
             cancel?: boolean;
             /**
@@ -2359,6 +2369,11 @@ export interface components {
          *     are applied (S40).
          */
         LaunchRequest: {
+            /**
+             * @description The id of an active permit of the same quota and owner. This permit runs in that one's slot,
+             *     and waits only for the rates (S115).
+             */
+            borrows?: string | null;
             /**
              * @description Confirms each start at once, so that the caller sends no `started` (S87). Only for a job that
              *     its caller executes.
@@ -5394,6 +5409,8 @@ export interface operations {
                 event?: string;
                 /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
                 limit?: number;
+                /** @description Jobs that the API keys of this owner launched. */
+                owner?: string;
                 /** @description Jobs of this pool. */
                 pool?: string;
                 /** @description Jobs that were aborted for this reason. */
@@ -5598,7 +5615,16 @@ export interface operations {
             };
             cookie?: never;
         };
-        requestBody?: never;
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "force": false
+                 *     }
+                 */
+                "application/json": components["schemas"]["CancelOptions"];
+            };
+        };
         responses: {
             /** @description Success. */
             200: {

@@ -12,7 +12,6 @@ use http::Uri;
 use serde::de::DeserializeOwned;
 
 use crate::convert::{from_api, quotas};
-use crate::handlers::attempts::EmptyBody;
 use crate::handlers::launch::single::{IdSource, SingleLaunch};
 use crate::handlers::operation::Operation;
 use crate::handlers::quota_use::QuotaRequest;
@@ -143,8 +142,7 @@ impl Parser<'_> {
             Kind::Complete => Operation::Complete(job()?, parse(body.as_bytes())?),
             Kind::Cancel => {
                 let job = job()?;
-                optional::<EmptyBody>(body)?;
-                Operation::Cancel(job)
+                Operation::Cancel(job, optional(body)?)
             }
         })
     }

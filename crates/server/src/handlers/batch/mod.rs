@@ -157,7 +157,7 @@ fn named_jobs(operation: &Operation) -> (Option<&str>, Option<&str>) {
         }
         Operation::UseQuota(it) => (it.request.id.as_deref(), None),
         Operation::TakeRate(_) => (None, None),
-        Operation::Heartbeat(job, _) | Operation::Complete(job, _) | Operation::Cancel(job) => {
+        Operation::Heartbeat(job, _) | Operation::Complete(job, _) | Operation::Cancel(job, _) => {
             (Some(job), None)
         }
     }
@@ -174,7 +174,9 @@ fn params_bytes(pool: &Pool, items: &[Item]) -> usize {
                 bytes
             }
             Operation::UseQuota(_) | Operation::TakeRate(_) => 0,
-            Operation::Heartbeat(job, _) | Operation::Complete(job, _) | Operation::Cancel(job) => {
+            Operation::Heartbeat(job, _)
+            | Operation::Complete(job, _)
+            | Operation::Cancel(job, _) => {
                 // An unknown job may be one that an earlier item launches.
                 let view = pool.job(job);
                 view.map_or(largest, |view| view.params.map_or(0, <[u8]>::len))

@@ -63,7 +63,7 @@ impl Reports {
         started: Vec<AttemptRef>,
         completed: Vec<CompletedAttempt>,
         features: Features,
-        sender: impl Fn() -> Option<Attribute>,
+        sender: impl Fn(&Report) -> Option<Attribute>,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
@@ -84,7 +84,7 @@ impl Reports {
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
             let report = quotas::report(ended.cost, ended.throttled, features);
             let (report, mut code) = storable(report, ended.code, features);
-            let key = report.throttle.as_ref().and_then(|_| sender());
+            let key = sender(&report);
             let mut attributes = report.into_attributes();
             attributes.extend(key);
             if ended.requeue && features.requeues_interrupted_jobs() {

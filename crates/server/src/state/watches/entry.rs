@@ -33,6 +33,7 @@ struct Tracked {
     /// Tells it from a later job with the same id, which may be another owner's.
     number: JobNumber,
     attempt: u32,
+    is_leased_take: bool,
     /// The log index of the check. `None` if moves were missed since, so that the next one may be
     /// a later job's.
     checked_at: Option<u64>,
@@ -67,6 +68,10 @@ impl Entry {
     /// The id under which the job's moves arrive.
     pub(super) fn job(&self) -> Option<&Arc<str>> {
         self.tracked.as_ref().map(|it| &it.id)
+    }
+
+    pub(super) fn is_leased_take(&self) -> bool {
+        self.tracked.as_ref().is_some_and(|it| it.is_leased_take)
     }
 
     /// Returns whether the job may have reached its state.
@@ -118,6 +123,7 @@ impl Entry {
             id: Arc::clone(&view.job.id),
             number: view.number,
             attempt: view.job.attempt,
+            is_leased_take: view.job.lease.is_some() && pool.is_take(&view),
             checked_at: Some(reader.index),
             end: None,
         });

@@ -215,6 +215,12 @@ impl Turn {
         }
     }
 
+    /// The waiting takes whose leases are due for renewal, or `None` if the watch has no such takes.
+    pub(crate) fn takes_to_renew(&self) -> Option<Vec<Arc<str>>> {
+        let mut table = self.watches.lock();
+        table.watches.get_mut(&self.name)?.takes_to_renew()
+    }
+
     /// Keeps the watch for the next request.
     pub(crate) fn finish(mut self) {
         self.is_finished = true;

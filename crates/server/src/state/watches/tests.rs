@@ -161,12 +161,10 @@ fn idle_watches_and_those_of_an_ended_term_are_dropped() {
 #[test]
 fn request_beyond_a_limit_frees_its_watch() {
     let ids = |count: usize| Vec::from_iter((0..count).map(|number| number.to_string()));
-    for more in [ids(6), vec!["x".repeat(1_000)]] {
-        let leader = Leader::new(10);
-        leader.send(json!({"new": true, "end": ["j"]}));
-        assert!(leader.begin(json!({"end": more})).is_err());
-        assert!(leader.is_empty());
-    }
+    let leader = Leader::new(10);
+    leader.send(json!({"new": true, "end": ["j"]}));
+    assert!(leader.begin(json!({"end": ids(6)})).is_err());
+    assert!(leader.is_empty());
     let leader = Leader::new(WATCHED_JOBS_MAX);
     let mut request = WatchRequest::default();
     (request.new, request.end) = (true, ids(fermata_api::watches::JOBS_MAX + 1));

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use fermata_api::jobs::Wait;
 use fermata_api::watches::{JOBS_MAX, REPORTS_MAX, WatchRequest, WatchResponse};
@@ -17,12 +18,12 @@ use crate::state::budget::Share;
 
 /// Maximum jobs checked in one read of the replica, which blocks applying entries.
 const CHECKS_PER_READ_MAX: usize = 1_000;
-/// A response is full once its descriptions, parameters and unknown ids are this long.
+/// A response is full once its descriptions and parameters are this long.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 /// About the size of a whole job's other fields.
 const FULL_JOB_BYTES: usize = 1 << 10;
-/// An id counts as one more job for each this many bytes, which no valid id has.
-const ID_BYTES_PER_JOB: usize = 128;
+/// A busy watch has many requests a second, of which few need to renew its takes.
+const RENEWAL_GAP: Duration = Duration::from_secs(1);
 
 /// The sender's key and the id that it chose.
 pub(super) type Name = Arc<(Option<KeyHash>, Box<str>)>;
@@ -41,6 +42,9 @@ pub(super) struct Watch {
     entries: HashMap<Arc<str>, Entry>,
     /// Invariant: has each entry with `is_pending` once, and no other id.
     pending: VecDeque<Arc<str>>,
+    /// The entries that are takes with a lease (S116).
+    takes: HashSet<Arc<str>>,
+    renewed_at: Option<Instant>,
     _share: Share,
 }
 
@@ -62,6 +66,8 @@ impl Watch {
             newest: None,
             entries: HashMap::new(),
             pending: VecDeque::new(),
+            takes: HashSet::new(),
+            renewed_at: None,
             _share: share,
         }
     }
@@ -97,7 +103,7 @@ impl Watch {
                     let detail = format!("a watch may have at most {JOBS_MAX} jobs");
                     return Err(ApiError::overloaded(&detail));
                 }
-                let entry = Entry::new(wait, reserve(1 + id.len() / ID_BYTES_PER_JOB)?);
+                let entry = Entry::new(wait, reserve(1)?);
                 let id = Arc::from(id);
                 if !was_pending {
                     self.pending.push_back(Arc::clone(&id));
@@ -131,6 +137,18 @@ impl Watch {
         self.notify.notify_waiters();
     }
 
+    pub(super) fn takes_to_renew(&mut self) -> Option<Vec<Arc<str>>> {
+        if self.takes.is_empty() {
+            return None;
+        }
+        let now = Instant::now();
+        if self.renewed_at.is_some_and(|at| now < at + RENEWAL_GAP) {
+            return Some(Vec::new());
+        }
+        self.renewed_at = Some(now);
+        Some(self.takes.iter().cloned().collect())
+    }
+
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
@@ -157,6 +175,9 @@ impl Watch {
                 self.remove(&id, watchers);
                 reports.push(&id, report);
             } else if is_new && let Some(job) = entry.job() {
+                if entry.is_leased_take() {
+                    self.takes.insert(Arc::clone(&id));
+                }
                 let of_job = watchers.entry(Arc::clone(job)).or_default();
                 of_job.insert((Arc::clone(&self.name), id));
             }
@@ -173,12 +194,14 @@ impl Watch {
     /// Leaves the id in `pending`.
     fn remove(&mut self, id: &str, watchers: &mut Watchers) -> Option<Entry> {
         let (id, entry) = self.entries.remove_entry(id)?;
+        self.takes.remove(&id);
         untrack(watchers, &self.name, id, &entry);
         // The capacity that was reserved for the entries must bound the tables too.
         let kept = self.entries.len().max(4);
         if self.entries.capacity() > 8 * kept {
             self.entries.shrink_to(2 * kept);
             self.pending.shrink_to(2 * kept);
+            self.takes.shrink_to(2 * kept);
         }
         Some(entry)
     }
@@ -228,10 +251,7 @@ impl Reports {
                     + job.params.as_ref().map_or(0, |it| it.as_json().len());
                 self.body.full_jobs.push(*job);
             }
-            Report::Unknown => {
-                self.text_bytes += id.len();
-                self.body.unknown.push(id.to_owned());
-            }
+            Report::Unknown => self.body.unknown.push(id.to_owned()),
         }
     }
 }

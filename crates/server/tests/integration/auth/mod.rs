@@ -1,8 +1,10 @@
 //! API keys, roles, ownership and browsers.
 
+mod abandoned_work;
 mod batch;
 mod bindings;
 mod browsers;
+mod confined_costs;
 mod groups;
 mod idempotency;
 mod isolation;

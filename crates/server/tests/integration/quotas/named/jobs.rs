@@ -14,7 +14,7 @@ async fn a_permit_takes_two_requests_and_settles_by_unit() {
     let mut body = permit();
     body["cost"] = json!({"tokens": 900});
     let granted = launch(&node, "j", body.clone()).await;
-    let policy = "\"quota:llm%2Ftokens%2F3600s\";q=1000;w=3600";
+    let policy = "\"quota:llm%2Ftokens%2F3600s\";q=1000;w=3600;qu=\"tokens\"";
     assert_eq!(granted.header("ratelimit-policy"), Some(policy));
     let job = json!({"state": "active", "attempt": 1, "quota": "llm", "pool": "cap:llm", "confirm": true, "limits": []});
     assert_fields(&ok(granted), &job);

@@ -5,6 +5,8 @@ mod definitions;
 mod denials;
 mod fairness;
 mod jobs;
+mod rate_headers;
+mod take_leases;
 mod takes;
 mod usage;
 mod views;

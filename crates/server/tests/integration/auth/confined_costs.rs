@@ -1,0 +1,86 @@
+//! A key with `tenants` can use up only its own tenant's rate (S118).
+
+use super::*;
+
+const CHARGE: &str = "POST /v1/quotas/q/charge";
+const TAKE: &str = "POST /v1/quotas/q/take";
+const DAY: u64 = 86_400;
+
+fn tokens(count: u64) -> Value {
+    json!({"cost": {"tokens": count}})
+}
+
+/// A quota of 1,000,000 tokens a day, of which a tenant gets 1,000 in `tenant_s`, and two teams' keys.
+async fn teams(tenant_s: u64) -> (Node, [String; 2]) {
+    let node = secured().await;
+    let rate = |count: u64, seconds: u64| json!([{"unit": "tokens", "count": count, "per_seconds": seconds}]);
+    let quota =
+        json!({"rates": rate(1_000_000, DAY), "per_tenant": {"rates": rate(1_000, tenant_s)}});
+    node.expect(200, ROOT, "PUT /v1/quotas/q", quota).await;
+    let team = |id| json!({"role": "submitter", "capacity_keys": ["q"], "tenants": [id]});
+    let keys = [
+        node.create_key("a", team("a")).await,
+        node.create_key("b", team("b")).await,
+    ];
+    (node, keys)
+}
+
+async fn shared_use(node: &Node) -> Value {
+    let mut quota = node
+        .expect(200, ROOT, "GET /v1/quotas/q", Value::Null)
+        .await;
+    quota["usage"]["rates"][0]["used"].take()
+}
+
+#[tokio::test]
+async fn huge_charge_blocks_only_its_tenant() {
+    // A shorter rate may be overrun by its limit once more.
+    for (tenant_s, most) in [(DAY, 1_000), (3_600, 2_000)] {
+        let (node, [a, b]) = teams(tenant_s).await;
+        node.expect(200, &a, CHARGE, tokens(300)).await;
+        assert_eq!(shared_use(&node).await, 300);
+        for _ in 0..2 {
+            node.expect(200, &a, CHARGE, tokens(1_000_000_000)).await;
+            assert_eq!(shared_use(&node).await, most);
+        }
+        node.expect(429, &a, TAKE, tokens(1)).await;
+        node.expect(200, &b, TAKE, tokens(1_000)).await;
+
+        let trusted = json!({"cost": {"tokens": 50_000}, "tenant": "a"});
+        node.expect(200, ROOT, CHARGE, trusted).await;
+        assert_eq!(shared_use(&node).await, most + 51_000);
+    }
+}
+
+#[tokio::test]
+async fn huge_overrun_blocks_only_its_tenant() {
+    for (cost, used) in [
+        (json!({"tokens": 400}), 400),
+        (json!({"tokens": 1_000_000_000}), 1_000),
+        (json!({"tokens": 0, "cap:q": 1_000_000_000}), 0),
+    ] {
+        let (node, [a, b]) = teams(DAY).await;
+        let permit = json!({"id": "p", "quota": "q", "executor": "caller", "confirm": true, "cost": {"tokens": 100}});
+        node.expect(201, &a, "POST /v1/jobs", permit).await;
+        let report = json!({"attempt": 1, "code": 0, "cost": cost});
+        node.expect(200, &a, "POST /v1/jobs/p/completed", report)
+            .await;
+        assert_eq!(shared_use(&node).await, used, "{cost}");
+        node.expect(200, &b, TAKE, tokens(1_000)).await;
+    }
+}
+
+#[tokio::test]
+async fn cost_by_window_cannot_bypass_the_tenants_rate() {
+    let (node, [a, _]) = teams(DAY).await;
+    let cost = json!({"tokens": 1, "cap:q": 900_000});
+    let permit = json!({"quota": "q", "executor": "caller", "cost": cost});
+    for (request, body) in [
+        (TAKE, json!({"cost": cost})),
+        (CHARGE, json!({"cost": cost})),
+        ("POST /v1/jobs", permit),
+    ] {
+        assert_eq!(node.expect(403, &a, request, body).await["field"], "cost");
+    }
+    assert_eq!(shared_use(&node).await, 0);
+}
