@@ -139,7 +139,7 @@ export interface Outcomes {
   tryTake: Partial<Failed> & { rate?: TightestRate };
 }
 
-/** The rate that allows the fewest more takes like the last one. */
+/** The rate that takes like the last one would use up first. */
 export interface TightestRate {
   unit: string;
   limit: number;

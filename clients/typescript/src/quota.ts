@@ -59,7 +59,7 @@ export interface TakeResult {
   ok: boolean;
   /** After a denial, a lower bound for the time until a retry can succeed, if known. */
   retryAfterMs?: number;
-  /** What is left of the rate that allows the fewest more such takes. Absent if there is no rate. */
+  /** What is left of the rate that such takes would use up first. Absent if there is no rate. */
   remaining?: number;
   limit?: number;
   unit?: string;

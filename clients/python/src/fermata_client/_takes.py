@@ -27,7 +27,7 @@ class TakeResult:
     retry_after: float | None = None
     """After a denial, a lower bound in seconds, if time alone helps."""
     remaining: int | None = field(default=None, compare=False)
-    """What is left of the rate that allows the fewest more such takes. None if there is no rate."""
+    """What is left of the rate that such takes would use up first. None if there is no rate."""
     limit: int | None = field(default=None, compare=False)
     unit: str | None = field(default=None, compare=False)
     reset_after: float | None = field(default=None, compare=False)
