@@ -38,6 +38,7 @@ mod stream;
 mod telemetry;
 mod tls;
 mod waiting;
+mod write_timeout;
 
 use std::future::Future;
 use std::sync::Arc;

@@ -25,6 +25,7 @@ use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::routes::Router;
 use crate::tls::clients::{ClientAcceptor, Protocol};
+use crate::write_timeout::WriteTimeout;
 
 /// A fatal error of the HTTP server.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +39,9 @@ pub enum ServeError {
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Disconnects a client that stops reading, which frees its buffered response.
 #[cfg(target_os = "linux")]
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same on any system. It is longer, because a socket becomes writable only in large steps.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Grace period for requests in progress at shutdown.
 const SHUTDOWN_TIMEOUT_MS: u64 = 5_000;
 /// Delay after a transient accept error.
@@ -125,7 +128,8 @@ async fn connection(
         return;
     }
     #[cfg(target_os = "linux")]
-    if let Err(error) = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT)) {
+    if let Err(error) = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
+    {
         tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT");
     }
     let mut closed = std::pin::pin!(async move {
@@ -145,6 +149,8 @@ async fn connection(
     server
         .timer(TokioTimer::new())
         .header_read_timeout(Duration::from_millis(SERVER_IDLE_MS_MAX))
+        // Otherwise hyper may copy a body, and the copy would not count as unread.
+        .writev(true)
         .max_buf_size(HEAD_BYTES_MAX);
     let service = service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
@@ -160,7 +166,8 @@ async fn connection(
             })
         }
     });
-    let mut served = std::pin::pin!(server.serve_connection(TokioIo::new(stream), service));
+    let stream = TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT));
+    let mut served = std::pin::pin!(server.serve_connection(stream, service));
     let result = tokio::select! {
         result = served.as_mut() => result,
         () = closed => {

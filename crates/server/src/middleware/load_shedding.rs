@@ -2,8 +2,11 @@
 //!
 //! A flood of requests must not cost the leader its leadership. Waiting is cheap, so a long poll
 //! trades its request slot for one of the more numerous long-poll slots.
+//!
+//! A response outlives its slot, so its bytes have a limit of their own.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -19,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use crate::middleware::Continuation;
 use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::deadline::Deadline;
+use crate::protocol::deferred::Deferred;
 use crate::protocol::principal::Principal;
 use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
@@ -41,6 +45,7 @@ pub(crate) async fn admit(
         mut parts,
         mut body,
     } = request;
+    let reader = Reader::of(&parts);
     let mut response = match admitted(app, &mut parts, &mut body).await {
         Ok(body) => next.run(BoxedRequest { parts, body }).await,
         Err(error) => {
@@ -49,15 +54,52 @@ pub(crate) async fn admit(
         }
     };
     app.set_cluster_header(response.headers_mut());
-    response
+    let Some(reader) = reader else {
+        return response;
+    };
+    if response.extensions().get::<Deferred>().is_none() {
+        return reader.count(app, response).await;
+    }
+    let app = app.clone();
+    let rest = async move { reader.count(&app, Deferred::of(response).await).await };
+    Deferred::new(rest).into_response()
+}
+
+/// The client that a response is buffered for.
+struct Reader {
+    owner: Option<Arc<str>>,
+    is_read: bool,
+}
+
+impl Reader {
+    /// `None` for a forwarded request, since the client's own node counts the response.
+    fn of(parts: &Parts) -> Option<Self> {
+        let is_forwarded = parts.extensions.get::<Forwarded>().is_some();
+        (!is_forwarded).then(|| Self {
+            owner: owner(parts).cloned(),
+            is_read: parts.method.is_safe(),
+        })
+    }
+
+    async fn count(&self, app: &AppState, response: Response) -> Response {
+        let unread = &app.capacity.unread;
+        let counted = unread.count(self.owner.as_ref(), self.is_read, response);
+        counted.await.unwrap_or_else(|error| {
+            let mut response = error.into_response();
+            app.set_cluster_header(response.headers_mut());
+            response
+        })
+    }
+}
+
+fn owner(parts: &Parts) -> Option<&Arc<str>> {
+    Some(&parts.extensions.get::<Principal>()?.key.as_ref()?.owner)
 }
 
 async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<Bytes, ApiError> {
     let deadline = Deadline::of(&parts.headers, Instant::now())?;
-    let sender = parts.extensions.get::<Principal>();
-    let owner = sender.and_then(|it| Some(&it.key.as_ref()?.owner));
     let is_forwarded = parts.extensions.get::<Forwarded>().is_some();
-    let slot = app.capacity.admit(owner, is_forwarded)?;
+    let slot = app.capacity.admit(owner(parts), is_forwarded)?;
     let announced = parts.headers.get(CONTENT_LENGTH);
     let announced: Option<u64> = announced.and_then(|length| length.to_str().ok()?.parse().ok());
     if announced.is_some_and(|bytes| bytes > BODY_BYTES_MAX as u64) {

@@ -1,6 +1,6 @@
 //! Limits on concurrent requests, long polls, queued commands and buffered bytes.
 //!
-//! Except for response bytes, each is a [`Budget`], so one owner's load leaves room for others.
+//! Except for the bytes that batches reserve, each is a [`Budget`], so one owner's load leaves room for others.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -17,11 +17,16 @@ use crate::config::Config;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::budget::{Budget, Share};
+use crate::state::unread::{Counted, UnreadResponses, keep_until_freed};
 
 /// Maximum bytes of parameters in all batch responses that are being built or sent.
 const RESPONSE_BYTES_MAX: u32 = 128 << 20;
 /// Smaller responses reserve nothing, so that large ones cannot hold them up.
 const RESERVED_BYTES_MIN: usize = 256 << 10;
+/// Maximum bytes of all other responses that are being sent.
+const UNREAD_BYTES_MAX: usize = 128 << 20;
+/// The same for `/metrics`, which needs no key and must work while the node is overloaded.
+const UNREAD_SCRAPE_BYTES_MAX: usize = 32 << 20;
 /// The bytes that take as large a part of the proposal queue as one command does.
 const BYTES_PER_COMMAND: usize = (QUEUED_BYTES_MAX / QUEUED_COMMANDS_MAX) as usize;
 
@@ -33,6 +38,8 @@ pub(crate) struct Capacity {
     body_bytes: Arc<Budget>,
     commands: Arc<Budget>,
     response_bytes: Arc<Semaphore>,
+    pub(crate) unread: UnreadResponses,
+    pub(crate) unread_scrapes: UnreadResponses,
 }
 
 /// The capacity that one request and its body use.
@@ -63,6 +70,8 @@ impl Capacity {
             body_bytes: Budget::new(config.body_bytes_max),
             commands: Budget::new(QUEUED_COMMANDS_MAX as usize),
             response_bytes: Arc::new(Semaphore::new(RESPONSE_BYTES_MAX as usize)),
+            unread: UnreadResponses::new(UNREAD_BYTES_MAX),
+            unread_scrapes: UnreadResponses::new(UNREAD_SCRAPE_BYTES_MAX),
         }
     }
 
@@ -116,7 +125,7 @@ impl Capacity {
         until: Instant,
     ) -> Result<Reservation, ApiError> {
         if bytes < RESERVED_BYTES_MIN {
-            return Ok(Reservation(None));
+            return Ok(Reservation::default());
         }
         let bytes = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
@@ -127,7 +136,10 @@ impl Capacity {
         )
         .await
         {
-            Ok(Ok(permit)) => Ok(Reservation(Some(permit))),
+            Ok(Ok(permit)) => Ok(Reservation {
+                bytes: permit.num_permits(),
+                permit: Some(permit),
+            }),
             _ => Err(ApiError::overloaded(
                 "too many response bytes buffered on this node",
             )),
@@ -162,32 +174,26 @@ impl Capacity {
 }
 
 /// Capacity for one response.
-pub(crate) struct Reservation(Option<OwnedSemaphorePermit>);
+#[derive(Default)]
+pub(crate) struct Reservation {
+    permit: Option<OwnedSemaphorePermit>,
+    /// The rest of a longer response counts as unread.
+    bytes: usize,
+}
 
 impl Reservation {
+    /// For a response that deliberately reserves less than its size.
+    pub(crate) fn covering(self, bytes: usize) -> Self {
+        Self { bytes, ..self }
+    }
+
     /// Keeps the capacity until the response's bytes are freed, which a slow client delays.
-    pub(crate) async fn attach(self, response: Response) -> Result<Response, ApiError> {
-        let Some(permit) = self.0 else {
+    pub(crate) async fn attach(self, mut response: Response) -> Result<Response, ApiError> {
+        let Some(permit) = self.permit else {
             return Ok(response);
         };
-        let (parts, body) = response.into_parts();
-        let body = body.collect().await.map_err(|_| ApiError::unknown())?;
-        let body = Bytes::from_owner(ReservedBytes {
-            bytes: body.to_bytes(),
-            _permit: permit,
-        });
-        Ok(Response::from_parts(parts, body.into()))
-    }
-}
-
-struct ReservedBytes {
-    bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for ReservedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        response.extensions_mut().insert(Counted(self.bytes));
+        keep_until_freed(response, permit).await
     }
 }
 

@@ -24,7 +24,9 @@ pub(crate) async fn metrics(
     let shows_pools = app.options.metrics_pools == 0
         || !app.replica.read(has_own_readers)
         || reads_all(&app, &parts).await;
-    telemetry::metrics::metrics(&app, shows_pools).await
+    let response = telemetry::metrics::metrics(&app, shows_pools).await?;
+    let unread = &app.capacity.unread_scrapes;
+    unread.count(None, true, response).await
 }
 
 fn has_own_readers(pool: &Pool) -> bool {

@@ -374,9 +374,18 @@ async fn relay_within_capacity(
     leader: &Member,
     is_read: bool,
 ) -> Result<Response, ApiError> {
-    let bytes = answer.body.len() / 2;
-    match app.capacity.reserve_response(bytes, Instant::now()).await {
-        Ok(reservation) => reservation.attach(relay(answer, leader)).await,
+    let bytes = answer.body.len();
+    match app
+        .capacity
+        .reserve_response(bytes / 2, Instant::now())
+        .await
+    {
+        Ok(reservation) => {
+            reservation
+                .covering(bytes)
+                .attach(relay(answer, leader))
+                .await
+        }
         Err(overloaded) if is_read => Err(overloaded),
         Err(_) => Err(ApiError::unknown()),
     }

@@ -212,3 +212,34 @@ async fn a_teams_jobs_start_while_another_floods_the_cluster() {
         "B overtook A's backlog: {quota}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_owner_cannot_fill_a_node_with_unread_responses() {
+    let node = secured().await;
+    let settings = json!({"params_bytes_max": 64 << 10});
+    node.expect(200, ROOT, "PUT /v1/settings", settings).await;
+    let event = json!({"params": {"text": "x".repeat(60 << 10)}});
+    // 11 MiB, which is more than the sockets buffer.
+    for number in 0..190 {
+        let request = format!("PUT /v1/events/e{number}");
+        node.expect(200, ROOT, &request, event.clone()).await;
+    }
+    let viewer = |owner| json!({"role": "viewer", "owner": owner});
+    let a = Sender::new(&node, &node.create_key("a", viewer("a")).await);
+    let b = Sender::new(&node, &node.create_key("b", viewer("b")).await);
+    let list = "GET /v1/events?limit=1000";
+
+    let mut unread = Vec::new();
+    for _ in 0..8 {
+        unread.push(a.open(list, &Value::Null).await);
+    }
+    assert!(unread.iter().all(|it| it.status() == 200));
+    let rejected = a.send_once(list, &Value::Null).await;
+    assert_eq!(rejected.status, 503);
+    assert!(rejected.body.contains("unread response"), "{rejected:?}");
+    let other = b.send_once("GET /v1/events?limit=130", &Value::Null).await;
+    assert_eq!(other.status, 200);
+
+    drop(unread);
+    assert_eq!(a.send(list, &Value::Null).await.status, 200);
+}
