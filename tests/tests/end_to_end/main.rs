@@ -16,6 +16,7 @@ mod launches;
 mod logs;
 mod membership;
 mod named_quotas;
+mod nfs;
 mod paused_nodes;
 mod peer_partitions;
 mod quotas;

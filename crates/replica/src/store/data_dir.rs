@@ -88,7 +88,7 @@ impl DirectoryLock {
             .write(true)
             .open(&path)
             .map_err(ReplicaError::io("opening", &path))?;
-        lock(&file, folder)?;
+        file.try_lock().map_err(lock_error(folder))?;
         Ok(DirectoryLock { file })
     }
 }
@@ -100,14 +100,14 @@ impl Drop for DirectoryLock {
     }
 }
 
-/// Takes the lock, which lasts until `file` is closed.
-pub(super) fn lock(file: &File, folder: &Path) -> Result<(), ReplicaError> {
-    file.try_lock().map_err(|refused| match refused {
+/// Explains why the directory's lock could not be taken.
+pub(super) fn lock_error(folder: &Path) -> impl FnOnce(TryLockError) -> ReplicaError {
+    move |refused| match refused {
         TryLockError::WouldBlock => ReplicaError::InUse {
             folder: folder.to_path_buf(),
         },
         TryLockError::Error(cause) => ReplicaError::io("locking", &folder.join(LOCK))(cause),
-    })
+    }
 }
 
 impl Store {

@@ -189,7 +189,8 @@ async fn inspect_copy<T>(
     Ok((found, shared.read(query)))
 }
 
-/// Locks the directory, without creating a missing lock file.
+/// Keeps nodes out of the directory, without creating a missing lock file. The lock is shared,
+/// because on NFS an exclusive one needs write access.
 fn lock(folder: &Path) -> Result<Option<File>, ReplicaError> {
     let path = folder.join(data_dir::LOCK);
     let file = match File::open(&path) {
@@ -197,7 +198,8 @@ fn lock(folder: &Path) -> Result<Option<File>, ReplicaError> {
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(cause) => return Err(ReplicaError::io("opening", &path)(cause)),
     };
-    data_dir::lock(&file, folder)?;
+    file.try_lock_shared()
+        .map_err(data_dir::lock_error(folder))?;
     Ok(Some(file))
 }
 

@@ -447,7 +447,8 @@ pub(super) fn await_closed(folder: &Path) -> Result<(), ReplicaError> {
     let file = File::open(&path).map_err(ReplicaError::io("opening", &path))?;
     let begun = Instant::now();
     loop {
-        match file.try_lock() {
+        // On NFS an exclusive lock needs write access. A shared one also conflicts with sled's.
+        match file.try_lock_shared() {
             Ok(()) => return file.unlock().map_err(ReplicaError::io("unlocking", &path)),
             Err(TryLockError::WouldBlock) if begun.elapsed() < CLOSING_MAX => {
                 std::thread::sleep(CLOSING_POLL);

@@ -9,8 +9,8 @@
 //!
 //! A failure before the exchange only discards the copy.
 //!
-//! Limitations: requests wait while the databases are reopened. The file system must support
-//! `RENAME_EXCHANGE`.
+//! Limitations: requests wait while the databases are reopened. On a file system without
+//! `RENAME_EXCHANGE`, such as NFS, the database is never compacted.
 
 #[cfg(test)]
 mod tests;
@@ -20,6 +20,7 @@ use crate::model::error::ReplicaError;
 use crate::store::data_dir;
 use crate::store::monitor::allocated_bytes;
 use rustix::fs::{CWD, RenameFlags};
+use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -45,6 +46,8 @@ pub(super) enum Compaction {
     /// The database is measured at this time.
     Due(Instant),
     Copying(Box<Replacement>),
+    /// The directories cannot be exchanged, so every copy would be wasted.
+    Unsupported,
 }
 
 impl Compaction {
@@ -58,7 +61,7 @@ impl Compaction {
     /// The time until the next step. `pause` applies between the steps of a copy.
     pub(super) fn wait(&self, pause: Duration) -> Duration {
         match self {
-            Compaction::Idle => Duration::MAX,
+            Compaction::Idle | Compaction::Unsupported => Duration::MAX,
             Compaction::Due(at) => at.saturating_duration_since(Instant::now()),
             Compaction::Copying(_) => pause,
         }
@@ -78,7 +81,7 @@ impl Compaction {
             Ok(None) => Ok(database),
             Ok(Some(deleted)) => {
                 removals.extend(deleted);
-                database.replace()
+                database.replace(self)
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot compact the snapshot database; will retry");
@@ -92,12 +95,11 @@ impl Compaction {
     /// Advances the copy. Once it is complete, returns its deleted generations.
     fn prepare(&mut self, database: &Database) -> Result<Option<Vec<u64>>, ReplicaError> {
         match mem::replace(self, Compaction::Idle) {
-            Compaction::Idle => {}
+            unchanged @ (Compaction::Idle | Compaction::Unsupported) => *self = unchanged,
             Compaction::Due(_) => {
                 let live = database.live_bytes()?;
                 if used_bytes(&database.folder)? > live * OVERHEAD_FACTOR_MAX + SLACK_BYTES {
-                    ensure_room(&database.folder, live * STORED_FACTOR)?;
-                    *self = Compaction::Copying(Box::new(Replacement::create(&database.folder)?));
+                    *self = Compaction::begin(&database.folder, live)?;
                 }
             }
             Compaction::Copying(mut replacement) => {
@@ -109,6 +111,29 @@ impl Compaction {
             }
         }
         Ok(None)
+    }
+
+    fn begin(folder: &Path, live_bytes: u64) -> Result<Compaction, ReplicaError> {
+        if let Err(cause) = probe_exchange(folder)? {
+            return Ok(Compaction::after_failed_exchange(cause));
+        }
+        ensure_room(folder, live_bytes * STORED_FACTOR)?;
+        Ok(Compaction::Copying(Box::new(Replacement::create(folder)?)))
+    }
+
+    fn after_failed_exchange(error: Errno) -> Compaction {
+        let lacks_exchange = [Errno::INVAL, Errno::NOSYS, Errno::NOTSUP].contains(&error);
+        // For example, the directory is a mount point, or in a lower layer of an overlay.
+        let is_immovable = [Errno::BUSY, Errno::XDEV, Errno::PERM].contains(&error);
+        if lacks_exchange || is_immovable {
+            tracing::warn!(
+                %error,
+                "the file system cannot exchange directories, so the snapshot database will not shrink"
+            );
+            return Compaction::Unsupported;
+        }
+        tracing::warn!(%error, "cannot compact the snapshot database; will retry");
+        Compaction::Due(Instant::now() + RETRY_INTERVAL)
     }
 }
 
@@ -211,14 +236,14 @@ impl Database {
     }
 
     /// Switches to the finished copy. Both are closed meanwhile, since sled finds files by path.
-    fn replace(self) -> Result<Database, ReplicaError> {
+    fn replace(self, compaction: &mut Compaction) -> Result<Database, ReplicaError> {
         let (next, arriving) = (self.next, self.arriving);
         // Closing would hide a failed write, and this database stays if the exchange fails.
         self.sync()?;
         let folder = self.close()?;
         match exchange(&folder) {
             Ok(()) => tracing::info!("snapshot database compacted"),
-            Err(error) => tracing::warn!(%error, "cannot compact the snapshot database"),
+            Err(cause) => *compaction = Compaction::after_failed_exchange(cause),
         }
         // The exchange must be durable before the next write is acknowledged.
         sync_parent(&folder)?;
@@ -235,9 +260,20 @@ fn copy_path(folder: &Path) -> PathBuf {
     folder.with_extension("partial")
 }
 
-fn exchange(folder: &Path) -> Result<(), ReplicaError> {
+fn exchange(folder: &Path) -> Result<(), Errno> {
     rustix::fs::renameat_with(CWD, copy_path(folder), CWD, folder, RenameFlags::EXCHANGE)
-        .map_err(|cause| ReplicaError::io("atomically replacing", folder)(cause.into()))
+}
+
+/// Exchanges two empty directories in the copy's place, where a restart deletes any leftovers.
+fn probe_exchange(folder: &Path) -> Result<Result<(), Errno>, ReplicaError> {
+    remove_copy(folder)?;
+    let probe = copy_path(folder).join("probe");
+    for path in [&probe, &copy_path(&probe)] {
+        fs::create_dir_all(path).map_err(ReplicaError::io("creating", path))?;
+    }
+    let exchanged = exchange(&probe);
+    remove_copy(folder)?;
+    Ok(exchanged)
 }
 
 /// Deletes the copy of the database in `folder`, if there is one. A failure only wastes space.

@@ -189,7 +189,22 @@ fn failed_exchange_keeps_the_original() {
     let (database, compaction) = copying(directory.path());
     drop(compaction);
     remove_copy(&database.folder).unwrap();
-    assert_holds(&database.replace().unwrap(), 0, CHUNKS);
+    let mut compaction = Compaction::Idle;
+    assert_holds(&database.replace(&mut compaction).unwrap(), 0, CHUNKS);
+    assert!(matches!(compaction, Compaction::Due(_)));
+}
+
+#[test]
+fn unsupported_exchange_is_never_retried() {
+    let directory = TempDir::new().unwrap();
+    let database = Database::open(&directory.path().join(FOLDER)).unwrap();
+    for cause in [Errno::INVAL, Errno::XDEV] {
+        let mut compaction = Compaction::after_failed_exchange(cause);
+        compaction.schedule();
+        assert!(compaction.prepare(&database).unwrap().is_none());
+        assert!(matches!(compaction, Compaction::Unsupported));
+        assert_eq!(compaction.wait(Duration::ZERO), Duration::MAX);
+    }
 }
 
 #[test]
