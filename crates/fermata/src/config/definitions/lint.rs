@@ -13,6 +13,11 @@ use super::tree::{Tree, object};
 /// Only this many fields of an object are examined, so that a huge one is refused quickly.
 const FIELDS_MAX: usize = 100;
 
+const UNLIMITED: &str = "means unlimited";
+const UNSET: &str = "is the same as leaving it out";
+const NO_TENANT_LIMITS: &str =
+    "means that tenants have no limits of their own; indent their limits further than per_tenant";
+
 /// The paths of all fields and limit types that a `T` does not support.
 pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String> {
     let mut found = unknown_fields::<T>("", definition);
@@ -33,26 +38,41 @@ pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String>
     found
 }
 
-/// The paths of nulls that lift a limit. They often come from an unset template variable.
-pub(super) fn unlimited_nulls(definition: &Tree) -> Vec<String> {
+/// The paths of nulls that lift or change a limit, each with its effect. They often come from an
+/// unset template variable, or from YAML lines that are indented too little.
+///
+/// The decoder rejects a null list, such as an empty `rates:` or `limits:`.
+pub(super) fn unlimited_nulls(definition: &Tree) -> Vec<(String, &'static str)> {
     let mut found = Vec::new();
+    let mut check = |path: &str, tree: &Tree, effect_of: &dyn Fn(&str) -> Option<&'static str>| {
+        for (field, _) in tree.fields().iter().filter(|(_, value)| value.is_null()) {
+            found.extend(effect_of(field).map(|effect| (format!("{path}{field}"), effect)));
+        }
+    };
+    let of_definition = |field: &str| match field {
+        "max" | "queue" => Some(UNLIMITED),
+        "per_tenant" => Some(NO_TENANT_LIMITS),
+        "category" | "event" | "inherit_rates" | "queue_timeout_s" | "quota" => Some(UNSET),
+        _ => None,
+    };
+    let mut parts = vec![(String::new(), definition)];
     let of_tenants = definition.get("per_tenant");
-    for (path, limits) in [("max", Some(definition)), ("per_tenant.max", of_tenants)] {
-        if limits
-            .and_then(|it| it.get("max"))
-            .is_some_and(Tree::is_null)
-        {
-            found.push(path.to_owned());
+    parts.extend(of_tenants.map(|tree| ("per_tenant.".to_owned(), tree)));
+    parts.extend(items("", definition, "nodes"));
+    for (path, part) in parts {
+        check(&path, part, &of_definition);
+        for (path, rate) in items(&path, part, "rates") {
+            check(&path, rate, &|_| Some(UNSET));
         }
     }
     for (path, limit) in limits(definition) {
-        for field in ["amount", "rate"] {
-            if limit.get(field).is_some_and(Tree::is_null)
-                && limit_type(limit).as_deref() == Some("job")
-            {
-                found.push(format!("{path}{field}"));
-            }
-        }
+        let is_job = limit_type(limit).as_deref() == Some("job");
+        check(&path, limit, &|field| match field {
+            "amount" | "rate" if is_job => Some(UNLIMITED),
+            // The check of keys reports these.
+            "cap_key" | "key" => None,
+            _ => Some(UNSET),
+        });
     }
     found
 }

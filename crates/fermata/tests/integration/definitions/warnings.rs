@@ -78,3 +78,58 @@ fn apply_names_changed_fields_and_warns_when_it_enables() {
     let report = cluster.json(&["apply", "-f", &file]);
     assert_eq!(report["changed_fields"], json!(["priority", "title"]));
 }
+
+#[test]
+fn empty_keys_that_change_a_limit_are_reported() {
+    let cluster = Cluster::start();
+    let quota = |lines: &str| format!("quotas:\n- name: q\n  {lines}\n");
+    let event = |lines: &str| format!("id: e\n{lines}\n");
+    let rate = "[{count: 9, per_seconds: 1, style: token_bucket, burst: }]";
+    #[rustfmt::skip]
+    let cases = [
+        (quota("per_tenant:\n  max: 2"), 0, "per_tenant is null, which means that tenants"),
+        (quota("per_tenant:\n    queue:"), 0, "per_tenant.queue is null, which means unlimited"),
+        (quota(&format!("rates: {rate}")), 0, " rates[0].burst is null"),
+        (quota(&format!("per_tenant: {{rates: {rate}}}")), 0, "per_tenant.rates[0].burst is null"),
+        (event("quota:"), 0, "quota is null"),
+        (event("category:"), 0, "category is null"),
+        (event("queue_timeout_s:"), 0, "queue_timeout_s is null"),
+        (event("limits: [{type: job, amount: 2, weight: }]"), 0, "limits[0].weight is null"),
+        (event("type: workflow\nnodes: [{id: a, quota: }]"), 0, "nodes[0].quota is null"),
+        (quota("rates:"), 2, "rates"),
+        (quota("queue:"), 2, "queue"),
+        (quota("per_tenant:\n    rates:"), 2, "per_tenant.rates"),
+        (event("limits:"), 2, "limits"),
+        ("settings:\n  universal_limits:\n".to_owned(), 2, "universal_limits"),
+        ("settings:\n  universal_limits:\n    default:\n".to_owned(), 2, "default"),
+    ];
+    for (text, code, message) in cases {
+        apply(&cluster, "empty.yaml", &text).assert_exit(code, message);
+    }
+    let harmless = apply(&cluster, "title.yaml", &event("title:\nparams: {max: }"));
+    assert_eq!(harmless.assert_exit(0, "updated").stderr, "");
+}
+
+#[test]
+fn exports_get_no_warning() {
+    let cluster = Cluster::start();
+    let rates = json!([{"count": 9, "per_seconds": 1}, {"count": 9, "period": "day"}]);
+    let file = json!({
+        "quotas": [
+            {"name": "plain"},
+            {"name": "empty", "per_tenant": {}},
+            {"name": "rated", "rates": rates, "per_tenant": {"rates": rates}},
+        ],
+        "categories": [{"id": "c"}],
+        "events": [
+            {"id": "e", "limits": [{"type": "job"}, {"type": "retry", "amount": 1, "duration": 1}]},
+            {"id": "w", "type": "workflow", "nodes": [{"id": "n"}]},
+        ],
+    });
+    apply(&cluster, "all.json", &file.to_string()).assert_exit(0, "created");
+    for syntax in ["json", "toml", "yaml"] {
+        let export = cluster.run(&["export", "--format", syntax]);
+        let output = apply(&cluster, "export", &export.assert_exit(0, "").stdout);
+        assert_eq!(output.assert_exit(0, "unchanged").stderr, "");
+    }
+}
