@@ -100,7 +100,7 @@ impl Group {
                 "semver",
                 "Rust API breaks (cargo-semver-checks, git history)",
             ),
-            Self::Faults => ("faults", "planted faults (git, strace)"),
+            Self::Faults => ("faults", "planted faults (git, strace, Python, Node.js)"),
         }
     }
 

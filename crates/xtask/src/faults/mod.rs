@@ -8,18 +8,27 @@
 //! Test: fermata-pool --test integration cases::all_cases_pass
 //! ```
 //!
+//! A fault in a client names its test in one of these forms:
+//!
+//! ```text
+//! Test: pytest clients/python/tests/FILE.py::TEST
+//! Test: node clients/typescript/tests/FILE.test.mjs NAME OF THE TEST
+//! ```
+//!
 //! Each patch is applied to a copy of the tree in `target/faults`. The copy must compile, and the
 //! named test must fail. `tidy` reports patches that no longer apply.
 //!
 //! The copy reuses the dependencies in the main build directory. Its binaries go to a separate
 //! target directory, so that nobody runs a faulty one by mistake.
 
-use std::fs;
-use std::io;
+mod client_test;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Instant;
+use std::{fmt, fs, io};
 
+use self::client_test::{ClientTest, Verdict};
 use crate::{cargo, tidy};
 
 /// Where the patches are.
@@ -38,10 +47,46 @@ struct Fault {
     patch: PathBuf,
     description: String,
     rule: String,
+    test: Test,
+}
+
+/// The test that must catch a fault.
+enum Test {
+    Cargo(CargoTest),
+    Client(ClientTest),
+}
+
+struct CargoTest {
     package: String,
     /// `--lib`, or `--test NAME`.
     target: Vec<String>,
-    test: String,
+    name: String,
+}
+
+impl Test {
+    fn parse(line: &str) -> Option<Self> {
+        match line.split_once(' ')? {
+            ("pytest", rest) => ClientTest::pytest(rest).map(Self::Client),
+            ("node", rest) => ClientTest::node(rest).map(Self::Client),
+            (package, rest) => {
+                let (target, name) = rest.rsplit_once(' ')?;
+                Some(Self::Cargo(CargoTest {
+                    package: package.to_owned(),
+                    target: target.split_whitespace().map(str::to_owned).collect(),
+                    name: name.to_owned(),
+                }))
+            }
+        }
+    }
+}
+
+impl fmt::Display for Test {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cargo(test) => write!(f, "{} {}", test.package, test.name),
+            Self::Client(test) => write!(f, "{test}"),
+        }
+    }
 }
 
 /// Runs the faults whose names contain one of `filters`, or all if there is no filter.
@@ -89,12 +134,10 @@ pub(crate) fn list(root: &Path) -> bool {
                     name,
                     description,
                     rule,
+                    test,
                     ..
                 } = &fault;
-                println!(
-                    "{name}: {description} ({rule}); {} {}",
-                    fault.package, fault.test
-                );
+                println!("{name}: {description} ({rule}); {test}");
             }
             true
         }
@@ -105,7 +148,8 @@ pub(crate) fn list(root: &Path) -> bool {
     }
 }
 
-/// Returns `(path, message)` for each patch that lacks a header or does not apply.
+/// Returns `(path, message)` for each patch that lacks a header, does not apply or names a missing
+/// test file.
 pub(crate) fn errors(root: &Path) -> Vec<(String, String)> {
     if !root.join(DIRECTORY).exists() {
         return Vec::new();
@@ -114,12 +158,17 @@ pub(crate) fn errors(root: &Path) -> Vec<(String, String)> {
         Ok(faults) => faults,
         Err(reason) => return vec![(DIRECTORY.to_owned(), reason.to_string())],
     };
-    let does_not_apply = |fault: Fault| {
-        let reason = patched(root, &fault).err()?;
-        let path = format!("{DIRECTORY}/{}.patch", fault.name);
-        Some((path, format!("patch does not apply: {reason}")))
+    let error = |fault: Fault| {
+        let message = match (patched(root, &fault), &fault.test) {
+            (Err(reason), _) => format!("patch does not apply: {reason}"),
+            (_, Test::Client(test)) if !root.join(test.file()).exists() => {
+                format!("{} does not exist", test.file())
+            }
+            _ => return None,
+        };
+        Some((format!("{DIRECTORY}/{}.patch", fault.name), message))
     };
-    faults.into_iter().filter_map(does_not_apply).collect()
+    faults.into_iter().filter_map(error).collect()
 }
 
 fn read(root: &Path) -> io::Result<Vec<Fault>> {
@@ -150,20 +199,18 @@ fn parse(patch: PathBuf) -> io::Result<Fault> {
         })
     };
     let (description, rule, test) = (line("Fault")?, line("Rule")?, line("Test")?);
-    let mut words: Vec<String> = test.split_whitespace().map(str::to_owned).collect();
-    if words.len() < 3 {
-        let reason =
-            format!("{DIRECTORY}/{name}.patch: `Test:` must name a package, a target and a test");
-        return Err(io::Error::other(reason));
-    }
+    let test = Test::parse(test.trim()).ok_or_else(|| {
+        io::Error::other(format!(
+            "{DIRECTORY}/{name}.patch: `Test:` must be `PACKAGE TARGET TEST`, \
+             `pytest FILE::TEST` or `node FILE TEST`"
+        ))
+    })?;
     Ok(Fault {
-        description,
-        rule,
-        package: words.remove(0),
-        test: words.pop().unwrap_or_default(),
-        target: words,
         name,
         patch,
+        description,
+        rule,
+        test,
     })
 }
 
@@ -171,12 +218,25 @@ fn parse(patch: PathBuf) -> io::Result<Fault> {
 fn check_fault(root: &Path, fault: &Fault) -> io::Result<()> {
     let copy = copy(root)?;
     let (path, text) = patched(&copy, fault)?;
+    // A script compiles nothing, so a missing tool or file would otherwise look like a catch.
+    if let Test::Client(test) = &fault.test
+        && let (Verdict::Failed, output) = test.run(root, &copy)?
+    {
+        return Err(failed(&format!("{test} fails without the fault"), &output));
+    }
     // The next call of `copy` restores the file.
     fs::write(path, text)?;
-    is_caught(root, &copy, fault)
+    let verdict = match &fault.test {
+        Test::Cargo(test) => run_cargo_test(root, &copy, test)?,
+        Test::Client(test) => test.run(root, &copy)?.0,
+    };
+    match verdict {
+        Verdict::Failed => Ok(()),
+        Verdict::Passed => Err(io::Error::other(format!("{} still passes", fault.test))),
+    }
 }
 
-fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
+fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<Verdict> {
     let mut arguments = vec!["test", "--locked"];
     // Cargo hashes paths relative to the workspace. Without a distinct profile, faulty artifacts
     // would overwrite those of the main tree in the shared build directory.
@@ -185,8 +245,8 @@ fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
         .collect();
     arguments.extend(profiles.iter().map(String::as_str));
     // Every crate has a target named `integration`, so `--workspace` would rebuild them all.
-    arguments.extend(["--package", &fault.package]);
-    arguments.extend(fault.target.iter().map(String::as_str));
+    arguments.extend(["--package", &test.package]);
+    arguments.extend(test.target.iter().map(String::as_str));
     let cargo_test = || {
         let mut command = cargo(copy, &arguments);
         command
@@ -203,23 +263,22 @@ fn is_caught(root: &Path, copy: &Path, fault: &Fault) -> io::Result<()> {
         return Err(failed("the patched tree does not compile", &built));
     }
     let ran = cargo_test()
-        .args(["--", "--include-ignored", "--exact", &fault.test])
+        .args(["--", "--include-ignored", "--exact", &test.name])
         .output()?;
     let text = String::from_utf8_lossy(&ran.stdout);
     if !text.contains("running 1 test") {
-        let reason = format!("there is no test {}", fault.test);
+        let reason = format!("there is no test {}", test.name);
         return Err(failed(&reason, &ran));
     }
     if ran.status.success() {
-        let reason = format!("{} still passes", fault.test);
-        return Err(io::Error::other(reason));
+        return Ok(Verdict::Passed);
     }
-    Ok(())
+    Ok(Verdict::Failed)
 }
 
 fn failed(description: &str, output: &Output) -> io::Error {
-    let text = String::from_utf8_lossy(&output.stderr);
-    io::Error::other(format!("{description}:\n{text}"))
+    let [out, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    io::Error::other(format!("{description}:\n{out}{errors}"))
 }
 
 /// Returns the file that the fault changes and its patched contents.
