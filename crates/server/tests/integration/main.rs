@@ -14,6 +14,7 @@ mod callers;
 mod dashboard;
 mod definitions;
 mod drains;
+mod echoes;
 mod excerpts;
 mod failed_jobs;
 mod forwarding;
