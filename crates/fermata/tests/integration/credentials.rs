@@ -146,6 +146,39 @@ fn keys_are_created_listed_and_revoked() {
 }
 
 #[test]
+fn revocation_reports_the_remaining_work() {
+    let cluster = start();
+    let key = create(&cluster, "a --role submitter --limits --owner team");
+    create(&cluster, "b --role viewer --owner team");
+    run(&cluster, &key, &format!("{SUBMIT} --id left")).assert_exit(0, "");
+    run(&cluster, ADMIN, SUBMIT).assert_exit(0, "");
+    run(&cluster, ADMIN, "key revoke a")
+        .assert_exit(0, "can still use: b")
+        .assert_exit(0, "1 queued");
+    let expected = serde_json::json!({"revoked": "b", "owner": "team", "valid_keys": [],
+                                      "unfinished": {"queued": 1}, "truncated": false});
+    assert_eq!(
+        run(&cluster, ADMIN, "key revoke b --output json").json(),
+        expected
+    );
+    run(&cluster, ADMIN, "job list --owner team").assert_exit(0, "left");
+}
+
+#[test]
+fn forced_cancellation_does_not_wait_for_the_command() {
+    let cluster = start();
+    let mut worker = command(&cluster, ADMIN, "worker --server w -- sh -c");
+    worker.arg("echo $$ > pid; trap '' TERM; while :; do sleep 0.1; done");
+    let _worker = Process::start(&mut worker, cluster.path("worker.log"));
+    run(&cluster, ADMIN, &format!("{SUBMIT} --id j")).assert_exit(0, "");
+    let pid = wait_for_line(&cluster.path("pid"));
+    run(&cluster, ADMIN, "job cancel --force --pool cap:k").assert_exit(2, "--force");
+    let job = run(&cluster, ADMIN, "job cancel --force j --output json").json();
+    assert_eq!(job["reason"], "cancelled");
+    wait_for_exit(&pid);
+}
+
+#[test]
 fn key_files_are_trimmed_checked_and_preferred() {
     let cluster = start();
     let list = || run(&cluster, "wrong", "job list --api-key-file key");

@@ -62,7 +62,8 @@ pub(crate) async fn watch(
     };
     let deferred = Deferred::new(async move {
         let visibility = principal.visibility();
-        let mut response = match wait(&app, &turn, claim, &visibility, &slot, until).await {
+        let waited = wait(&app, &turn, claim, &visibility, &slot, until).await;
+        let mut response = match app.check_revocation(&principal).and(waited) {
             Ok(mut body) => {
                 add_retry_delays(&app, &visibility, &mut body);
                 turn.finish();

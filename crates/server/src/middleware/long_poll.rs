@@ -123,6 +123,9 @@ async fn wait(
         }
         _ => return Response::from_parts(parts, body.into()),
     };
+    if let Err(error) = app.check_revocation(&principal) {
+        held = error.into_response();
+    }
     keep_cluster_headers(&parts.headers, &mut held);
     held
 }

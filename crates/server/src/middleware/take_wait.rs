@@ -14,7 +14,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use fermata_api::jobs::{Job, Wait};
+use fermata_api::jobs::{Job, JobState, Wait};
 use fermata_api::named_quotas::TakeQuery;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::routes;
@@ -101,6 +101,9 @@ async fn wait(
         let ended = waiter
             .until_ended(&parts.headers, take, begun + timeout + GRACE)
             .await?;
+        if ended.state == JobState::Aborted {
+            app.check_revocation(&waiter.principal)?;
+        }
         let visibility = waiter.principal.visibility();
         response = app.ended_take_response(ended, begun.elapsed() < timeout, &visibility);
         keep_cluster_headers(&parts.headers, &mut response);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_pool::Pool;
+use fermata_pool::access::ApiKey;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
@@ -134,19 +135,24 @@ impl AppState {
         }
         self.check_expiry(principal)?;
         self.check_session(principal)?;
-        let Some(key) = principal.replicated_key() else {
-            return Ok(());
+        self.check_revocation(principal)?;
+        let is_verified = principal.replicated_key().is_none() || self.are_keys_fresh();
+        is_verified.then_some(()).ok_or_else(unverifiable)
+    }
+
+    /// A wait ends with this check, so that work which a revocation withdrew reports the cause.
+    pub(crate) fn check_revocation(&self, principal: &Principal) -> Result<(), ApiError> {
+        let is_revoked = |key: &ApiKey| {
+            self.replica
+                .read(|pool| pool.key_with_hash(&key.hash).is_none())
         };
-        if self
-            .replica
-            .read(|pool| pool.key_with_hash(&key.hash).is_none())
-        {
+        if principal.replicated_key().is_some_and(is_revoked) {
             return Err(ApiError::denied(
                 Denial::Unauthenticated,
                 "the API key was revoked",
             ));
         }
-        self.are_keys_fresh().then_some(()).ok_or_else(unverifiable)
+        Ok(())
     }
 }
 

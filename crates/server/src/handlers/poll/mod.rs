@@ -38,6 +38,7 @@ use fermata_api::query::CallQuery;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, WorkerPoll};
 use fermata_pool::Pool;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Claim, Command};
+use fermata_pool::id::check_id;
 use fermata_replica::Leadership;
 use http::StatusCode;
 use tokio::sync::watch;
@@ -67,6 +68,11 @@ pub(crate) async fn poll(
     let mut leadership = app.replica.leadership();
     let claim = claim(&leadership.borrow_and_update())
         .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
+    // An unknown job is named in `stop`, so its id must be bounded.
+    for (position, held) in body.holds.iter().enumerate() {
+        check_id("job", &held.job)
+            .map_err(|error| from_api::invalid(error.under(&format!("holds[{position}]"))))?;
+    }
     let ended = body.completed.iter().map(attempt_of).collect();
     let holder = from_api::holder(&server, body.incarnation);
     app.claim_server(&principal, deadline, &holder).await?;
