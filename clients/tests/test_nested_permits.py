@@ -97,6 +97,34 @@ def test_concurrent_nested_permits_use_every_slot_and_no_more(each: Each, cluste
         assert cluster.used(quota) == {"requests": count + 1, "tokens": count + 1}
 
 
+def test_nested_calls_take_the_enclosing_tenant(each: Each, cluster, vendor):
+    @each
+    def _(case: Case):
+        driver, quota, held = case.driver(), case.name(), HeldVendor(case)
+        rates = [{"unit": "requests", "count": 100, "per_seconds": 3600}]
+        limits = {"max": 4, "queue": 100, "per_tenant": {"max": 1, "rates": rates}}
+        cluster.api("PUT", f"/v1/quotas/{quota}", limits)
+        driver.send(**nested(quota, *[nested(quota, url=held.url)] * 5, tenant="acme"))
+        for started in range(1, 6):
+            held.wait_for_calls(started)
+            cluster.wait_for_usage(quota, running=1, queued=5 - started)
+            held.finishes.release()
+        assert granted([driver.result()]) == 6
+        assert held.running_max == 1
+
+        chat = {"op": "chat", "sdk": "openai", "quota": quota, "prompt": "Hi", "max_tokens": 50}
+        chat |= {"base_url": vendor.base_url("openai"), "api_key": vendor.account().key}
+        outer = driver.call(**nested(quota, chat, chat | {"tenant": "other"}, tenant="acme"))
+        assert outer["inner"] == [{"text": TEXT}] * 2
+        cluster.wait_for_usage(quota, running=0, queued=0)
+
+        def remaining(tenant):
+            return driver.call("take_result", quota=quota, tenant=tenant)["rate"][3]
+
+        # Each take costs one more request.
+        assert (remaining("acme"), remaining("other")) == (100 - 8 - 1, 100 - 1 - 1)
+
+
 def test_permit_can_opt_out_of_borrowing(each: Each):
     @each
     def _(case: Case):

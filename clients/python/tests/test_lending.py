@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import contextvars
+import functools
 
 import httpx2
 import pytest
@@ -65,6 +67,32 @@ def test_only_a_block_of_the_same_quota_and_cluster_lends(node, quota):
         acquired = quota.acquire()
         assert lender(quota) is None
         acquired.release()
+
+
+def tenant_of_new_permit(node, quota, **options):
+    with quota.permit(**options) as permit:
+        return next(body.get("tenant") for body in node.bodies("jobs") if body["id"] == permit.id)
+
+
+def test_nested_permit_without_a_tenant_takes_the_enclosing_one(node, quota):
+    tenant = functools.partial(tenant_of_new_permit, node)
+    with Fermata() as fermata, quota.permit(tenant="acme"):
+        assert tenant(quota) == tenant(quota, borrow=False) == tenant(fermata.quota("q")) == "acme"
+        assert tenant(fermata.quota("r")) is None
+        with quota.permit(tenant="own"):
+            assert tenant(quota) == "own"
+        with fermata.context(tenant="context"):
+            assert tenant(quota) == "context"
+        outlives_block = contextvars.copy_context()
+    assert outlives_block.run(tenant, quota) is None
+
+
+def test_lost_permit_still_passes_on_its_tenant(node, quota):
+    with Fermata() as fermata, fermata.quota("q").permit(tenant="acme") as outer:
+        fermata.close()
+        assert outer.lost
+        with Fermata() as other, other.quota("r").permit():
+            assert tenant_of_new_permit(node, quota) == "acme"
 
 
 def test_permit_that_opts_out_hides_the_outer_slot(node, quota):

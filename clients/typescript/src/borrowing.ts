@@ -24,14 +24,22 @@ export class Lender {
   /** The nested permits that wait for this slot or their own, oldest first. */
   readonly waiters = new Set<() => void>();
   #isClosed = false;
+  #isRunning = true;
   #onReturn: (() => void) | undefined;
 
   constructor(
     private readonly session: Session,
     private readonly quota: string,
+    private readonly tenant: string | undefined,
     readonly job: string,
     private readonly isHeld: () => boolean,
   ) {}
+
+  /** The tenant of the innermost running callback of this quota, even if its permit cannot lend. */
+  static enclosingTenant(session: Session, quota: string): string | undefined {
+    const lenders = enclosing.getStore();
+    return lenders?.find((lender) => lender.#isRunning && lender.covers(session, quota))?.tenant;
+  }
 
   get isFree(): boolean {
     return !this.isLent && !this.#isClosed && this.isHeld();
@@ -42,12 +50,16 @@ export class Lender {
   }
 
   /** `mayBorrow` is false if this permit opted out, which says that the outer slots are in use. */
-  run<T>(work: () => T, mayBorrow: boolean): T {
+  async run<T>(work: () => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
     const outer = (enclosing.getStore() ?? [])
       // A callback that schedules its successor must not build an endless list.
-      .filter((lender) => !lender.#isClosed)
+      .filter((lender) => lender.#isRunning)
       .filter((lender) => mayBorrow || !lender.covers(this.session, this.quota));
-    return enclosing.run([this, ...outer], work);
+    try {
+      return await enclosing.run([this, ...outer], work);
+    } finally {
+      this.#isRunning = false;
+    }
   }
 
   /** Stops lending. The current borrower keeps the slot. */

@@ -56,6 +56,7 @@ export class Permit {
 
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
+    demand.tenant ??= Lender.enclosingTenant(session, demand.quota);
     const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
     const launch = request(origin);
@@ -147,12 +148,12 @@ export class Permit {
    * Calls `work`, whose nested permits may borrow the slot until `end`.
    * @internal
    */
-  lendTo<T>(work: (permit: Permit) => T, mayBorrow: boolean): T {
+  lendTo<T>(work: (permit: Permit) => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
     const { session, demand } = this.#origin;
     const validUntil = this.#validUntil;
     // A permit that failed open has no slot.
     const isHeld = () => validUntil !== undefined && now() < Atomics.load(...validUntil);
-    this.#lender = new Lender(session, demand.quota, this.id, isHeld);
+    this.#lender = new Lender(session, demand.quota, demand.tenant, this.id, isHeld);
     return this.#lender.run(() => work(this), mayBorrow);
   }
 

@@ -272,3 +272,23 @@ test("throttled fetch that loses its own slot borrows", limited, async (t) => {
   });
   assert.deepEqual([inState("active"), inState("throttled")], [[], []]);
 });
+
+test("nested permit without a tenant takes the enclosing one", limited, async (t) => {
+  const { fermata, quota, jobs } = await setUp(t, 5);
+  const tenantOf = (quota, options) => quota.run(({ id }) => jobs.get(id).tenant, options);
+  const ended = gate();
+  let late;
+  const work = async (permit) => {
+    assert.equal(await tenantOf(quota), "acme");
+    assert.equal(await tenantOf(quota, { borrow: false }), "acme");
+    assert.equal(await tenantOf(fermata.quota("r")), undefined);
+    assert.equal(await quota.run(() => tenantOf(quota), { tenant: "own" }), "own");
+    assert.equal(await fermata.context({ tenant: "context" }, () => tenantOf(quota)), "context");
+    await permit.release();
+    assert.equal(await fermata.quota("r").run(() => tenantOf(quota)), "acme");
+    late = ended.then(() => tenantOf(quota));
+  };
+  await quota.run(work, { tenant: "acme" });
+  ended.open();
+  assert.equal(await late, undefined);
+});

@@ -6,14 +6,14 @@ import functools
 import math
 import os
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from . import _costs, _declared, _definitions, _early_timeout
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._costs import PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
-from ._lending import Loan, Slot, is_refusal
+from ._lending import Loan, Slot, enclosing_tenant, is_refusal
 from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._strict import strict
@@ -50,6 +50,8 @@ class Lease:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
         self.options = options.in_context()
+        if self.options.tenant is None and (tenant := enclosing_tenant(self._slot_key())) is not None:
+            self.options = replace(self.options, tenant=tenant)
         self.deadline = options.deadline()
         self.id = ""
         self.fencing_token: FencingToken | None = None
@@ -96,7 +98,7 @@ class Lease:
         def is_held() -> bool:
             return self.fencing_token is not None and self.loss() is None
 
-        self._slot = Slot(self._slot_key(), self.id, is_held, self.options.borrow)
+        self._slot = Slot(self._slot_key(), self.id, is_held, self.options)
         return self._slot
 
     def _slot_key(self) -> Hashable:

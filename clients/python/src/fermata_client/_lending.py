@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from ._errors import ApiError
+from ._options import Options
 from ._runtime import spawn
 
 # The slots of the enclosing blocks, innermost first.
@@ -20,19 +21,22 @@ _enclosing: ContextVar[tuple["Slot", ...]] = ContextVar("fermata_slots", default
 class Slot:
     """The slot of a permit that is held for a block. `key` identifies its cluster and quota."""
 
-    def __init__(self, key: Hashable, job: str, is_held: Callable[[], bool], may_borrow: bool) -> None:
+    def __init__(self, key: Hashable, job: str, is_held: Callable[[], bool], options: Options) -> None:
         self.key = key
         self.job = job
-        self.may_borrow = may_borrow
+        self.tenant = options.tenant
+        self.may_borrow = options.borrow
+        self.is_in_block = True
         self.is_lent = False
         self.waiters: OrderedDict[Loan, None] = OrderedDict()
         self._is_held: Callable[[], bool] | None = is_held
         self._release: Callable[[], object] | None = None
 
     def enter(self) -> None:
-        _enclosing.set((self, *(slot for slot in _enclosing.get() if slot.may_lend())))
+        _enclosing.set((self, *(slot for slot in _enclosing.get() if slot.is_in_block)))
 
     def leave(self) -> None:
+        self.is_in_block = False
         # Not a reset, because a generator's block may end out of order, or in another context.
         _enclosing.set(tuple(slot for slot in _enclosing.get() if slot is not self))
 
@@ -109,6 +113,11 @@ class Loan:
         if slot:
             slot.is_lent = False
             slot.pass_on()
+
+
+def enclosing_tenant(key: Hashable) -> str | None:
+    """The tenant of the innermost open block of this quota, even if its permit cannot lend."""
+    return next((slot.tenant for slot in _enclosing.get() if slot.key == key and slot.is_in_block), None)
 
 
 def _lenders(key: Hashable) -> list[Slot]:
