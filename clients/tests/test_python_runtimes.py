@@ -109,6 +109,38 @@ def test_greenlets_with_patching_before_or_after_the_import(cluster, installed):
         list(threads.map(run, preludes))
 
 
+NESTED_GREENLETS = """
+import contextlib, sys, gevent.event, gevent.pool
+from fermata_client import Fermata, QuotaTimeout
+quota = Fermata().quota(sys.argv[1])
+ask = quota(lambda _=None: True)
+entered = gevent.event.Event()
+
+def unrelated():
+    entered.wait()
+    with contextlib.suppress(QuotaTimeout), quota.permit(timeout=0):
+        raise AssertionError("a greenlet from before the block borrowed its slot")
+
+earlier = gevent.spawn(unrelated)
+with quota.permit():
+    entered.set()
+    earlier.get()
+    assert all(each.get() for each in [gevent.spawn(ask) for _ in range(3)])
+    assert all(gevent.pool.Pool(2).imap(ask, range(3)))
+    # Its spawner has ended by the time it runs.
+    assert gevent.spawn(gevent.spawn, ask).get().get()
+"""
+
+
+def test_greenlets_spawned_in_a_block_borrow_its_slot(cluster, installed):
+    name = uuid.uuid4().hex
+    cluster.api("PUT", f"/v1/quotas/{name}", {"max": 1})
+    env = client_environment(cluster.env("submitter"))
+    command = [installed.python, "-c", PATCHES["gevent"] + NESTED_GREENLETS, name]
+    result = subprocess.run(command, env=env, capture_output=True, text=True, timeout=TIMEOUT_S)
+    assert result.returncode == 0, result.stderr
+
+
 # gunicorn imports its configuration before it patches.
 @pytest.mark.parametrize("flags", [[], ["-c", "python:fermata_client"]], ids=["patch", "import"])
 def test_django_queries_its_database_under_gunicorn_with_gevent(cluster, installed, flags):

@@ -112,6 +112,12 @@ def current_hub() -> Hub | None:
     return None if sys.modules["greenlet"].getcurrent() is scheduler else hub
 
 
+def on_gevent_spawn(callback: Callable[[Any], None]) -> None:
+    """Passes each greenlet that starts from now on to `callback`, in its spawner. It can be repeated."""
+    if _gevent_patcher():
+        sys.modules["gevent"].Greenlet.add_spawn_callback(callback)
+
+
 def original(module: str, name: str) -> Any:
     """An attribute of the standard library as it is without monkey-patching."""
     if patcher := _gevent_patcher():

@@ -7,9 +7,10 @@ the enclosing blocks. Slots are lent and returned only on the background loop.
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Hashable
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from typing import Any
 
+from . import _green
 from ._errors import ApiError
 from ._options import Options
 from ._runtime import spawn
@@ -33,6 +34,7 @@ class Slot:
         self._release: Callable[[], object] | None = None
 
     def enter(self) -> None:
+        _green.on_gevent_spawn(_inherit_slots)
         _enclosing.set((self, *(slot for slot in _enclosing.get() if slot.is_in_block)))
 
     def leave(self) -> None:
@@ -113,6 +115,16 @@ class Loan:
         if slot:
             slot.is_lent = False
             slot.pass_on()
+
+
+def _inherit_slots(greenlet: Any) -> None:
+    """Gives a greenlet, whose context starts empty, the blocks in which it is spawned.
+
+    Reading its spawner's context later would also lend to greenlets that started before the block.
+    """
+    if (slots := _enclosing.get()) and greenlet.gr_context is None:
+        greenlet.gr_context = Context()
+        greenlet.gr_context.run(_enclosing.set, slots)
 
 
 def enclosing_tenant(key: Hashable) -> str | None:
