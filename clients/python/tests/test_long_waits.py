@@ -76,3 +76,24 @@ def test_time_in_the_line_counts_and_a_failed_explanation_ends_no_wait(node, clo
     monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 0)
     explain(node, 403, {"code": "forbidden"})
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("gate", [SLOT, {"gate": "rate", "open": False}], ids=["slot", "rate"])
+def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog, gate):
+    async def main():
+        async with AsyncFermata() as fermata, AsyncFermata() as other:
+            node.is_full = False
+            quotas = [fermata.quota("q"), fermata.quota("q"), other.quota("q"), other.quota("r")]
+            permits = [await quota.acquire() for quota in quotas]
+            await permits[0].release()
+            node.is_full = True
+            call = asyncio.create_task(fermata.quota("q").acquire())
+            await until(lambda: any(watch["ids"] for watch in list(node.watches.values())))
+            await clock.move_to(30)
+            await until(lambda: "still waiting" in caplog.text)
+        await asyncio.gather(call, return_exceptions=True)
+
+    explain(node, 200, {"state": "queued", "gates": [gate]})
+    asyncio.run(main())
+    hint = "this process holds 2 of the quota's permits, so the call may be waiting for its own caller"
+    assert (hint in caplog.text) == ("copy_context" in caplog.text) == (gate is SLOT)

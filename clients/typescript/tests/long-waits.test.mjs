@@ -25,11 +25,12 @@ const gates = [
   { gate: "rate", open: true, id: "unrelated" },
 ];
 
+/** Every permit waits, unless it has a priority. */
 async function setUp(t, why, override = () => {}) {
   const cluster = await node(t, (request) => {
     if (request.path.endsWith("/why")) return why;
     if (request.url.includes("/take?")) return [202, { id: "take", state: "queued" }];
-    return override(request) || (request.path === "/v1/jobs" && QUEUED);
+    return override(request) || (request.path === "/v1/jobs" && !request.body.priority && QUEUED);
   });
   const warnings = [];
   const logger = { warn: (message) => warnings.push({ message, at: performance.now() }) };
@@ -83,3 +84,20 @@ test("long wait is logged even without an explanation", async (t) => {
   await call;
   assert.match(warnings[0].message, /quota "q".*cannot explain job \S+: forbidden/);
 });
+
+for (const gate of gates.slice(0, 2)) {
+  test(`only a wait for a slot counts this process's permits: ${gate.gate}`, async (t) => {
+    const { cluster, warnings, wait, controller } = await setUp(t, [200, { gates: [gate] }]);
+    const other = new Fermata({ url: cluster.url, unavailableTimeoutMs: 20_000 });
+    const hold = (name) => other.quota(name).acquire({ priority: 1 });
+    const permits = await Promise.all(["q", "q", "q", "r"].map(hold));
+    await permits[0].release();
+    const call = wait("q", "acquire");
+    const explained = () => warnings.find(({ message }) => message.includes("; job "));
+    await eventually(explained);
+    controller.abort();
+    await Promise.all([call, ...permits.map((permit) => permit.release())]);
+    const hint = /holds 2 of the quota's permits, so .* its own caller: finish .* raise `max`$/;
+    assert.equal(hint.test(explained().message), gate.gate === "slot");
+  });
+}

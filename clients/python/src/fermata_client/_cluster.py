@@ -48,7 +48,7 @@ class Cluster:
     def reset(self) -> None:
         """Starts with no connections, work or permits, as a forked child must."""
         self.sender = Sender(self.config)
-        self.long_waits = LongWaits(self.sender.send)
+        self.long_waits = LongWaits(self.sender.send, self.config)
         self.renewals = Renewals()
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
@@ -110,7 +110,7 @@ class Cluster:
         self.sender.close()
         self.test_node, self.config = node, self.config.for_test_node(node[1])
         self.sender, self._finalizer = Sender(self.config), None
-        self.long_waits = LongWaits(self.sender.send)
+        self.long_waits = LongWaits(self.sender.send, self.config)
         self.definitions.clear()
         self.compared.clear()
         self._warnings.clear()

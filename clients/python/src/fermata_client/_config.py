@@ -84,6 +84,10 @@ class Config:
         self.unavailable_timeout = unavailable_timeout
         self.fail_open = fail_open
 
+    def quota_key(self, quota: str) -> tuple[frozenset[str], str]:
+        """Identifies a quota across clients, because modules often create one each."""
+        return frozenset(self.urls), quota
+
     def for_test_node(self, url: str) -> "Config":
         """Keeps the caller's options, but no credentials and nothing from the environment."""
         return Config(url, None, None, None, self.fail_open, self.portable.unavailable_timeout, {})

@@ -8,7 +8,7 @@ import os
 from collections.abc import Hashable
 from dataclasses import dataclass, replace
 
-from . import _costs, _declared, _definitions, _early_timeout
+from . import _costs, _declared, _definitions, _early_timeout, _long_waits
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._costs import PresetCost
@@ -102,8 +102,7 @@ class Lease:
         return self._slot
 
     def _slot_key(self) -> Hashable:
-        """Not the client itself, because modules often create one each."""
-        return frozenset(self.cluster.config.urls), self.options.quota
+        return self.cluster.config.quota_key(self.options.quota)
 
     def start_release(self, failed: bool = False) -> bool:
         """Releases the permit or leaves the queue in the background. Returns whether to wait for that."""
@@ -230,6 +229,7 @@ class Lease:
         self._close()
 
     def _stop(self) -> None:
+        _long_waits.held.pop(self, None)
         self._stop_renewing()
         if self._acquiring:
             self._acquiring.cancel()
@@ -299,6 +299,7 @@ class Lease:
                 start = job["start_index"]
                 self.fencing_token = FencingToken(start["index"], start["ordinal"])
                 self._attempt, self._loss = job["attempt"], None
+                _long_waits.held[self] = self._slot_key()
                 self._note_renewal(self._renewed_at)
                 return
             if job.get("state") not in _FINAL_STATES:

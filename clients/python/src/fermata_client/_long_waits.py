@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator
+import os
+from collections.abc import Awaitable, Callable, Hashable, Iterator
 from dataclasses import dataclass, field
 
 from ._call import Call, Json, path
+from ._config import Config
 from ._errors import FermataError
 from ._retries import FAILOVER_S
 from ._runtime import log, loop, now, spawn
@@ -15,6 +17,12 @@ WARN_INTERVAL_S = 60
 # One timer checks all waits, so that a short one costs no timer of its own.
 CHECK_INTERVAL_S = 1
 HOLDERS_MAX = 3
+
+# The quota key of each permit that this process holds, through any client. Only the loop uses it.
+held: dict[object, Hashable] = {}
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=held.clear)
 
 
 @dataclass(slots=True)
@@ -27,7 +35,8 @@ class _Waits:
 
 
 class LongWaits:
-    def __init__(self, send: Callable[[Call], Awaitable[Json]]) -> None:
+    def __init__(self, send: Callable[[Call], Awaitable[Json]], config: Config) -> None:
+        self._config = config
         self._send = send
         self._quotas: dict[str, _Waits] = {}
         self._quiet_until: dict[str, float] = {}
@@ -76,10 +85,21 @@ class LongWaits:
         if job := next(iter(waits.jobs), None):
             try:
                 why = await self._send(Call("GET", path("jobs", job, "why"), unavailable_timeout=FAILOVER_S))
-                reason = f"job {job}: {_explain(why)}"
+                reason = f"job {job}: {_explain(why)}{self._deadlock_hint(quota, why)}"
             except FermataError as error:
                 reason = f"cannot explain job {job}: {error}"
         log.warning("still waiting for quota %r after %.0f s (%s); %s", quota, waited, counts, reason)
+
+    def _deadlock_hint(self, quota: str, why: Json) -> str:
+        needs_slot = any(gate.get("gate") == "slot" and not gate.get("open") for gate in why.get("gates", []))
+        count = list(held.values()).count(self._config.quota_key(quota))
+        if not (needs_slot and count):
+            return ""
+        return (
+            f"; this process holds {count} of the quota's permits, so the call may be waiting for its own "
+            "caller: finish the open stream or permit first, raise `max`, "
+            "or run threads with `contextvars.copy_context`"
+        )
 
 
 def _explain(why: Json) -> str:

@@ -94,6 +94,10 @@ export class Cluster {
     if (connection.failsOpen) this.outage = new Outage(connection.unavailableTimeoutMs, probe);
   }
 
+  sharesUrl(other: Cluster): boolean {
+    return this.#connection.urls.some((url) => other.#connection.urls.includes(url));
+  }
+
   /** Renewals share a batch only if they are equally urgent. */
   renewals(responseMs: number): Batcher {
     const batcher = this.#renewals.get(responseMs) ?? new Batcher(this, responseMs);

@@ -100,6 +100,10 @@ export class Lease {
     }
   }
 
+  covers(cluster: Cluster, quota: string): boolean {
+    return quota === this.#demand.quota && cluster.sharesUrl(this.#cluster);
+  }
+
   lose(reason: string): void {
     this.#launch?.renewal.lose(reason);
   }

@@ -6,7 +6,7 @@ import type { Cluster } from "./cluster";
 import { FAILOVER_MS } from "./retry";
 import { Signal } from "./signal";
 import { until } from "./tasks";
-import { describe, readWhy } from "./why";
+import { describe, needsSlot, readWhy, type Why } from "./why";
 
 const LONG_WAIT_MS = 30_000;
 const WARNING_INTERVAL_MS = 60_000;
@@ -30,6 +30,7 @@ export class LongWaits {
   constructor(
     private readonly cluster: Cluster,
     private readonly warn: (call: number, message: string) => void,
+    private readonly countHeld: (quota: string) => number,
   ) {}
 
   add(id: number, quota: string): Wait {
@@ -62,7 +63,7 @@ export class LongWaits {
     // A call in the process's own line has no job, and waits for the calls that have one.
     const jobs = waits.flatMap((wait) => wait.job ?? []);
     const cause = jobs[0]
-      ? await this.#explain(jobs[0])
+      ? await this.#explain(jobs[0], quota)
       : "the cluster has not queued any of them yet";
     // The warning goes to the logger of a call that still waits.
     if (!this.#waits.get(id)) return void this.#mutedUntil.delete(quota);
@@ -72,9 +73,18 @@ export class LongWaits {
     this.warn(id, `still waiting for quota "${quota}" after ${waitedS} s (${counts}); ${cause}`);
   }
 
-  #explain(job: string): Promise<string> {
+  #explain(job: string, quota: string): Promise<string> {
     return until(now() + FAILOVER_MS, new Signal(), (signal) => readWhy(this.cluster, job, signal))
-      .then((why) => `job ${job}: ${describe(why)}`)
+      .then((why) => `job ${job}: ${describe(why)}${this.#deadlockHint(why, quota)}`)
       .catch((error) => `cannot explain job ${job}: ${messageOf(error)}`);
+  }
+
+  #deadlockHint(why: Why, quota: string): string {
+    const count = needsSlot(why) ? this.countHeld(quota) : 0;
+    if (count === 0) return "";
+    return (
+      `; this process holds ${count} of the quota's permits, so the call may be waiting for its ` +
+      "own caller: finish the open stream or permit first, or raise `max`"
+    );
   }
 }

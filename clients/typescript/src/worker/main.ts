@@ -32,6 +32,9 @@ function post(message: FromWorker): void {
 
 const warn = (id: number, message: string) => post(["warning", id, message]);
 
+const heldCounter = (cluster: Cluster) => (quota: string) =>
+  leases.values().filter((lease) => lease.covers(cluster, quota)).length;
+
 /** Neighbouring calls with the same outcome share a message. */
 const settler = (id: number) => (from: number, to: number, outcome: unknown) => {
   const last = outbox.at(-1);
@@ -69,7 +72,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   const client = clients.get(call[2])!;
   // It reads the CA file, so an error belongs to a call.
   const cluster = (client.cluster ??= new Cluster(client.connection));
-  const waits = (client.waits ??= new LongWaits(cluster, warn));
+  const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {
     case "request":
       return cluster.send(call[3]).then(bodyOf);

@@ -31,6 +31,9 @@ export async function readWhy(cluster: Cluster, job: string, signal: Signal): Pr
   return bodyOf(await cluster.send({ method: "GET", path: `${jobPath(job)}/why` }, { signal }));
 }
 
+export const needsSlot = ({ gates = [] }: Why) =>
+  gates.some(({ gate, open }) => gate === "slot" && !open);
+
 export function describe({ gates = [], position, state }: Why): string {
   const causes = gates.filter(({ open }) => !open).map(describeGate);
   if (position) causes.push(`jobs ahead of it: ${position}`);
