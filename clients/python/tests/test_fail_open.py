@@ -7,7 +7,7 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import ApiError, AsyncFermata, Fermata, LeaseLost, _lease, _outage, _sender
+from fermata_client import ApiError, AsyncFermata, Fermata, LeaseLost, _cluster, _lease, _outage, _sender
 
 EXPIRED = {"code": "final", "job": {"state": "aborted", "reason": "lease_expired", "cancel": False}}
 
@@ -60,6 +60,30 @@ def test_cancellation_or_rejection_after_an_outage_is_a_loss(node, quota, status
         outlast_lease(node, permit)
         answer_renewals(node, status, body)
         wait_for(lambda: permit.lost)
+
+
+def test_calls_that_fail_open_warn_once_in_10_s_for_each_quota(node, caplog, monkeypatch):
+    node.intercept, began = no_leader, int(_cluster.now())
+    with Fermata(fail_open=True, unavailable_timeout=0.1) as fermata:
+        for elapsed, count in [(0, 1), (9, 1), (10, 2)]:
+            monkeypatch.setattr(_cluster, "now", lambda elapsed=elapsed: began + elapsed)
+            for quota in map(fermata.quota, "qr"):
+                quota.take()
+                quota.charge()
+                quota.acquire().release()
+                assert caplog.text.count(f"continuing without quota {quota.name!r}") == count
+
+
+def test_running_permits_of_a_quota_share_their_warnings(node, quota, caplog, monkeypatch):
+    monkeypatch.setattr(_cluster, "FAIL_OPEN_WARNING_INTERVAL_S", 600)
+    with quota.permit(lease=1) as first, quota.permit(lease=1) as second:
+        node.intercept = no_leader
+        wait_for(lambda: "goes on without renewals" in caplog.text)
+        answer_renewals(node, 409, EXPIRED)
+        leases = [permit._lease for permit in (first, second)]
+        wait_for(lambda: all(lease._renewing and lease._renewing.done() for lease in leases))
+    assert caplog.text.count("goes on without renewals") == 1
+    assert caplog.text.count("expired during an outage") == 1
 
 
 def test_expiry_without_an_outage_is_a_loss(node, quota):

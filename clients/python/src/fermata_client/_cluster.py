@@ -23,6 +23,7 @@ T = TypeVar("T")
 # How long closing waits for releases. It covers giving up on a frozen leader.
 CLOSE_WAIT_S = 5
 WARNINGS_MAX = 1000
+FAIL_OPEN_WARNING_INTERVAL_S = 10
 # How many unpickled clients stay connected while nothing refers to them.
 RECEIVED_MAX = 16
 
@@ -55,6 +56,7 @@ class Cluster:
         self.refreshes: dict[str, asyncio.Task[None]] = {}
         self.compared: set[str] = set()
         self._warnings: set[str] = set()
+        self._muted_until: dict[tuple[str, str], float] = {}
         self._operations: dict[Caller, asyncio.Task[None]] = {}
         self._cleanups: set[asyncio.Task[None]] = set()
         self._lines: dict[str, Line] = {}
@@ -114,6 +116,7 @@ class Cluster:
         self.definitions.clear()
         self.compared.clear()
         self._warnings.clear()
+        self._muted_until.clear()
 
     def _start(self, operation: Coroutine[Any, Any, T], caller: Caller, is_close: bool) -> None:
         if self._finalizer is None:
@@ -171,7 +174,16 @@ class Cluster:
         if not self.config.fail_open:
             raise error
         self.sender.outage.confirm(str(error))
-        log.warning("failing open: continuing without quota %r: %s", quota, error)
+        self.warn_failing_open(quota, "continuing without quota %r: %s", quota, error)
+
+    def warn_failing_open(self, quota: str, template: str, *args: object) -> None:
+        """Logs each kind of warning rarely for each quota, because an outage affects every call."""
+        if now() < self._muted_until.get((quota, template), 0):
+            return
+        if len(self._muted_until) >= WARNINGS_MAX:
+            self._muted_until.clear()
+        self._muted_until[quota, template] = now() + FAIL_OPEN_WARNING_INTERVAL_S
+        log.warning("failing open: " + template, *args)
 
     async def in_turn(
         self, quota: str, group: Hashable, deadline: float, wait: Callable[[bool], Awaitable[None]]

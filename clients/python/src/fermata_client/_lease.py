@@ -392,7 +392,8 @@ class Lease:
                     return self._note_end(error)
                 elif isinstance(error, Unavailable) and self.cluster.config.fail_open:
                     if not has_warned:
-                        log.warning("failing open: permit %s goes on without renewals: %s", self.id, error)
+                        template = "permit %s goes on without renewals: %s"
+                        self.cluster.warn_failing_open(self.options.quota, template, self.id, error)
                     has_warned = True
                 else:
                     self._usable_until = self._usable_end()
@@ -410,7 +411,8 @@ class Lease:
         has_expired = error.code == "unknown_job" or job.get("reason") == "lease_expired"
         had_outage = self.cluster.sender.outage.failed_at >= self._renewed_at
         if self.cluster.config.fail_open and had_outage and has_expired and not job.get("cancel"):
-            log.warning("failing open: permit %s expired during an outage, and its work goes on", self.id)
+            template = "permit %s expired during an outage, and its work goes on"
+            self.cluster.warn_failing_open(self.options.quota, template, self.id)
         else:
             self._loss = self._loss or error.detail or "its job has ended"
             log.warning("permit %s was lost: %s", self.id, self._loss)
