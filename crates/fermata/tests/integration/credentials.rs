@@ -78,6 +78,27 @@ fn isolated_sets_restrictions_that_options_replace() {
 }
 
 #[test]
+fn isolated_warns_of_a_budget_without_a_tenant_rate() {
+    let cluster = start();
+    run(
+        &cluster,
+        ADMIN,
+        "quota set q --rate 5/1m --rate tokens=1000/month",
+    )
+    .assert_exit(0, "q");
+    run(&cluster, ADMIN, "key create a --quota q --isolated")
+        .assert_exit(0, "can use up the tokens");
+    run(
+        &cluster,
+        ADMIN,
+        "quota set q --tenant-rate tokens=100/month",
+    )
+    .assert_exit(0, "q");
+    let created = run(&cluster, ADMIN, "key create b --quota q --isolated").assert_exit(0, "");
+    assert!(!created.stderr.contains("warning"), "{created:?}");
+}
+
+#[test]
 fn isolated_warns_of_a_key_that_cannot_work() {
     let cluster = start();
     run(&cluster, ADMIN, "quota set q --max 1").assert_exit(0, "q");

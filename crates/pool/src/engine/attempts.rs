@@ -143,12 +143,11 @@ impl Pool {
         };
         match &job.state {
             State::Ended(_) => return Err(Refusal::Final),
-            State::Active(attempt) if is_forced => {
-                // Otherwise an earlier stop for a time limit would be the reason, and be retried.
-                if attempt.stop != Some(Reason::Cancelled) {
-                    self.stop(number, Reason::Cancelled, context);
+            State::Active(_) if is_forced => {
+                // Its borrowers would otherwise go on in a slot that another job has taken.
+                for number in self.with_borrowers(number) {
+                    self.force_cancel(number, context);
                 }
-                self.end(number, Err(Reason::Cancelled), FORCED.into(), context);
             }
             State::Active(attempt) if attempt.stop == Some(Reason::Cancelled) => {
                 return Ok(PendingOutcome::repeated(number));
@@ -159,6 +158,16 @@ impl Pool {
             }
         }
         Ok(PendingOutcome::first(number))
+    }
+
+    fn force_cancel(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        let state = self.jobs.get(&number).map(|job| &job.state);
+        // Otherwise an earlier stop for a time limit would be the reason, and be retried.
+        if matches!(state, Some(State::Active(attempt)) if attempt.stop != Some(Reason::Cancelled))
+        {
+            self.stop(number, Reason::Cancelled, context);
+        }
+        self.end(number, Err(Reason::Cancelled), FORCED.into(), context);
     }
 
     pub(super) fn attempt_missing(

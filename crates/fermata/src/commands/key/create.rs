@@ -3,6 +3,7 @@
 use fermata_api::auth::{KeyRequest, ReadScope, Role};
 use fermata_api::bounds::{JOBS_KEPT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::jobs::Priority;
+use fermata_api::named_quotas::{Quota, QuotaRate};
 use fermata_api::problem::ErrorCode;
 use fermata_client::Client;
 
@@ -147,15 +148,25 @@ pub(super) async fn create(
     printer.show(&created, |_| format!("{}\n", created.secret.expose()))
 }
 
-/// Says what would make the key useless. Other errors are ignored, because the key exists by now.
+/// Says what would make the key useless or unsafe. Other errors are ignored, because the key exists by now.
 async fn warnings(client: &Client, args: &CreateArgs, targets: Option<&[String]>) -> Vec<String> {
     let mut warnings = Vec::new();
     for quota in &args.quotas {
-        let found = client.get_quota(quota).await;
-        if found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownPool)) {
-            warnings.push(format!(
-                "quota {quota:?} not found; see `fermata quota list`"
-            ));
+        match client.get_quota(quota).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownPool) => {
+                warnings.push(format!(
+                    "quota {quota:?} not found; see `fermata quota list`"
+                ));
+            }
+            Ok(found) if args.role != Some(Role::Viewer) => {
+                warnings.extend(unprotected_budget(&found).map(|unit| {
+                    format!(
+                        "this key can use up the {unit} of quota {quota:?} for all teams; limit each \
+                         team with `fermata quota set --tenant-rate`"
+                    )
+                }));
+            }
+            _ => {}
         }
     }
     for id in &args.events {
@@ -177,6 +188,17 @@ async fn warnings(client: &Client, args: &CreateArgs, targets: Option<&[String]>
         }
     }
     warnings
+}
+
+/// The unit of a rate of a day or more for which tenants have no rate of their own.
+fn unprotected_budget(quota: &Quota) -> Option<&str> {
+    let of_tenants = quota
+        .per_tenant
+        .as_ref()
+        .map_or(&[][..], |limits| &limits.rates);
+    let is_budget = |rate: &&QuotaRate| rate.per_seconds.is_none_or(|seconds| seconds >= 86_400);
+    let mut units = quota.rates.iter().filter(is_budget).map(|rate| &*rate.unit);
+    units.find(|unit| of_tenants.iter().all(|rate| rate.unit != *unit))
 }
 
 /// A team's tenant and its group of workers are both named after its owner.

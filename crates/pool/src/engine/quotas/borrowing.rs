@@ -8,11 +8,38 @@ use crate::model::attribute::find_attribute;
 use crate::model::command::Executor;
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::InvalidField;
+use crate::model::queue_order::job_of;
 use crate::model::submission::Submission;
 use crate::state::Pool;
+use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::vec::Vec;
 
 impl Pool {
+    /// A job and the queued and running jobs that use its slot, directly or not, in launch order.
+    pub(crate) fn with_borrowers(&self, lender: JobNumber) -> Vec<JobNumber> {
+        let mut found = Vec::from([lender]);
+        let job = self.jobs.get(&lender);
+        let Some((job, pool)) = job.and_then(|job| Some((job, self.index.scopes.get(&job.pool?)?)))
+        else {
+            return found;
+        };
+        let (running, queued) = (
+            pool.running.iter().map(JobNumber),
+            pool.tenant_jobs.iter().map(job_of),
+        );
+        let mut lenders = BTreeSet::from([&job.id]);
+        // A borrower is launched after its lender, so one pass finds all.
+        for number in BTreeSet::from_iter(running.chain(queued).filter(|number| *number > lender)) {
+            let lends = find_attribute!(self.job_attributes(number), Borrows);
+            if lends.is_some_and(|id| lenders.contains(id)) {
+                lenders.extend(self.jobs.get(&number).map(|job| &job.id));
+                found.push(number);
+            }
+        }
+        found
+    }
+
     /// Checks that a launch which borrows is a permit, and names an active permit like itself.
     pub(crate) fn check_lender(
         &self,

@@ -108,6 +108,28 @@ fn lender_is_an_active_permit_of_the_same_quota() {
 }
 
 #[test]
+fn forced_cancellation_ends_the_borrowers_too() {
+    let mut cluster = cluster(LATEST);
+    let lenders = [
+        ("a", None),
+        ("b", None),
+        ("a1", Some("a")),
+        ("b1", Some("b")),
+        ("a2", Some("a1")),
+        ("a3", Some("a2")),
+    ];
+    cluster.apply_all(Vec::from(
+        lenders.map(|(id, lender)| permit(id, None, lender)),
+    ));
+    cluster.apply(Command::Cancel { job: "a".into() }.with(vec![Attribute::Force]));
+    let is_final = |id: &str| cluster.pool.standing(id).is_some_and(|it| it.is_final());
+    assert_eq!(
+        lenders.map(|(id, _)| is_final(id)),
+        [true, false, true, false, true, true]
+    );
+}
+
+#[test]
 fn format_3_refuses_a_borrower() {
     let mut cluster = cluster(Formats::of(3));
     cluster.apply(permit("a", None, None));
