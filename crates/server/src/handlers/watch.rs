@@ -89,7 +89,7 @@ fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
             let given = format!("{} bytes", ids[at].len());
             let allowed = format!("a job id of at most {ID_BYTES_MAX} bytes");
             return Err(invalid(InvalidField::new(
-                &format!("{field}[{at}]"),
+                format!("{field}[{at}]"),
                 given,
                 allowed,
             )));
