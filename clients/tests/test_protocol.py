@@ -43,6 +43,10 @@ SOURCES = {
     "Longest take": ("_takes TIMEOUT_MAX_S", "worker/take WAIT_S_MAX"),
     "Long wait": ("_long_waits WARN_AFTER_S", "worker/long-waits LONG_WAIT_MS"),
     "Warning interval": ("_long_waits WARN_INTERVAL_S", "worker/long-waits WARNING_INTERVAL_MS"),
+    "Fail-open interval": (
+        "_cluster FAIL_OPEN_WARNING_INTERVAL_S",
+        "session FAIL_OPEN_WARNING_INTERVAL_MS",
+    ),
 }
 
 

@@ -83,8 +83,8 @@ def test_presets_fit_the_tenant_of_an_isolated_key(each: Each, cluster, vendor):
         driver = case.isolated_driver(quota)
         assert driver.call("chat", **chat(vendor, vendor.account(), "openai", quota))["text"]
         cluster.wait_for_usage(quota, running=0)
-        # What exceeds the tenant's limit counts only against the tenant.
-        assert cluster.used(quota) == {"requests": 1, "tokens": MAX_TOKENS - 10}
+        # The tenant has no room for the overrun, so the shared rate keeps only the reservation.
+        assert cluster.used(quota) == {"requests": 1, "tokens": MAX_TOKENS}
 
 
 def test_refusal_backs_off_the_whole_cluster(each: Each, cluster, vendor, drivers):

@@ -33,7 +33,8 @@ const takeOptions = (command) => ({
 const permitOptions = (command) => ({
   ...takeOptions(command),
   leaseMs: ms(command.lease_s),
-  borrow: command.borrow,
+  // The package of 0.3.0 rejects this option, even without a value.
+  ...("borrow" in command && { borrow: command.borrow }),
 });
 const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
 const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs }) => ({

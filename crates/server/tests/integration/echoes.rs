@@ -191,8 +191,7 @@ impl Walk {
     }
 }
 
-/// Returns the status, and the headers and body. Of a stream it reads the first frame.
-async fn send(client: &HttpClient, url: &str, case: &Case) -> (u16, String) {
+fn request(url: &str, case: &Case) -> Request<Body> {
     let head_input = "z".repeat(HEAD_INPUT_BYTES);
     let mut request = Request::builder()
         .method(case.method.as_str())
@@ -209,8 +208,19 @@ async fn send(client: &HttpClient, url: &str, case: &Case) -> (u16, String) {
                 .replace(MARK, &"z".repeat(BODY_INPUT_BYTES)),
         ),
     };
-    let response = client.request(request.body(body).expect("a request")).await;
-    let (parts, mut frames) = response.expect("a response").into_parts();
+    request.body(body).expect("a request")
+}
+
+/// Returns the status, and the headers and body. Of a stream it reads the first frame.
+async fn send(client: &HttpClient, url: &str, case: &Case) -> (u16, String) {
+    let response = loop {
+        match client.request(request(url, case)).await {
+            // A login stops reading a long body and closes the connection, which can hide its response.
+            Err(_) if case.method == "POST" && case.target.starts_with("/v1/session") => {}
+            response => break response.unwrap_or_else(|error| panic!("{case:?}: {error:?}")),
+        }
+    };
+    let (parts, mut frames) = response.into_parts();
     let mut text = format!("{:?}", parts.headers);
     let is_stream = text.contains("text/event-stream");
     while let Some(frame) = frames.frame().await {
