@@ -150,7 +150,7 @@ def is_refusal(error: ApiError) -> bool:
     return error.field == "borrows" or is_unknown or needs_upgrade
 
 
-class Steps:
+class GeneratorScope:
     """Encloses each step of a generator, so that its consumer does not borrow the generator's slot."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ from . import _costs
 from ._cluster import Cluster
 from ._errors import FermataError, LeaseLost
 from ._lease import FencingToken, Lease
-from ._lending import Steps
+from ._lending import GeneratorScope
 from ._options import DURATION_MAX_S, Options, seconds
 from ._runtime import log
 from ._strict import strict
@@ -127,15 +127,15 @@ class _Request:
                 return _finished(function(*args, **kwargs))
 
         def generate(*args: Any, **kwargs: Any) -> Generator[Any, Any, Any]:
-            steps = Steps()
+            scope = GeneratorScope()
             with contextlib.ExitStack() as stack:
-                with steps:
+                with scope:
                     stack.enter_context(plain())
                     generator = function(*args, **kwargs)
                 step = functools.partial(generator.send, None)
                 while True:
                     try:
-                        with steps:
+                        with scope:
                             item = step()
                     except StopIteration as stop:
                         return stop.value
@@ -149,15 +149,15 @@ class _Request:
                 return _finished(await function(*args, **kwargs))
 
         async def agenerate(*args: Any, **kwargs: Any) -> AsyncGenerator[Any, Any]:
-            steps = Steps()
+            scope = GeneratorScope()
             async with contextlib.AsyncExitStack() as stack:
-                with steps:
+                with scope:
                     await stack.enter_async_context(awaited())
                     generator = function(*args, **kwargs)
                 step = generator.asend(None)
                 while True:
                     try:
-                        with steps:
+                        with scope:
                             item = await step
                     except StopAsyncIteration:
                         return

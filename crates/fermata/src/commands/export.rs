@@ -134,7 +134,7 @@ fn is_unsupported(error: &ClientError) -> bool {
     )
 }
 
-async fn all_pages<T>(
+pub(super) async fn all_pages<T>(
     fetch: impl AsyncFn(PageQuery) -> Result<Page<T>, ClientError>,
 ) -> Result<Vec<T>, ClientError> {
     let mut items = Vec::new();

@@ -145,7 +145,7 @@ impl Pool {
             State::Ended(_) => return Err(Refusal::Final),
             State::Active(_) if is_forced => {
                 // Its borrowers would otherwise go on in a slot that another job has taken.
-                for number in self.with_borrowers(number) {
+                for number in self.lender_and_borrowers(number) {
                     self.force_cancel(number, context);
                 }
             }

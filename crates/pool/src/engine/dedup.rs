@@ -91,14 +91,14 @@ impl Pool {
         launch: &Launch,
         context: &mut ApplyContext,
     ) {
+        if !self.features().expedites_for_duplicates() {
+            return;
+        }
         let definition = self.definition_of(launch, None).ok();
         let priority = definition.map(|definition| definition.priority(launch));
         let (Some(job), Some(priority)) = (self.jobs.get(&twin), priority) else {
             return;
         };
-        if !self.features().expedites_for_duplicates() {
-            return;
-        }
         let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
         let later = match job.state {
             State::Delayed { due } if due > wanted => Some(due),

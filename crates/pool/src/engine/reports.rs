@@ -135,8 +135,7 @@ impl Pool {
             && let Some(windows) = self.reportable_windows(number)
         {
             let is_stopping = active.stop.is_some();
-            let confined = self.confine_report(number, &report.costs, key);
-            let costs = confined.as_ref().unwrap_or(&report.costs);
+            let costs = &*self.confine_report(&windows.job, &report.costs, key);
             for cost in costs {
                 self.settle(number, &windows, cost, costs);
             }

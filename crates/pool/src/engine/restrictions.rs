@@ -118,7 +118,7 @@ impl Pool {
         }
     }
 
-    /// Bounds how long a key with a limited share can hold a slot after it is revoked. `apply` does
+    /// Bounds how long a key with `unfinished_max` can hold a slot after it is revoked. `apply` does
     /// not repeat this check, because it does not depend on other commands.
     pub(super) fn authorize_lease(
         &self,

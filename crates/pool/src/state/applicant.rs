@@ -32,8 +32,6 @@ pub(crate) struct Applicant {
     pub(crate) may_wait: bool,
     /// How many identical takes it stands for, which multiplies its costs (S114).
     pub(crate) count: u32,
-    /// Whether it runs in the slot of another permit (S115).
-    pub(crate) borrows: bool,
 }
 
 impl Applicant {
@@ -45,17 +43,16 @@ impl Applicant {
         self.interned.is_take
     }
 
-    /// False for a take and for a permit that borrows its slot.
+    /// False for a take and for a permit that borrows its slot, which share the queue of takes.
     pub(crate) fn needs_slot(&self) -> bool {
-        !self.is_take() && !self.borrows
+        !matches!(self.queue.owner, QueueOwner::Takes(_))
     }
 
-    /// Applies the attributes of the job or its launch.
+    /// Moves the job to the queue of takes if its attributes name a lender (S115).
     pub(crate) fn with_attributes(mut self, attributes: &[Attribute]) -> Self {
         if find_attribute!(attributes, Borrows).is_some() {
             // Behind jobs that wait for a slot, it would wait for its own lender.
             self.queue.owner = QueueOwner::Takes(self.pool);
-            self.borrows = true;
         }
         self
     }
@@ -120,7 +117,6 @@ impl Pool {
             quota: self.quota_at(pool).cloned(),
             may_wait: true,
             count: 1,
-            borrows: false,
         }
     }
 

@@ -41,8 +41,8 @@ pub(crate) struct Rate {
     backoff_until: Option<Instant>,
     /// Time until the whole limit is available.
     full_in_ms: Option<u64>,
-    /// Time until more units are available, and at least enough for the request. It never exceeds
-    /// `Retry-After`, as the draft asks, and takes override expiry into account.
+    /// Time until more units are available, and at least enough for the request. It takes override
+    /// expiry into account.
     resets_in_s: Option<u64>,
 }
 
@@ -73,8 +73,16 @@ pub(crate) fn tightest_of(
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<Rate> {
+    // Reset times need a search of the window and only break ties, so most rates skip them.
+    let requests = |rate: &JobRate| {
+        let remaining = rate.backoff_until.map_or(rate.remaining, |_| 0);
+        requests_left(remaining, need_of(rate))
+    };
+    let rates = Vec::from_iter(rates);
+    let fewest = rates.iter().map(requests).min()?;
     rates
         .into_iter()
+        .filter(|rate| requests(rate) == fewest)
         .map(|rate| Rate::of_job(pool, rate, at, calendar))
         .min_by_key(Rate::slack)
 }
@@ -109,18 +117,32 @@ pub(crate) fn blocking(
     short.or_else(pool_backoff).or(reserved)
 }
 
+/// The cost and reserve by which a rate is compared. One without a unit compares by its units left.
+fn need_of(rate: &JobRate) -> (u64, u64) {
+    rate.unit
+        .as_ref()
+        .map_or((1, 0), |_| (rate.cost, rate.reserve))
+}
+
+fn requests_left(remaining: u64, (cost, reserve): (u64, u64)) -> u64 {
+    remaining
+        .saturating_sub(reserve)
+        .checked_div(cost)
+        .unwrap_or(u64::MAX)
+}
+
 fn backing_off(name: &str, until: Instant) -> String {
     format!("{name} is backing off until {}", time(until))
 }
 
 impl Rate {
     fn of_job(pool: &Pool, rate: JobRate, at: Instant, calendar: Calendar<'_>) -> Self {
-        let units = (rate.remaining, rate.cost + rate.reserve);
+        let (units, need) = ((rate.remaining, rate.cost + rate.reserve), need_of(&rate));
         let mut shown = Self::new(pool, rate.window, rate.rate, units, at, calendar);
         if rate.unit.is_some() {
             shown.label = WindowLabel::of(pool, &shown.name);
-            shown.need = (rate.cost, rate.reserve);
         }
+        shown.need = need;
         shown
     }
 
@@ -188,9 +210,10 @@ impl Rate {
     /// how many more such requests they allow.
     fn slack(&self) -> (u64, Reverse<u64>) {
         let resets_in_s = self.resets_in_s.unwrap_or(u64::MAX);
-        let (cost, reserve) = self.need;
-        let requests = self.remaining.saturating_sub(reserve).checked_div(cost);
-        (requests.unwrap_or(u64::MAX), Reverse(resets_in_s))
+        (
+            requests_left(self.remaining, self.need),
+            Reverse(resets_in_s),
+        )
     }
 
     /// Returns the quota and its period in seconds. For a token bucket the period is the refill

@@ -127,8 +127,8 @@ fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchRes
 
 /// Waits for reports or for the watch's next request, at most until `until`.
 ///
-/// Only a new request shows that the client is alive. So each renews the watch's takes once, and
-/// ends in time for the next to do so.
+/// Only a new request shows that the client is alive. A request therefore renews the watch's takes
+/// at most once, and returns early enough for the next request to renew them again.
 async fn wait(
     app: &AppState,
     turn: &Turn,

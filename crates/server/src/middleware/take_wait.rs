@@ -135,7 +135,6 @@ impl Waiter {
         if self.slot.as_ref().is_some_and(|slot| slot.hold().is_err()) {
             until = Instant::now();
         }
-        let visibility = &self.principal.visibility();
         let mut outcome = self
             .app
             .watch_and_renew(self.hold(until), &self.principal, headers, take)
@@ -153,6 +152,7 @@ impl Waiter {
                 hold.until,
             ))
             .await;
+            let visibility = &self.principal.visibility();
             outcome = self.app.watch(hold, visibility, headers, take).await;
         }
         if let WaitOutcome::Reached(take) = outcome {

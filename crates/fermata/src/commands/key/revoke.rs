@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use fermata_api::auth::{KeyView, Secret};
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::jobs::{JobSearch, JobState};
-use fermata_api::query::PageQuery;
-use fermata_client::{Client, ClientError};
+use fermata_client::Client;
 use serde::Serialize;
 
 use crate::commands::batch::for_each;
+use crate::commands::export::all_pages;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -46,8 +46,9 @@ pub(super) async fn revoke(
         return Err(CommandError::Usage(message.to_owned()));
     }
     for_each(ids, printer.format, async |id| {
-        // The report is no reason to delay or fail a revocation, but the owner is gone afterwards.
-        let keys = all_keys(client).await.unwrap_or_default();
+        // Read first, because a revoked key is no longer listed. A failure only omits the report.
+        let keys = all_pages(async |query| client.keys(&query).await).await;
+        let keys = keys.unwrap_or_default();
         let revoked = client.revoke_key(id).await;
         revoked.map_err(|error| CommandError::for_item("key", id, error))?;
         let remaining = remaining(client, id, &keys).await;
@@ -62,19 +63,6 @@ pub(super) async fn revoke(
         Ok(())
     })
     .await
-}
-
-async fn all_keys(client: &Client) -> Result<Vec<KeyView>, ClientError> {
-    let (mut keys, mut query) = (Vec::new(), PageQuery::default());
-    query.limit = Some(PAGE_ITEMS_MAX);
-    loop {
-        let page = client.keys(&query).await?;
-        keys.extend(page.items);
-        query.after = page.after;
-        if query.after.is_none() {
-            return Ok(keys);
-        }
-    }
 }
 
 async fn remaining(client: &Client, id: &str, keys: &[KeyView]) -> Option<Remaining> {

@@ -42,7 +42,7 @@ pub(super) fn unsupported<T: DeserializeOwned>(definition: &Tree) -> Vec<String>
 /// unset template variable, or from YAML lines that are indented too little.
 ///
 /// The decoder rejects a null list, such as an empty `rates:` or `limits:`.
-pub(super) fn unlimited_nulls(definition: &Tree) -> Vec<(String, &'static str)> {
+pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'static str)> {
     let mut found = Vec::new();
     let mut check = |path: &str, tree: &Tree, effect_of: &dyn Fn(&str) -> Option<&'static str>| {
         for (field, _) in tree.fields().iter().filter(|(_, value)| value.is_null()) {

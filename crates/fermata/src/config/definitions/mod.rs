@@ -263,7 +263,7 @@ fn validate(
     let decoded = decoded.map_err(|problem| origin.invalid(problem))?;
     let definition = decoded.normalize().map_err(|it| origin.rejected(it))?;
     zones.check(&definition).map_err(|it| origin.rejected(it))?;
-    for (field, effect) in lint::unlimited_nulls(&origin.tree) {
+    for (field, effect) in lint::nulls_that_change_limits(&origin.tree) {
         let place = origin.place_of(&field);
         warn(format, &format!("{place}: {field} is null, which {effect}"));
     }

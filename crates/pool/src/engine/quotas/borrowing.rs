@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 impl Pool {
     /// A job and the queued and running jobs that use its slot, directly or not, in launch order.
-    pub(crate) fn with_borrowers(&self, lender: JobNumber) -> Vec<JobNumber> {
+    pub(crate) fn lender_and_borrowers(&self, lender: JobNumber) -> Vec<JobNumber> {
         let mut found = Vec::from([lender]);
         let job = self.jobs.get(&lender);
         let Some((job, pool)) = job.and_then(|job| Some((job, self.index.scopes.get(&job.pool?)?)))
@@ -31,8 +31,8 @@ impl Pool {
         let mut lenders = BTreeSet::from([&job.id]);
         // A borrower is launched after its lender, so one pass finds all.
         for number in BTreeSet::from_iter(running.chain(queued).filter(|number| *number > lender)) {
-            let lends = find_attribute!(self.job_attributes(number), Borrows);
-            if lends.is_some_and(|id| lenders.contains(id)) {
+            let lender_id = find_attribute!(self.job_attributes(number), Borrows);
+            if lender_id.is_some_and(|id| lenders.contains(id)) {
                 lenders.extend(self.jobs.get(&number).map(|job| &job.id));
                 found.push(number);
             }
@@ -40,7 +40,7 @@ impl Pool {
         found
     }
 
-    /// Checks that a launch which borrows is a permit, and names an active permit like itself.
+    /// Checks that a launch which borrows is a permit, and names an active permit of its quota and owner.
     pub(crate) fn check_lender(
         &self,
         submission: &Submission<'_>,

@@ -4,18 +4,18 @@
 //! count in full against the tenant, and against the shared rates only as far as the tenant has room.
 
 use crate::model::access::ApiKey;
-use crate::model::job::JobNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::state::Pool;
 use crate::state::applicant::Applicant;
 use crate::state::quotas::Need;
+use alloc::borrow::Cow;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// A shared rate this long is a budget, whose loss blocks other tenants for long.
+/// A shared rate of a day or more is a budget: using it up blocks the other tenants for hours.
 const BUDGET_S_MIN: u32 = 86_400;
 
 impl Pool {
@@ -37,7 +37,7 @@ impl Pool {
     pub fn authorize_costs(&self, key: &ApiKey, costs: &[Cost]) -> Result<(), InvalidField> {
         let is_confined = !costs.is_empty() && self.is_confined(key);
         let mut costs = costs.iter().filter(|_| is_confined);
-        match costs.find_map(|cost| Some((cost, self.evaded_unit(cost)?))) {
+        match costs.find_map(|cost| Some((cost, self.required_unit(cost)?))) {
             Some((cost, unit)) => {
                 let allowed =
                     format!("the unit {unit:?}, because the key is limited to its tenants");
@@ -51,8 +51,8 @@ impl Pool {
         }
     }
 
-    /// The unit of a cost that names a tenant's window or a budget, if tenants have a rate for it.
-    fn evaded_unit(&self, cost: &Cost) -> Option<&str> {
+    /// The unit that a confined key must name instead of this window, so that its tenant pays too.
+    fn required_unit(&self, cost: &Cost) -> Option<&str> {
         let (quota, rate, is_tenants) = self.quota_window(&cost.window)?;
         let is_budget = rate.settings().window_s >= BUDGET_S_MIN;
         ((is_tenants || is_budget) && limits_tenants(quota, rate)).then_some(&rate.unit)
@@ -75,27 +75,28 @@ impl Pool {
         charge.options = Some(Arc::new(options));
     }
 
-    /// The costs to settle for a confined key's report, or `None` if they stand as reported.
-    pub(crate) fn confine_report(
+    /// The costs to settle for a report. Those of a confined key are lowered like its charges.
+    pub(crate) fn confine_report<'a>(
         &self,
-        number: JobNumber,
-        reported: &[Cost],
+        job: &Applicant,
+        reported: &'a [Cost],
         key: Option<&Arc<str>>,
-    ) -> Option<Vec<Cost>> {
-        let is_confined = !reported.is_empty() && self.is_confined_id(key);
-        let job = is_confined.then(|| self.applicant(number))??;
+    ) -> Cow<'a, [Cost]> {
+        if reported.is_empty() || !self.is_confined_id(key) {
+            return Cow::Borrowed(reported);
+        }
         let mut costs = reported.to_vec();
-        costs.retain(|cost| self.evaded_unit(cost).is_none());
+        costs.retain(|cost| self.required_unit(cost).is_none());
         for need in job.quota_needs() {
             let actual = LaunchOptions::named_cost(&costs, &need.window, &need.rate.unit);
             let most = self
-                .tenant_room(&job, need.rate)
+                .tenant_room(job, need.rate)
                 .map(|room| need.cost + room);
             if let Some(most) = most.filter(|most| actual > Some(*most)) {
                 set_cost(&mut costs, &need, most);
             }
         }
-        Some(costs)
+        Cow::Owned(costs)
     }
 
     /// How much the tenant may add to a shared rate without waiting. `None` if it has no rate of

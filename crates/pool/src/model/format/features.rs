@@ -81,8 +81,7 @@ impl Features {
     }
 
     /// A key with `tenants` uses shared rates only within its tenant's (S118).
-    #[must_use]
-    pub fn confines_costs(self) -> bool {
+    pub(crate) fn confines_costs(self) -> bool {
         self.format >= CONFINED_COSTS
     }
 

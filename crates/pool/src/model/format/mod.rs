@@ -80,11 +80,11 @@ pub const FAILED_JOBS: u32 = 3;
 const USAGE_BY_UNIT: u32 = 4;
 
 /// From this format on, a permit can borrow the slot of another (S115).
-pub const BORROWED_SLOTS: u32 = 4;
+pub(crate) const BORROWED_SLOTS: u32 = 4;
 
 /// From this format on, a waiting take can have a lease, and a cancellation can be forced
 /// (S116, S117).
-pub const ABANDONED_WORK: u32 = 4;
+pub(crate) const ABANDONED_WORK: u32 = 4;
 
 /// From this format on, a key with `tenants` uses shared rates only within its tenant's (S118).
 const CONFINED_COSTS: u32 = 4;

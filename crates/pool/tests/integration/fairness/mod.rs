@@ -4,7 +4,7 @@
 //! purpose: bounded waits, used quota and equal shares.
 
 mod backfill;
-mod driver;
+pub(crate) mod driver;
 mod gates;
 mod ledger;
 mod mixed;

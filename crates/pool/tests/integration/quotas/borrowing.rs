@@ -1,6 +1,7 @@
 //! A nested permit runs in its lender's slot, and pays its own rates (S115).
 
 use super::harness::{Cluster, Formats, LATEST, job};
+use crate::fairness::driver::Random;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::job::State;
@@ -143,13 +144,7 @@ fn format_3_refuses_a_borrower() {
 #[test]
 fn nested_permits_never_deadlock_or_exceed_the_slots() {
     for seed in 1..=40_u64 {
-        let mut random = seed;
-        let mut below = |bound: usize| {
-            random = random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(random >> 40).expect("24 bits") % bound
-        };
+        let mut random = Random(seed);
         let (mut cluster, mut twin) = (cluster(LATEST), cluster(LATEST));
         // Each holder has a tenant and a stack of permits.
         let mut holders =
@@ -161,7 +156,7 @@ fn nested_permits_never_deadlock_or_exceed_the_slots() {
                 .is_some_and(|it| matches!(it.job.state, State::Active(_)))
         };
         for step in 0..400 {
-            let (tenant, stack) = &mut holders[below(5)];
+            let (tenant, stack) = &mut holders[random.pick(&[0, 1, 2, 3, 4])];
             let may_nest = step < 100 && stack.len() < 4;
             let commands = match stack.last().cloned() {
                 Some(top) if !is_active(&cluster, &top) => {
@@ -169,7 +164,7 @@ fn nested_permits_never_deadlock_or_exceed_the_slots() {
                     twin.now = cluster.now;
                     Vec::new()
                 }
-                top if may_nest && (top.is_none() || below(2) == 0) => {
+                top if may_nest && (top.is_none() || random.one_in(2)) => {
                     stack.push(format!("p{step}"));
                     vec![permit(&format!("p{step}"), *tenant, top.as_deref())]
                 }
@@ -177,7 +172,7 @@ fn nested_permits_never_deadlock_or_exceed_the_slots() {
             };
             twin.apply_all(commands.clone());
             cluster.apply_all(commands);
-            if below(10) == 0 {
+            if random.one_in(10) {
                 cluster.restart();
             }
             assert_eq!(

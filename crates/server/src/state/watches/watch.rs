@@ -23,7 +23,7 @@ const TEXT_BYTES_MAX: usize = 256 << 10;
 /// About the size of a whole job's other fields.
 const FULL_JOB_BYTES: usize = 1 << 10;
 /// A busy watch has many requests a second, of which few need to renew its takes.
-const RENEWAL_GAP: Duration = Duration::from_secs(1);
+const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The sender's key and the id that it chose.
 pub(super) type Name = Arc<(Option<KeyHash>, Box<str>)>;
@@ -142,7 +142,10 @@ impl Watch {
             return None;
         }
         let now = Instant::now();
-        if self.renewed_at.is_some_and(|at| now < at + RENEWAL_GAP) {
+        if self
+            .renewed_at
+            .is_some_and(|at| now < at + RENEWAL_INTERVAL_MIN)
+        {
             return Some(Vec::new());
         }
         self.renewed_at = Some(now);
