@@ -117,6 +117,26 @@ def test_cancellation_releases_a_permit_whose_grant_is_in_flight(each: Each, clu
         cluster.wait_for_usage(quota, running=0, queued=0)
 
 
+def test_withdrawn_permit_refunds_the_units_that_it_did_not_name(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (driver, relay), quota = case.relayed_driver(), case.name()
+        tokens, images, pages = (
+            {"unit": unit, "count": 9, "per_seconds": 3600}
+            for unit in ("tokens", "images", "pages")
+        )
+        # The refund also names `pages`, which a permit without a tenant does not pay.
+        limits = {"max": 1, "rates": [tokens, images], "per_tenant": {"rates": [pages]}}
+        cluster.api("PUT", f"/v1/quotas/{quota}", limits)
+        relay.withhold_response("POST /v1/jobs")
+        driver.send("permit", quota=quota, cost={"tokens": 5}, lease_s=LONG_LEASE_S)
+        cluster.wait_for_usage(quota, running=1)
+        assert cluster.used(quota) == {"tokens": 5, "images": 1}
+        driver.cancel()
+        cluster.wait_for_usage(quota, running=0)
+        assert cluster.used(quota) == {"tokens": 0, "images": 0}
+
+
 def test_exception_releases_the_permit(each: Each, cluster):
     @each
     def _(case: Case):

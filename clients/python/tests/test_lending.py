@@ -87,6 +87,16 @@ def test_nested_permit_without_a_tenant_takes_the_enclosing_one(node, quota):
     assert outlives_block.run(tenant, quota) is None
 
 
+def test_one_common_url_shares_the_slot_and_the_tenant(node):
+    with (
+        Fermata("a.invalid,b.invalid") as first,
+        Fermata("b.invalid,c.invalid") as second,
+        first.quota("q").permit(tenant="acme") as outer,
+        second.quota("q").permit() as inner,
+    ):
+        assert (lender_of(node, inner), node.bodies("jobs")[-1].get("tenant")) == (outer.id, "acme")
+
+
 def test_lost_permit_still_passes_on_its_tenant(node, quota):
     with Fermata() as fermata, fermata.quota("q").permit(tenant="acme") as outer:
         fermata.close()
@@ -130,7 +140,7 @@ def test_concurrent_permits_use_free_slots(node, async_quota):
     assert node.count("complete") == len(node.jobs) == 4
 
 
-def test_start_that_races_the_loan_is_refunded_before_the_next_launch(node, async_quota):
+def test_start_that_races_an_offer_is_refunded_before_the_next_launch(node, async_quota):
     node.definition = {"rates": [{"unit": "tokens", "count": 9, "per_seconds": 60}]}
 
     def start_before_cancel(request, _):
@@ -245,7 +255,7 @@ def test_permit_that_failed_open_lends_nothing(node):
         (409, {"code": "membership_conflict"}),
     ],
 )
-def test_refused_loan_falls_back_to_an_ordinary_permit(node, quota, status, problem):
+def test_refused_borrower_falls_back_to_an_ordinary_permit(node, quota, status, problem):
     node.intercept = lambda _, body: "borrows" in body and httpx2.Response(status, json=problem)
     with quota.permit(), quota.permit() as inner:
         assert (lender_of(node, inner), node.running()) == (None, 2)

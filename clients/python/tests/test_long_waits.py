@@ -55,7 +55,7 @@ def test_many_waits_log_after_30_s_and_then_once_a_minute(node, clock, caplog, m
     explain(node, 200, {"state": "queued", "gates": [SLOT, {"gate": "rate", "open": True}]})
     asyncio.run(main())
     assert caplog.messages[0] == (
-        "still waiting for quota 'q' after 30 s (waiting calls: 5, in the cluster's queue: 2); "
+        'still waiting for quota "q" after 30 s (waiting calls: 5, in the cluster\'s queue: 2); '
         f"job {next(iter(node.jobs))}: no slot is free (3 of 3 in use, held by a, b)"
     )
 
@@ -81,7 +81,7 @@ def test_time_in_the_line_counts_and_a_failed_explanation_ends_no_wait(node, clo
 @pytest.mark.parametrize("gate", [SLOT, {"gate": "rate", "open": False}], ids=["slot", "rate"])
 def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog, gate):
     async def main():
-        async with AsyncFermata() as fermata, AsyncFermata() as other:
+        async with AsyncFermata("a.invalid") as fermata, AsyncFermata("a.invalid,b.invalid") as other:
             node.is_full = False
             quotas = [fermata.quota("q"), fermata.quota("q"), other.quota("q"), other.quota("r")]
             permits = [await quota.acquire() for quota in quotas]
@@ -93,7 +93,11 @@ def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog,
             await until(lambda: "still waiting" in caplog.text)
         await asyncio.gather(call, return_exceptions=True)
 
-    explain(node, 200, {"state": "queued", "gates": [gate]})
+    explain(node, 200, {"state": "queued", "gates": [{**gate, "tenant": "acme"}]})
     asyncio.run(main())
-    hint = "this process holds 2 of the quota's permits, so the call may be waiting for its own caller"
-    assert (hint in caplog.text) == ("copy_context" in caplog.text) == (gate is SLOT)
+    hint = (
+        "; this process holds 2 of the quota's permits, so the call may be waiting for its own caller: "
+        "finish the open stream or permit first, or raise `max`\n"
+    )
+    assert (hint in caplog.text) == (gate is SLOT)
+    assert ' for tenant "acme"' in caplog.text

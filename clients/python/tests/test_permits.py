@@ -7,7 +7,7 @@ import gc
 
 import httpx2
 import pytest
-from conftest import until, wait_for
+from conftest import metered, until, wait_for
 
 from fermata_client import (
     ApiError,
@@ -16,6 +16,7 @@ from fermata_client import (
     FermataError,
     LeaseLost,
     QuotaTimeout,
+    Unavailable,
     _lease,
     _line,
 )
@@ -171,6 +172,35 @@ def test_cancellation_during_a_launch_reserves_its_id_or_returns_its_cost(node, 
     wait_for(lambda: node.count("complete" if is_applied else "aborted"))
     assert list(node.jobs) == [node.bodies("jobs")[0]["id"]]
     assert [body["cost"] for body in node.bodies("completed")] == [{"requests": 0, "tokens": 0}] * is_applied
+
+
+@pytest.mark.parametrize("is_unit_removed", [False, True])
+def test_withdrawal_refunds_every_unit_that_the_quota_has(node, quota, is_unit_removed):
+    def intercept(request, body):
+        if request.url.path.endswith("cancel"):
+            node.start(*node.jobs.values())
+        if is_unit_removed and "microusd" in body.get("cost", {}):
+            node.definition["rates"].pop()
+            return httpx2.Response(400, json={"code": "invalid_request", "field": "cost"})
+
+    metered(node)
+    node.is_full, node.intercept = True, intercept
+    with pytest.raises(QuotaTimeout):
+        quota.acquire(timeout=0.1)
+    wait_for(lambda: node.count("complete"))
+    units = ["requests", "tokens"] if is_unit_removed else ["requests", "tokens", "microusd"]
+    assert node.bodies("completed")[-1]["cost"] == dict.fromkeys(units, 0)
+
+
+def test_unavailable_is_raised_before_the_withdrawal_ends(node, caplog, monkeypatch):
+    monkeypatch.setattr(_lease, "WITHDRAWAL_WAIT_S", 600)
+    node.intercept = lambda *_: httpx2.Response(503, json={})
+    with Fermata(unavailable_timeout=0.1) as fermata:
+        with pytest.raises(Unavailable):
+            fermata.quota("q").acquire()
+        assert "cannot release" not in caplog.text
+        node.intercept = lambda *_: None
+        wait_for(lambda: node.count("aborted"))
 
 
 def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):

@@ -178,6 +178,18 @@ test("only the same quota and cluster borrow, unless they opt out", limited, asy
   await assert.rejects(quota.acquire({ borrow: "no" }), /invalid borrow/);
 });
 
+test("one common URL shares the slot and the tenant", limited, async (t) => {
+  const { cluster, jobs } = await setUp(t, 9);
+  const [first, second] = ["a", "b"].map((prefix) =>
+    new Fermata({ url: [cluster.url, `${cluster.url}/${prefix}`] }).quota("q"),
+  );
+  const nest = async (outer) => {
+    const { borrows, tenant } = await second.run(({ id }) => jobs.get(id));
+    assert.deepEqual([borrows, tenant], [outer.id, "acme"]);
+  };
+  await first.run(nest, { tenant: "acme" });
+});
+
 test("permit that opts out lends only its own slot", limited, async (t) => {
   const { quota, lenderOf } = await setUp(t, 9);
   const work = async (middle) => {

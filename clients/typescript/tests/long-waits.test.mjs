@@ -87,7 +87,8 @@ test("long wait is logged even without an explanation", async (t) => {
 
 for (const gate of gates.slice(0, 2)) {
   test(`only a wait for a slot counts this process's permits: ${gate.gate}`, async (t) => {
-    const { cluster, warnings, wait, controller } = await setUp(t, [200, { gates: [gate] }]);
+    const why = { gates: [{ ...gate, tenant: "acme" }] };
+    const { cluster, warnings, wait, controller } = await setUp(t, [200, why]);
     const other = new Fermata({ url: cluster.url, unavailableTimeoutMs: 20_000 });
     const hold = (name) => other.quota(name).acquire({ priority: 1 });
     const permits = await Promise.all(["q", "q", "q", "r"].map(hold));
@@ -97,7 +98,10 @@ for (const gate of gates.slice(0, 2)) {
     await eventually(explained);
     controller.abort();
     await Promise.all([call, ...permits.map((permit) => permit.release())]);
-    const hint = /holds 2 of the quota's permits, so .* its own caller: finish .* raise `max`$/;
-    assert.equal(hint.test(explained().message), gate.gate === "slot");
+    const hint =
+      "; this process holds 2 of the quota's permits, so the call may be waiting for its own " +
+      "caller: finish the open stream or permit first, or raise `max`";
+    assert.equal(explained().message.endsWith(hint), gate.gate === "slot");
+    assert.match(explained().message, / for tenant "acme"/);
   });
 }

@@ -35,6 +35,17 @@ class Portable(NamedTuple):
         return Config(*self[:-1], environment)
 
 
+class QuotaKey(NamedTuple):
+    """Identifies a quota across clients, because modules often create one each."""
+
+    urls: frozenset[str]
+    name: str
+
+    def matches(self, other: "QuotaKey") -> bool:
+        """One common URL is enough, because clients may list different nodes of a cluster."""
+        return self.name == other.name and not self.urls.isdisjoint(other.urls)
+
+
 class Config:
     def __init__(
         self,
@@ -84,9 +95,8 @@ class Config:
         self.unavailable_timeout = unavailable_timeout
         self.fail_open = fail_open
 
-    def quota_key(self, quota: str) -> tuple[frozenset[str], str]:
-        """Identifies a quota across clients, because modules often create one each."""
-        return frozenset(self.urls), quota
+    def quota_key(self, quota: str) -> QuotaKey:
+        return QuotaKey(frozenset(self.urls), quota)
 
     def for_test_node(self, url: str) -> "Config":
         """Keeps the caller's options, but no credentials and nothing from the environment."""

@@ -5,15 +5,15 @@ import contextlib
 import functools
 import math
 import os
-from collections.abc import Hashable
 from dataclasses import dataclass, replace
 
 from . import _costs, _declared, _definitions, _early_timeout, _long_waits
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
-from ._costs import PresetCost
+from ._config import QuotaKey
+from ._costs import Amounts, PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
-from ._lending import Loan, Slot, enclosing_tenant, is_refusal
+from ._lending import Borrower, Lender, enclosing_tenant, is_refusal
 from ._options import DURATION_MAX_S, Options
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._strict import strict
@@ -23,7 +23,7 @@ from ._watch import Report
 USABLE_SHARE = 5 / 6
 # How long a caller waits for a release, or for leaving the queue. Both go on in the background.
 RELEASE_WAIT_S = 3
-WITHDRAW_WAIT_S = 0.5
+WITHDRAWAL_WAIT_S = 2
 # The least time between the launches of a job that the watch cannot follow.
 RELAUNCH_PAUSE_S = 0.25
 
@@ -43,6 +43,11 @@ class FencingToken:
         return f"{self.index}.{self.ordinal}"
 
 
+def _withdrawal_wait(error: BaseException) -> float:
+    """Waiting for an unavailable cluster would only delay the error."""
+    return 0 if isinstance(error, Unavailable) else WITHDRAWAL_WAIT_S
+
+
 class Lease:
     """Callers' threads use the public attributes and the methods that are not coroutines."""
 
@@ -50,7 +55,7 @@ class Lease:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
         self.options = options.in_context()
-        if self.options.tenant is None and (tenant := enclosing_tenant(self._slot_key())) is not None:
+        if self.options.tenant is None and (tenant := enclosing_tenant(self._quota_key())) is not None:
             self.options = replace(self.options, tenant=tenant)
         self.deadline = options.deadline()
         self.id = ""
@@ -63,8 +68,8 @@ class Lease:
         """Whether `retry_after` pauses the whole quota, or only this caller."""
         self.is_released = False
         self._estimate = estimate
-        self._loan = Loan(options.borrow)
-        self._slot: Slot | None = None
+        self._as_borrower = Borrower(options.borrow)
+        self._as_lender: Lender | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
         self._pid = os.getpid()
         self._code = 0
@@ -92,16 +97,16 @@ class Lease:
             self._loss = "its lease could not be renewed in time"
         return self._loss or ("it was released" if self.is_released else None)
 
-    def lend(self) -> Slot:
+    def lend(self) -> Lender:
         """Offers the slot to nested permits until the release."""
 
         def is_held() -> bool:
             return self.fencing_token is not None and self.loss() is None
 
-        self._slot = Slot(self._slot_key(), self.id, is_held, self.options)
-        return self._slot
+        self._as_lender = Lender(self._quota_key(), self.id, is_held, self.options)
+        return self._as_lender
 
-    def _slot_key(self) -> Hashable:
+    def _quota_key(self) -> QuotaKey:
         return self.cluster.config.quota_key(self.options.quota)
 
     def start_release(self, failed: bool = False) -> bool:
@@ -109,7 +114,7 @@ class Lease:
         if self.is_inherited() or self.is_released:
             return False
         self._code = int(failed)
-        loop().post(functools.partial(self._slot.end, self._close) if self._slot else self._close)
+        loop().post(functools.partial(self._as_lender.end, self._close) if self._as_lender else self._close)
         self.is_released = True
         # The garbage collector may close a generator that holds a permit on the loop's own thread.
         return not is_on_loop()
@@ -137,17 +142,17 @@ class Lease:
         """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
         try:
             self.cluster.run(self._acquire())
-        except BaseException:
+        except BaseException as error:
             self._discard_start()
-            self.release(failed=True, wait=WITHDRAW_WAIT_S)
+            self.release(failed=True, wait=_withdrawal_wait(error))
             raise
 
     async def aacquire(self) -> None:
         try:
             await self.cluster.arun(self._acquire())
-        except BaseException:
+        except BaseException as error:
             self._discard_start()
-            await self.arelease(failed=True, wait=WITHDRAW_WAIT_S)
+            await self.arelease(failed=True, wait=_withdrawal_wait(error))
             raise
 
     def _discard_start(self) -> None:
@@ -171,7 +176,7 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            if await self._loan.borrow_or(self._slot_key(), self._wait_in_turn):
+            if await self._as_borrower.borrow_or(self._quota_key(), self._wait_in_turn):
                 await self._wait_as_borrower()
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
@@ -187,13 +192,13 @@ class Lease:
     async def _wait_in_turn(self) -> None:
         options = self.options
         # Borrowers have their own group, because the others may be waiting for their lenders' slots.
-        group = (options.tenant, options.priority or 0, self._loan.lender is not None)
+        group = (options.tenant, options.priority or 0, self._as_borrower.lender is not None)
         wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
         await _declared.with_quota(self.cluster, options.quota, wait)
 
     async def _wait_as_borrower(self) -> None:
         if self._closing:
-            # The caller's cancellation coincided with the loan's.
+            # The caller's cancellation coincided with a lender's offer.
             raise asyncio.CancelledError
         if self._launch and isinstance(self._launch.body, dict) and "borrows" not in self._launch.body:
             await self._abandon_launch()
@@ -205,13 +210,13 @@ class Lease:
             if self._is_accepted:
                 await self._abandon_launch()
             self._launch = None
-            self._loan.end()
+            self._as_borrower.end()
             await self._wait_in_turn()
 
     async def _abandon_launch(self) -> None:
         """Ends the job before another replaces it, so that only one pays the rates."""
         if self._launch:
-            await self._withdraw(self._launch, is_replaced=True)
+            await self._withdraw(self._launch, self.cluster.config.unavailable_timeout)
             self._launch = None
 
     def limit_hold(self, seconds: float) -> None:
@@ -264,7 +269,7 @@ class Lease:
             cost=cost or None,
             tenant=options.tenant,
             priority=options.priority or None,
-            borrows=self._loan.lender.job if self._loan.lender else None,
+            borrows=self._as_borrower.lender.job if self._as_borrower.lender else None,
             executor="caller",
             confirm=True,
             lease_s=options.lease,
@@ -299,7 +304,7 @@ class Lease:
                 start = job["start_index"]
                 self.fencing_token = FencingToken(start["index"], start["ordinal"])
                 self._attempt, self._loss = job["attempt"], None
-                _long_waits.held[self] = self._slot_key()
+                _long_waits.held[self] = self._quota_key()
                 self._note_renewal(self._renewed_at)
                 return
             if job.get("state") not in _FINAL_STATES:
@@ -424,7 +429,7 @@ class Lease:
             self._stop()
             what = f"release permit {self.id} before its lease ends"
             self._closing = self.cluster.clean_up(what, self._finish())
-            self._closing.add_done_callback(lambda _: self._loan.end())
+            self._closing.add_done_callback(lambda _: self._as_borrower.end())
         return self._closing
 
     async def _finish(self) -> None:
@@ -437,7 +442,7 @@ class Lease:
             await self._withdraw(self._launch)
 
     async def _complete(self, patience: float) -> Json | None:
-        """Completes the attempt with as much of its cost as the quota accepts, and returns the job."""
+        """Completes the attempt that ran, and returns the job."""
         quota = self.options.quota
         preset_cost = self.actual_cost or self._estimate or PresetCost(dict(self.settled))
         cost = preset_cost.units
@@ -445,24 +450,29 @@ class Lease:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
         is_throttled = self.retry_after is not None and self.shares_backoff
         throttled = {"retry_after_s": self.retry_after} if is_throttled else None
+        report = present(attempt=self._attempt, code=self._code, throttled=throttled)
+        return await self._settle(self.id, report, cost, preset_cost, patience)
+
+    async def _settle(
+        self, job_id: str, report: Json, cost: Amounts, whole_cost: PresetCost, patience: float
+    ) -> Json | None:
+        """Sends a completion. If the quota rejects `cost`, it gets what it counts of `whole_cost`."""
         while True:
-            body = present(attempt=self._attempt, code=self._code, cost=cost or None, throttled=throttled)
             try:
-                return await self._post(self.id, "completed", body, patience)
+                return await self._post(job_id, "completed", report | present(cost=cost or None), patience)
             except ApiError as error:
                 if not (cost and _costs.is_rejection(error)):
                     raise
                 if not self._estimate:
-                    log.warning("permit %s cannot settle all of %s: %s", self.id, cost, error)
-            counted = _costs.counted(preset_cost, await _definitions.load(self.cluster, quota))
+                    log.warning("permit %s cannot settle all of %s: %s", job_id, cost, error)
+            counted = _costs.counted(whole_cost, await _definitions.load(self.cluster, self.options.quota))
             cost = {} if counted == cost else counted
 
-    async def _withdraw(self, launch: Call, is_replaced: bool = False) -> None:
+    async def _withdraw(self, launch: Call, patience: float | None = None) -> None:
         """Ends a job whose current attempt no one executes, and returns its cost."""
         if not (launch.may_be_applied and isinstance(launch.body, dict)):
             return
-        body = launch.body
-        patience = self.cluster.config.unavailable_timeout if is_replaced else self.options.lease
+        body, patience = launch.body, patience or self.options.lease
         job = await self._post(body["id"], "cancel", None, patience)
         if job is None:
             # The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
@@ -472,13 +482,10 @@ class Lease:
                 await self.cluster.sender.send(Call("POST", "/v1/jobs", blocker, is_batched=True))
             job = await self._post(body["id"], "cancel", None, patience)
         if job and job["state"] == "active":
-            cost = dict.fromkeys(["requests", *body.get("cost", {})], 0)
-            if is_replaced:
-                cost = await _definitions.adjusted(
-                    self.cluster, body["quota"], PresetCost(cost), _costs.refunded
-                )
-            report = {"attempt": job["attempt"], "code": 1, "cost": cost, "description": "withdrawn"}
-            await self._post(body["id"], "completed", report, patience)
+            named = PresetCost(dict.fromkeys(["requests", *body.get("cost", {})], 0))
+            cost = await _definitions.adjusted(self.cluster, body["quota"], named, _costs.refunded)
+            report = {"attempt": job["attempt"], "code": 1, "description": "withdrawn"}
+            await self._settle(body["id"], report, cost, PresetCost(cost), patience)
 
     async def _post(self, job_id: str, action: str, body: Json | None, patience: float) -> Json | None:
         """Returns the job, also if its attempt had already ended, or None if the job is unknown."""

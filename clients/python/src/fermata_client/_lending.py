@@ -6,41 +6,42 @@ the enclosing blocks. Slots are lent and returned only on the background loop.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Coroutine, Hashable
+from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import Any
 
 from . import _green
+from ._config import QuotaKey
 from ._errors import ApiError
 from ._options import Options
 from ._runtime import spawn
 
-# The slots of the enclosing blocks, innermost first.
-_enclosing: ContextVar[tuple["Slot", ...]] = ContextVar("fermata_slots", default=())
+# The lenders of the enclosing blocks, innermost first.
+_enclosing: ContextVar[tuple["Lender", ...]] = ContextVar("fermata_lenders", default=())
 
 
-class Slot:
-    """The slot of a permit that is held for a block. `key` identifies its cluster and quota."""
+class Lender:
+    """A permit that is held for a block, and lends its slot to the permits inside it."""
 
-    def __init__(self, key: Hashable, job: str, is_held: Callable[[], bool], options: Options) -> None:
+    def __init__(self, key: QuotaKey, job: str, is_held: Callable[[], bool], options: Options) -> None:
         self.key = key
         self.job = job
         self.tenant = options.tenant
         self.may_borrow = options.borrow
         self.is_in_block = True
         self.is_lent = False
-        self.waiters: OrderedDict[Loan, None] = OrderedDict()
+        self.waiters: OrderedDict[Borrower, None] = OrderedDict()
         self._is_held: Callable[[], bool] | None = is_held
         self._release: Callable[[], object] | None = None
 
     def enter(self) -> None:
-        _green.on_gevent_spawn(_inherit_slots)
-        _enclosing.set((self, *(slot for slot in _enclosing.get() if slot.is_in_block)))
+        _green.on_gevent_spawn(_inherit_lenders)
+        _enclosing.set((self, *(lender for lender in _enclosing.get() if lender.is_in_block)))
 
     def leave(self) -> None:
         self.is_in_block = False
         # Not a reset, because a generator's block may end out of order, or in another context.
-        _enclosing.set(tuple(slot for slot in _enclosing.get() if slot is not self))
+        _enclosing.set(tuple(lender for lender in _enclosing.get() if lender is not self))
 
     def may_lend(self) -> bool:
         is_held = self._is_held
@@ -63,31 +64,31 @@ class Slot:
             release()
 
 
-class Loan:
-    """One permit's use of an enclosing slot."""
+class Borrower:
+    """A permit that may use the slot of an enclosing one."""
 
     def __init__(self, may_borrow: bool) -> None:
-        self.lender: Slot | None = None
+        self.lender: Lender | None = None
         self._may_borrow = may_borrow
         self._own_wait: asyncio.Task[None] | None = None
 
-    async def borrow_or(self, key: Hashable, wait: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+    async def borrow_or(self, key: QuotaKey, wait: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         """Borrows a slot and returns true, unless `wait` first gets the permit one of its own."""
         if self.lender:
             return True
-        slots = _lenders(key) if self._may_borrow else []
-        if not slots:
+        lenders = _lenders(key) if self._may_borrow else []
+        if not lenders:
             await wait()
-        elif free := next(filter(Slot.is_free, slots), None):
+        elif free := next(filter(Lender.is_free, lenders), None):
             self._take(free)
         else:
-            return await self._race(slots, spawn(wait()))
+            return await self._race(lenders, spawn(wait()))
         return self.lender is not None
 
-    async def _race(self, slots: list[Slot], own_wait: asyncio.Task[None]) -> bool:
+    async def _race(self, lenders: list[Lender], own_wait: asyncio.Task[None]) -> bool:
         self._own_wait = own_wait
-        for slot in slots:
-            slot.waiters[self] = None
+        for lender in lenders:
+            lender.waiters[self] = None
         try:
             await own_wait
         except asyncio.CancelledError:
@@ -96,51 +97,54 @@ class Loan:
             return True
         finally:
             self._own_wait = None
-            for slot in slots:
-                slot.waiters.pop(self, None)
+            for lender in lenders:
+                lender.waiters.pop(self, None)
         return False
 
-    def offer(self, slot: Slot) -> None:
+    def offer(self, lender: Lender) -> None:
         """Takes the slot, unless the wait has already ended."""
         own_wait, self._own_wait = self._own_wait, None
         if own_wait and own_wait.cancel():
-            self._take(slot)
+            self._take(lender)
 
-    def _take(self, slot: Slot) -> None:
-        self.lender, slot.is_lent = slot, True
+    def _take(self, lender: Lender) -> None:
+        self.lender, lender.is_lent = lender, True
 
     def end(self) -> None:
         """Returns the slot, if any, and borrows no other."""
-        slot, self.lender, self._may_borrow, self._own_wait = self.lender, None, False, None
-        if slot:
-            slot.is_lent = False
-            slot.pass_on()
+        lender, self.lender, self._may_borrow, self._own_wait = self.lender, None, False, None
+        if lender:
+            lender.is_lent = False
+            lender.pass_on()
 
 
-def _inherit_slots(greenlet: Any) -> None:
+def _inherit_lenders(greenlet: Any) -> None:
     """Gives a greenlet, whose context starts empty, the blocks in which it is spawned.
 
     Reading its spawner's context later would also lend to greenlets that started before the block.
     """
-    if (slots := _enclosing.get()) and greenlet.gr_context is None:
+    if (lenders := _enclosing.get()) and greenlet.gr_context is None:
         greenlet.gr_context = Context()
-        greenlet.gr_context.run(_enclosing.set, slots)
+        greenlet.gr_context.run(_enclosing.set, lenders)
 
 
-def enclosing_tenant(key: Hashable) -> str | None:
+def enclosing_tenant(key: QuotaKey) -> str | None:
     """The tenant of the innermost open block of this quota, even if its permit cannot lend."""
-    return next((slot.tenant for slot in _enclosing.get() if slot.key == key and slot.is_in_block), None)
+    for lender in _enclosing.get():
+        if lender.is_in_block and lender.key.matches(key):
+            return lender.tenant
+    return None
 
 
-def _lenders(key: Hashable) -> list[Slot]:
-    slots = []
-    for slot in _enclosing.get():
-        if slot.key == key:
-            slots.append(slot)
+def _lenders(key: QuotaKey) -> list[Lender]:
+    lenders = []
+    for lender in _enclosing.get():
+        if lender.key.matches(key):
+            lenders.append(lender)
             # `borrow=False` says that the outer slots are in use for the whole of its block.
-            if not slot.may_borrow:
+            if not lender.may_borrow:
                 break
-    return [slot for slot in slots if slot.may_lend()]
+    return [lender for lender in lenders if lender.may_lend()]
 
 
 def is_refusal(error: ApiError) -> bool:
@@ -157,8 +161,8 @@ class GeneratorScope:
         self._other = _enclosing.get()
 
     def _swap(self) -> None:
-        slots, self._other = self._other, _enclosing.get()
-        _enclosing.set(slots)
+        lenders, self._other = self._other, _enclosing.get()
+        _enclosing.set(lenders)
 
     def __enter__(self) -> None:
         self._swap()

@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 import os
-from collections.abc import Awaitable, Callable, Hashable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 
 from ._call import Call, Json, path
-from ._config import Config
+from ._config import Config, QuotaKey
 from ._errors import FermataError
 from ._retries import FAILOVER_S
 from ._runtime import log, loop, now, spawn
@@ -19,7 +19,7 @@ CHECK_INTERVAL_S = 1
 HOLDERS_MAX = 3
 
 # The quota key of each permit that this process holds, through any client. Only the loop uses it.
-held: dict[object, Hashable] = {}
+held: dict[object, QuotaKey] = {}
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=held.clear)
@@ -88,17 +88,16 @@ class LongWaits:
                 reason = f"job {job}: {_explain(why)}{self._deadlock_hint(quota, why)}"
             except FermataError as error:
                 reason = f"cannot explain job {job}: {error}"
-        log.warning("still waiting for quota %r after %.0f s (%s); %s", quota, waited, counts, reason)
+        log.warning('still waiting for quota "%s" after %.0f s (%s); %s', quota, waited, counts, reason)
 
     def _deadlock_hint(self, quota: str, why: Json) -> str:
         needs_slot = any(gate.get("gate") == "slot" and not gate.get("open") for gate in why.get("gates", []))
-        count = list(held.values()).count(self._config.quota_key(quota))
+        count = sum(map(self._config.quota_key(quota).matches, held.values()))
         if not (needs_slot and count):
             return ""
         return (
             f"; this process holds {count} of the quota's permits, so the call may be waiting for its own "
-            "caller: finish the open stream or permit first, raise `max`, "
-            "or run threads with `contextvars.copy_context`"
+            "caller: finish the open stream or permit first, or raise `max`"
         )
 
 
@@ -110,7 +109,7 @@ def _explain(why: Json) -> str:
 
 
 def _closed_gate(gate: Json) -> str:
-    tenant = f" for tenant {gate['tenant']!r}" if gate.get("tenant") else ""
+    tenant = f' for tenant "{gate["tenant"]}"' if gate.get("tenant") else ""
     if gate.get("gate") == "slot":
         holders = ", ".join(gate.get("holders", [])[:HOLDERS_MAX])
         usage = f"{gate.get('running')} of {gate.get('amount')} in use"

@@ -114,8 +114,8 @@ class _Request:
         return permit
 
     def _begin_block(self) -> None:
-        self._slot = self._lease.lend()
-        self._slot.enter()
+        self._lender = self._lease.lend()
+        self._lender.enter()
 
     def __call__(self, function: F) -> F:
         """Runs each call of a function under its own permit. A generator holds it until it is closed."""
@@ -204,7 +204,7 @@ class PermitRequest(_Request):
         return permit
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._slot.leave()
+        self._lender.leave()
         self._lease.release(failed=kind not in (None, GeneratorExit))
 
 
@@ -222,5 +222,5 @@ class AsyncPermitRequest(_Request):
         return permit
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._slot.leave()
+        self._lender.leave()
         await self._lease.arelease(failed=kind not in (None, GeneratorExit))

@@ -18,7 +18,7 @@ import type { Wait } from "./long-waits";
 import { type Holder, Renewal } from "./renewal";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
-import { briefly, TIMED_OUT, track, until } from "./tasks";
+import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
 import { checkUnits, counted, fit, isCostError } from "./units";
 
 /** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
@@ -48,7 +48,8 @@ export class Lease {
   readonly #cluster: Cluster;
   readonly #demand: PermitDemand;
   readonly #holder: Holder;
-  #waiting: Wait | undefined;
+  /** Set by `acquire` and `requeue`, with which every wait begins. */
+  #waiting!: Wait;
   #launch: Launch | undefined;
 
   constructor(cluster: Cluster, demand: PermitDemand, holder: Holder) {
@@ -136,7 +137,6 @@ export class Lease {
   #forget(): Launch | undefined {
     const launch = this.#launch;
     this.#launch = undefined;
-    if (this.#waiting) this.#waiting.job = undefined;
     launch?.renewal.stop();
     return launch;
   }
@@ -164,7 +164,7 @@ export class Lease {
           () => false,
         );
         if (error instanceof Unavailable) track(withdrawn);
-        else isAnswered = await briefly(withdrawn, false);
+        else isAnswered = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
       }
       throw error === TIMED_OUT
         ? this.#cluster.timeoutError(this.#demand.quota, isAnswered)
@@ -235,8 +235,8 @@ export class Lease {
       launch.renewal.renewed(answer.sentAt);
       if (launched.state !== "queued" && launched.state !== "delayed") return launched;
       onQueued?.();
-      if (this.#waiting) this.#waiting.job = launch.id;
-      const job = await until(deadline, signal, (signal) => this.#watch(launch, signal));
+      const watched = until(deadline, signal, (signal) => this.#watch(launch, signal));
+      const job = await this.#waiting.queued(launch.id, watched);
       // If a limit aborted the job, the repeat gets the error, but without the delay.
       if (job && (!job.reason || UNEXPLAINED_REASONS.includes(job.reason))) return job;
       retryAfterMs = job?.retryAfterMs;

@@ -12,13 +12,25 @@ const LONG_WAIT_MS = 30_000;
 const WARNING_INTERVAL_MS = 60_000;
 const CHECK_INTERVAL_MS = LONG_WAIT_MS / 30;
 
-export interface Wait {
-  /** The ID of its call. */
-  readonly id: number;
-  readonly quota: string;
-  readonly began: number;
-  /** Its job, once the cluster has queued it. */
-  job: string | undefined;
+export class Wait {
+  readonly began = now();
+  #job: string | undefined;
+
+  /** `id` is the ID of its call. */
+  constructor(
+    readonly id: number,
+    readonly quota: string,
+  ) {}
+
+  get job(): string | undefined {
+    return this.#job;
+  }
+
+  /** Names a job that the cluster can explain, until `watched` settles. */
+  queued<T>(job: string, watched: Promise<T>): Promise<T> {
+    this.#job = job;
+    return watched.finally(() => (this.#job = undefined));
+  }
 }
 
 export class LongWaits {
@@ -34,7 +46,7 @@ export class LongWaits {
   ) {}
 
   add(id: number, quota: string): Wait {
-    const wait = { id, quota, began: now(), job: undefined };
+    const wait = new Wait(id, quota);
     this.#waits.set(id, wait);
     if (!this.#isChecking) setTimeout(this.#check, CHECK_INTERVAL_MS);
     this.#isChecking = true;

@@ -11,7 +11,7 @@ import { groupOf } from "./line";
 import type { Wait } from "./long-waits";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
-import { briefly, TIMED_OUT, track, until } from "./tasks";
+import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
 
 /** The longest wait that the cluster allows. */
 const WAIT_S_MAX = 3600;
@@ -59,9 +59,7 @@ export async function take(
       const { id } = bodyOf<JobView>(answer);
       if (answer.status !== 202) return;
       onQueued?.();
-      waiting.job = id;
-      const job = await cluster.watch().wait(id, "end", signal);
-      waiting.job = undefined;
+      const job = await waiting.queued(id, cluster.watch().wait(id, "end", signal));
       if (job?.state === "complete") return;
       if (job?.reason === "cancelled") {
         throw new ApiError(409, "final", `take "${id}" was cancelled while it waited`);
@@ -90,7 +88,7 @@ export async function take(
     const mayWait = delivery.wasSent || delivery.batch !== undefined;
     if (error !== TIMED_OUT) {
       if (mayWait && error instanceof Unavailable) track(withdraw());
-      else if (mayWait && signal.reason) await briefly(withdraw(), undefined);
+      else if (mayWait && signal.reason) await briefly(withdraw(), undefined, WITHDRAWAL_WAIT_MS);
       throw error;
     }
     if (!hasEntered) throw cluster.timeoutError(quota, true);

@@ -2,7 +2,9 @@
 import { now } from "../time";
 import { Signal } from "./signal";
 
-/** How long a caller waits for a step such as a withdrawal. No response suggests an outage. */
+/** How long a caller waits for its withdrawal. No response suggests an outage. */
+export const WITHDRAWAL_WAIT_MS = 2000;
+/** How long a caller waits for another step that it can do without. */
 export const CLEANUP_MS = 2000;
 
 /** The abort reason of `until`. */
