@@ -64,7 +64,7 @@ pub mod query;
 mod series_tests;
 pub mod state;
 
-pub use collections::steps;
+pub use collections::{steps, violations};
 pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};

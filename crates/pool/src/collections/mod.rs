@@ -8,3 +8,4 @@ pub(crate) mod row_store;
 pub(crate) mod sorted;
 pub mod steps;
 pub(crate) mod table;
+pub mod violations;

@@ -4,18 +4,15 @@
 //! resources, so they allow any text without control characters. Both are compared byte for byte.
 
 use crate::model::limits::InvalidField;
+use crate::model::scope_id::is_key;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 
+pub use crate::model::scope_id::{KEY_BYTES_MAX, QuotaWindow, ScopeId, is_unit};
+
 /// Maximum length of an event, category, node, job or server id, in bytes.
 pub const ID_BYTES_MAX: usize = 64;
-
-/// Maximum length of a key, in bytes.
-pub const KEY_BYTES_MAX: usize = 128;
-
-/// Maximum length of a unit, in bytes.
-const UNIT_BYTES_MAX: usize = 32;
 
 /// Checks that `id` matches `[A-Za-z0-9._:-]{1,64}` (S11).
 ///
@@ -36,10 +33,6 @@ pub fn check_id(field: &str, id: &str) -> Result<(), InvalidField> {
     ))
 }
 
-fn is_key(key: &str) -> bool {
-    (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.chars().any(char::is_control)
-}
-
 /// Checks that `key` has 1 to 128 bytes and no control characters (S11).
 ///
 /// # Errors
@@ -50,15 +43,6 @@ pub fn check_key(field: &str, key: &str) -> Result<(), InvalidField> {
     }
     let allowed = "1 to 128 bytes of UTF-8 without control characters";
     Err(InvalidField::new(field, quoted(key), allowed))
-}
-
-/// Whether the text matches `[a-z][a-z0-9_]{0,31}`, as the unit of a rate does (S78).
-#[must_use]
-pub fn is_unit(text: &str) -> bool {
-    let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
-    text.len() <= UNIT_BYTES_MAX
-        && text.starts_with(|first: char| first.is_ascii_lowercase())
-        && text.bytes().all(allowed)
 }
 
 /// Checks that `unit` is a unit.
@@ -76,21 +60,12 @@ pub fn check_unit(field: &str, unit: &str) -> Result<(), InvalidField> {
 /// The quota, unit and tenant in `quota:NAME/UNIT/LENGTH[/TENANT]`, if `id` is valid (S78).
 #[must_use]
 pub fn parse_quota_bucket(id: &str) -> Option<(String, &str, Option<&str>)> {
-    let mut parts = id.strip_prefix("quota:")?.splitn(4, '/');
-    let (quota, unit, length) = (parts.next()?, parts.next()?, parts.next()?);
-    let quota = quota.replace("%2F", "/").replace("%25", "%");
-    let tenant = parts.next();
-    let is_seconds = |digits: &str| digits.len() <= 6 && digits.parse::<u32>().is_ok();
-    let is_valid = is_key(&quota)
-        && is_unit(unit)
-        && (matches!(length, "day" | "week" | "month")
-            || length.strip_suffix('s').is_some_and(is_seconds))
-        && tenant.is_none_or(is_key);
-    is_valid.then_some((quota, unit, tenant))
+    let window = QuotaWindow::parse(id)?;
+    Some((window.quota.into_owned(), window.unit, window.tenant))
 }
 
 pub(crate) fn is_quota_bucket(scope: &str) -> bool {
-    scope.starts_with("quota:")
+    matches!(ScopeId::parse(scope), Some(ScopeId::QuotaRate(_)))
 }
 
 /// Checks that `name` is a valid `cap:`, `event:`, `node:`, `job:`, `rate:` or `quota:` name.
@@ -98,15 +73,13 @@ pub(crate) fn is_quota_bucket(scope: &str) -> bool {
 /// # Errors
 /// Reports `field` as invalid otherwise.
 pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
-    let good = match name.split_once(':') {
-        Some(("cap" | "rate", key)) => check_key(field, key).is_ok(),
-        Some(("event" | "job", id)) => check_id(field, id).is_ok(),
-        Some(("node", rest)) => rest.split_once('@').is_some_and(|(node, job)| {
-            check_id(field, node).is_ok() && check_id(field, job).is_ok()
-        }),
-        Some(("quota", _)) => parse_quota_bucket(name).is_some(),
-        _ => false,
-    };
+    let is_id = |id| check_id(field, id).is_ok();
+    let good = ScopeId::parse(name).is_some_and(|scope| match scope {
+        ScopeId::Capacity(key) | ScopeId::Rate(key) => is_key(key),
+        ScopeId::Event(id) | ScopeId::Job(id) => is_id(id),
+        ScopeId::Node { node, job } => is_id(node) && is_id(job),
+        ScopeId::QuotaRate(_) => scope.quota_window().is_some(),
+    });
     if good {
         return Ok(());
     }
@@ -132,13 +105,13 @@ fn quoted(text: &str) -> String {
 /// The name of the bucket of a `rate` limit (S5).
 #[must_use]
 pub fn bucket_name(key: &str) -> Box<str> {
-    format!("rate:{key}").into_boxed_str()
+    ScopeId::Rate(key).name().into_boxed_str()
 }
 
 /// Whether the name denotes a bucket, which has a rate but no slots or queue.
 #[must_use]
 pub fn is_bucket_name(scope: &str) -> bool {
-    scope.starts_with("rate:") || is_quota_bucket(scope)
+    ScopeId::parse(scope).is_some_and(ScopeId::is_bucket)
 }
 
 #[cfg(test)]

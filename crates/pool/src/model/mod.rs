@@ -24,6 +24,7 @@ pub mod rerun;
 pub(crate) mod restrictions;
 pub(crate) mod retention;
 pub mod scope;
+mod scope_id;
 pub mod series;
 pub mod server;
 pub mod session;

@@ -3,7 +3,7 @@
 //! These types are stored since format 3.
 
 use crate::model::calendar::Period;
-use crate::model::id::{check_id, check_key, check_unit};
+use crate::model::id::{QuotaWindow, ScopeId, check_id, check_key, check_unit};
 use crate::model::limits::{
     AMOUNT_MAX, Align, DURATION_S_MAX, InvalidField, Style, validate_size, within,
 };
@@ -258,11 +258,13 @@ impl QuotaRate {
             Length::Seconds { per_seconds, .. } => format!("{per_seconds}s"),
             Length::Period { period, .. } => period.word().into(),
         };
-        let id = format!("{}{}/{length}", bucket_prefix(quota), self.unit);
-        match tenant {
-            Some(tenant) => format!("{id}/{tenant}"),
-            None => id,
-        }
+        let window = QuotaWindow {
+            quota: quota.into(),
+            unit: &self.unit,
+            length: &length,
+            tenant,
+        };
+        window.name()
     }
 
     fn check(&self) -> Result<(), InvalidField> {
@@ -285,12 +287,7 @@ impl QuotaRate {
 /// The name of a quota's pool.
 #[must_use]
 pub fn pool_of(quota: &str) -> String {
-    format!("cap:{quota}")
-}
-
-/// What the IDs of all buckets of a quota begin with.
-pub(crate) fn bucket_prefix(quota: &str) -> String {
-    format!("quota:{}/", quota.replace('%', "%25").replace('/', "%2F"))
+    ScopeId::Capacity(quota).name()
 }
 
 impl QuotaUse {

@@ -3,6 +3,7 @@
 //! These types are stored since format 3, and every constant is part of that format.
 
 use crate::model::calendar::Period;
+use crate::model::id::ScopeId;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::{Instant, SECOND_US};
 use alloc::boxed::Box;
@@ -44,7 +45,10 @@ const TENANT_BYTES: usize = 112;
 /// workflow or a quota.
 #[must_use]
 pub fn has_history(scope: &str) -> bool {
-    scope.starts_with("cap:") || scope.starts_with("event:") || scope.starts_with("rate:")
+    matches!(
+        ScopeId::parse(scope),
+        Some(ScopeId::Capacity(_) | ScopeId::Event(_) | ScopeId::Rate(_))
+    )
 }
 
 /// Identifies a [`Series`]. A reused number does not inherit the points before its creation.

@@ -1,8 +1,9 @@
 //! Carries a quota's windows over an edit, and resets them (S78, S82).
 
+use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
-use crate::model::named_quota::{Length, Quota, QuotaRate, UNIT_DEFAULT, bucket_prefix, pool_of};
+use crate::model::named_quota::{Length, Quota, QuotaRate, UNIT_DEFAULT, pool_of};
 use crate::model::rate::RateOverride;
 use crate::model::window::meter::{Charge, Meter};
 use crate::state::Pool;
@@ -211,7 +212,7 @@ impl Pool {
         let Some(stored) = self.quota_at(pool) else {
             return Vec::new();
         };
-        let prefix = bucket_prefix(&stored.quota.name);
+        let prefix = QuotaWindow::prefix(&stored.quota.name);
         let from = (Bound::Included(&*prefix), Bound::Unbounded);
         let names = self.index.scope_names.range::<str, _>(from);
         let names = names.take_while(|(name, _)| name.starts_with(&prefix));
